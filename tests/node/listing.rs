@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kvsim::base::bytes::Bytes;
-use kvsim::base::id::{ClientTag, Slot};
+use kvsim::base::id::{ClientTag, NodeId, Slot};
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::part::{Holds, Kind};
@@ -105,4 +105,27 @@ fn a_listing_includes_hinted_writes() {
     for max in [1, 10] {
         assert_eq!(list(&mut table, others[0], max).0, [("{key}new".to_string(), Holds::Plain)]);
     }
+}
+
+/// One replica is dead, and another one counts as silent although it works.
+#[test]
+fn a_listing_asks_silent_replicas_but_waits_only_for_a_majority() {
+    let mut table = Table::new(3);
+    table.put(1, "key", "v").expect("written");
+    table.crash(3);
+    [2, 3].into_iter().for_each(|node| table.step(1, Input::PeerClosed { node: NodeId(node) }));
+    let before = table.now;
+    assert_eq!(list(&mut table, 1, 10).0.len(), 1);
+    assert_eq!(table.now, before);
+}
+
+#[test]
+fn a_listing_repeats_requests_that_were_lost() {
+    let mut table = Table::new(3);
+    table.partition(&[1]);
+    table.step(1, Input::List { tag: ClientTag(7), from: (Slot(0), Bytes::default()), max: 10 });
+    table.deliver();
+    table.heal();
+    table.advance(Duration::from_millis(300));
+    assert!(matches!(table.replies.get(&7), Some(Outcome::Listed(_))));
 }

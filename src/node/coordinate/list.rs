@@ -8,14 +8,16 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId, Slot};
 use crate::base::limits::SLOTS;
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
+use crate::node::coordinate::route::Route;
 use crate::node::fact::Fact;
 use crate::node::listing::{KeyPage, ListRange, Listed, PAGE_MAX};
 use crate::node::message::Message;
 use crate::node::request::{Outcome, Rejection};
-use crate::quorum::need::Knob;
+use crate::quorum::need::{Demand, Knob, Shortfall, shortfall};
+use crate::quorum::tally::Level;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -25,6 +27,8 @@ use crate::ring::token::slot_of;
 const NODES_MAX: usize = 16;
 /// The maximum number of listings in progress on one node. Each listing holds up to [`NODES_MAX`] pages in memory.
 const OPEN_MAX: usize = 64;
+/// The time before a listing repeats a request. A page takes much longer to read than a single key.
+const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 /// The listings that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
@@ -39,6 +43,7 @@ struct OpenListing {
     /// The nodes that have not replied yet.
     waits_for: BTreeSet<NodeId>,
     pages: BTreeMap<NodeId, KeyPage>,
+    started: Instant,
     deadline: Instant,
     late: Instant,
 }
@@ -63,11 +68,10 @@ impl Listings {
         debug_assert!(range.is_valid(), "replicas refuse an invalid range");
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
-        for &node in &nodes {
-            ctx.send(node, Message::List { op, range: Box::new(range.clone()) });
-        }
         let late = ctx.wait(op, ctx.responses.read_patience());
-        let listing = OpenListing { tag, range, waits_for: nodes, pages: BTreeMap::new(), deadline, late };
+        let (pages, started) = (BTreeMap::new(), ctx.now.mono);
+        let listing = OpenListing { tag, range, waits_for: nodes, pages, started, deadline, late };
+        listing.send(op, ctx);
         self.open.insert(op, listing);
         Ok(())
     }
@@ -81,19 +85,24 @@ impl Listings {
         if listing.waits_for.remove(&node) {
             listing.pages.extend(page.map(|page| (node, page)));
         }
-        if listing.waits_for.is_empty() {
+        let expects_more = listing.waits_for.iter().any(|&node| ctx.responds(node));
+        if listing.waits_for.is_empty() || !expects_more && listing.check(ctx).is_ok() {
             self.end(op, ctx);
         }
     }
 
     /// Ends a listing without waiting for the nodes that are late, if a majority of the replicas of each slot has
-    /// replied.
+    /// replied. Otherwise, asks the late nodes again, because frames may get lost.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(listing) = self.open.get_mut(&op) else { return };
-        if ctx.placement.is_some_and(|placement| listing.lacks_majority(placement).is_none()) {
+        if listing.check(ctx).is_ok() {
             return self.end(op, ctx);
         }
-        listing.late = ctx.wait(op, ctx.responses.read_patience());
+        let waited = ctx.now.mono.since(listing.started);
+        if waited >= REPEAT_AFTER {
+            listing.send(op, ctx);
+        }
+        listing.late = ctx.wait(op, waited);
     }
 
     /// Ends a listing. The client receives the keys on the pages that have arrived, or an error if too few replicas
@@ -103,13 +112,9 @@ impl Listings {
         ctx.end_op(op, listing.deadline);
         ctx.end_wait(op, listing.late);
         let asker = Asker::Client(listing.tag);
-        let lacks = ctx.placement.map(|placement| listing.lacks_majority(placement));
-        let outcome = match lacks {
-            None => Outcome::Rejected(Rejection::Forming),
-            Some(Some((answers, needed))) => {
-                Outcome::Rejected(Rejection::Timeout { knob: Knob::R, answers, needed })
-            }
-            Some(None) => Outcome::Listed(Box::new(listing.merged())),
+        let outcome = match listing.check(ctx) {
+            Ok(()) => Outcome::Listed(Box::new(listing.merged())),
+            Err(why) => Outcome::Rejected(why),
         };
         answer(asker, outcome, ctx);
     }
@@ -130,14 +135,19 @@ impl Listings {
 }
 
 impl OpenListing {
-    /// Looks for a slot with too few replies. Returns how many replicas of this slot have replied, and how many are
-    /// needed; `None` if there is no such slot.
-    fn lacks_majority(&self, placement: &Placement) -> Option<(u8, u8)> {
-        (self.range.from.0.0..self.range.to.0).map(Slot).find_map(|slot| {
-            let replicas = placement.replicas(slot);
-            let count = replicas.iter().filter(|node| self.pages.contains_key(node)).count();
-            let needed = replicas.len() / 2 + 1;
-            (count < needed).then_some((count as u8, needed as u8))
+    fn send(&self, op: OpId, ctx: &mut Context) {
+        for &node in &self.waits_for {
+            ctx.send(node, Message::List { op, range: Box::new(self.range.clone()) });
+        }
+    }
+
+    /// Returns an error if too few replicas of any slot have replied.
+    fn check(&self, ctx: &Context) -> Result<(), Rejection> {
+        let placement = ctx.placement.ok_or(Rejection::Forming)?;
+        let short = runs(placement, self.range.from.0, self.range.to)
+            .find_map(|slot| lacks_majority(placement, slot, |node| self.pages.contains_key(&node), ctx));
+        short.map_or(Ok(()), |Shortfall { knob, have, needed }| {
+            Err(Rejection::Timeout { knob, answers: have, needed })
         })
     }
 
@@ -166,30 +176,40 @@ fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<No
         return Vec::new();
     }
     let targets: BTreeSet<NodeId> =
-        (from.0..to.0).flat_map(|slot| placement.replicas(Slot(slot)).iter().copied()).collect();
+        runs(placement, from, to).flat_map(|slot| placement.replicas(slot).iter().copied()).collect();
     let keepers = known.of(targets).into_iter().filter(|&node| ctx.responds(node));
     keepers.take(ctx.config.limits.keepers_asked).collect()
 }
 
-/// Returns the end of the range of slots that a page starting at slot `from` can cover, and the responding replicas of
-/// these slots.
+/// Returns the first slot of each run of slots with the same replicas, from `from` up to, but not including, `to`.
+fn runs(placement: &Placement, from: Slot, to: Slot) -> impl Iterator<Item = Slot> {
+    let within = placement.runs().filter(move |run| run.end > from.0 && run.start < to.0);
+    within.map(move |run| Slot(run.start).max(from))
+}
+
+/// Returns the shortfall if the nodes that count are not a majority of a slot's replicas under every layout in force.
+fn lacks_majority(
+    placement: &Placement,
+    slot: Slot,
+    counts: impl Fn(NodeId) -> bool,
+    ctx: &Context,
+) -> Option<Shortfall> {
+    let replicas = Route { placement, slot, zone: ctx.zone() }.replicas();
+    let need = replicas.need(Level::Quorum).expect("every set of replicas has a majority");
+    shortfall(&[Demand { knob: Knob::R, need }], |_| replicas.mask(&counts))
+}
+
+/// Returns the end of the range of slots that a page starting at slot `from` can cover, and the usable replicas of
+/// these slots. Silent replicas are included, because one late reply is enough for a node to count as silent.
 fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, BTreeSet<NodeId>), Rejection> {
     let mut nodes = BTreeSet::new();
-    for slot in (from.0..SLOTS).map(Slot) {
-        let replicas = placement.replicas(slot);
-        let usable: Vec<NodeId> = replicas.iter().copied().filter(|&node| ctx.responds(node)).collect();
-        let needed = replicas.len() / 2 + 1;
-        if usable.len() < needed {
+    for slot in runs(placement, from, Slot(SLOTS)) {
+        if let Some(short) = lacks_majority(placement, slot, |node| ctx.usable(node), ctx) {
             // The keys in the slots before this slot can still be listed.
-            return match nodes.is_empty() {
-                false => Ok((slot, nodes)),
-                true => Err(Rejection::Unavailable {
-                    knob: Knob::R,
-                    usable: usable.len() as u8,
-                    needed: needed as u8,
-                }),
-            };
+            return if nodes.is_empty() { Err(Rejection::unavailable(short)) } else { Ok((slot, nodes)) };
         }
+        let usable: Vec<NodeId> =
+            placement.replicas(slot).iter().copied().filter(|&node| ctx.usable(node)).collect();
         let more = usable.iter().filter(|node| !nodes.contains(*node)).count();
         if !nodes.is_empty() && nodes.len() + more > NODES_MAX {
             return Ok((slot, nodes));
