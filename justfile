@@ -67,6 +67,11 @@ bench-sim part="" number="":
 bench-ops part="" number="":
     cargo bench --bench operations -- {{part}} {{number}}
 
+# Measure restarts, transfers or clean stops with real processes (`restart`, `join` or `stop`).
+bench-lifecycle part number="":
+    cargo build --release --bin kvnode
+    benches/lifecycle.py {{part}} {{number}}
+
 # If `ten` is 10000, todc-utils takes minutes to check the history of ten clients on one key.
 # Compare the linearizability checker with the todc-utils crate. The two checkers run alternately.
 bench-lin rounds="3" ten="1000":

@@ -40,10 +40,12 @@ pub enum FileKind {
     Reserve,
     /// The layouts of the cluster, and the node's vote on the next layout. The file number is always 0.
     Layout,
+    /// The Merkle trees of a node that has stopped cleanly. The file number is always 0.
+    Trees,
 }
 
 impl FileKind {
-    pub const ALL: [FileKind; 8] = [
+    pub const ALL: [FileKind; 9] = [
         FileKind::Identity,
         FileKind::Current,
         FileKind::Manifest,
@@ -52,6 +54,7 @@ impl FileKind {
         FileKind::Temp,
         FileKind::Reserve,
         FileKind::Layout,
+        FileKind::Trees,
     ];
 
     /// Returns the part of the file name before the hyphen.
@@ -65,6 +68,7 @@ impl FileKind {
             FileKind::Temp => "temp",
             FileKind::Reserve => "reserve",
             FileKind::Layout => "layout",
+            FileKind::Trees => "trees",
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `kvnode`: the command line of a real node.
 
 mod bench;
+mod cluster;
 mod settings;
 
 use std::io::IsTerminal;
@@ -18,13 +19,13 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::cli::BAD_INPUT;
 use crate::cli::kvnode::bench::Bench;
+use crate::cli::kvnode::cluster::Cluster;
 use crate::cli::kvnode::settings::{Given, Question, Settings, host};
 use crate::real::config;
 use crate::real::host::{serve, signal};
 use crate::real::peers::secret::Secret;
 use crate::real::tools::backup;
 use crate::real::tools::bench as load;
-use crate::real::tools::cluster::{self, Task};
 use crate::real::tools::data;
 use crate::real::tools::dev::{self, Plan};
 use crate::real::tools::remote::Tls;
@@ -101,54 +102,6 @@ struct Dev {
     /// The first client port; peer ports are 1000 higher, and HTTP ports 2000 [default: any free ports].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=63_000))]
     base_port: Option<u16>,
-}
-
-#[derive(Debug, Args)]
-struct Cluster {
-    /// The host and the client port of any node in the cluster.
-    #[arg(long, global = true, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
-    node: String,
-    #[command(flatten)]
-    tls: Tls,
-    /// Print JSON instead of text.
-    #[arg(long, global = true)]
-    json: bool,
-    #[command(subcommand)]
-    change: Change,
-}
-
-#[derive(Debug, Subcommand)]
-enum Change {
-    /// List the nodes, their state and their share of the data.
-    Status,
-    /// Make a node a member. Only needed with `join = "manual"`, or for a node that was removed.
-    Add(Subject),
-    /// Remove a member. Its data moves to the other members.
-    Remove {
-        #[command(flatten)]
-        subject: Subject,
-        /// Remove the member even if it is down and has data that no other member has. This data is lost.
-        #[arg(long)]
-        force: bool,
-    },
-    /// Change the number of replicas of each key.
-    Replicas {
-        /// The new number of replicas, from 1 to 7.
-        n: u8,
-        /// Show what would move, without changing anything.
-        #[arg(long)]
-        plan: bool,
-    },
-}
-
-#[derive(Debug, Args)]
-struct Subject {
-    /// The identifier or the address of the node, as `status` prints it.
-    #[arg(value_name = "NODE")]
-    name: String,
-    /// Show what would move, without changing anything.
-    #[arg(long)]
-    plan: bool,
 }
 
 #[derive(Debug, Args)]
@@ -243,7 +196,7 @@ pub fn main() -> ExitCode {
             let Dev { nodes, data, base_port } = typed;
             finish(dev::run(&Plan { nodes, data, base_port }))
         }
-        Command::Cluster(typed) => change(&typed),
+        Command::Cluster(typed) => print(typed.run()),
         Command::Bench(typed) => print(typed.plan().and_then(|plan| load::run(&plan, typed.json))),
         Command::Top(Top { node, tls, once, json }) => {
             let show = match () {
@@ -278,20 +231,6 @@ fn serve(typed: Serve) -> ExitCode {
 fn refuse(report: &str) -> ExitCode {
     eprintln!("{report}");
     ExitCode::from(BAD_INPUT)
-}
-
-fn change(typed: &Cluster) -> ExitCode {
-    let task = |plan, change| if plan { Task::Plan(change) } else { Task::Change(change) };
-    let task = match &typed.change {
-        Change::Status => Task::Status,
-        Change::Add(subject) => task(subject.plan, format!("ADD {}", subject.name)),
-        Change::Remove { subject, force } => {
-            let force = if *force { " FORCE" } else { "" };
-            task(subject.plan, format!("REMOVE {}{force}", subject.name))
-        }
-        Change::Replicas { n, plan } => task(*plan, format!("REPLICAS {n}")),
-    };
-    print(typed.tls.remote(&typed.node).and_then(|node| cluster::run(&node, &task, typed.json)))
 }
 
 /// Prints the result of a command, or its error.

@@ -8,6 +8,7 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::{Address, Generation, NodeId, Zone};
 use crate::base::limits::CAPACITY_MAX;
 use crate::member::keepers::TARGETS_MAX;
+use crate::member::load::Load;
 use crate::ring::layout::LayoutId;
 
 /// The maximum number of members that one message can describe in addition to its sender. This bounds the cost of
@@ -58,9 +59,49 @@ pub struct News {
 pub struct Standing {
     /// The ID of the newest layout under which the node has all the data of its slots on its disk.
     pub whole: LayoutId,
-    /// Whether the node wants to become a member.
-    pub joins: bool,
+    pub join: Join,
+    /// Whether the node has left the cluster and still has its data. It must not join again with this data, because the
+    /// cluster may have forgotten that some of the keys were deleted in the meantime.
+    pub has_old_data: bool,
     pub sweep: SweepProgress,
+    pub load: Load,
+    /// The size of the node's tables and log, in units of 1,024 bytes.
+    pub stored_kib: u64,
+    /// The progress of the transfer to the node; `None` if the node lacks no slots.
+    pub transfer: Option<TransferProgress>,
+    /// The bytes per second of the latest large transfer to the node; zero if there was none.
+    pub pace: u64,
+}
+
+/// The condition under which a node becomes a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum Join {
+    /// When an operator adds the node.
+    #[default]
+    Manual,
+    /// At once.
+    Auto,
+    /// For as long as the [load](crate::member::load) calls for more members.
+    Spare,
+}
+
+impl Join {
+    pub const ALL: [Join; 3] = [Join::Auto, Join::Manual, Join::Spare];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Join::Auto => "auto",
+            Join::Manual => "manual",
+            Join::Spare => "spare",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct TransferProgress {
+    pub percent: u8,
+    /// The remaining time at the pace so far; `None` until the transfer has made progress.
+    pub seconds_left: Option<u32>,
 }
 
 /// The progress of a node in the [sweeps](crate::node::repair::tombstones) of its cluster. Each field contains the

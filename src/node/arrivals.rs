@@ -61,6 +61,11 @@ impl Arrivals {
         Arrival::New
     }
 
+    /// Returns whether the outcome of any forward is still unknown.
+    pub fn has_open(&self) -> bool {
+        self.0.values().any(|received| received.latest.values().any(Option::is_none))
+    }
+
     /// Records the outcome of a forward.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
         if let Some(slot) = self.0.get_mut(&node).and_then(|received| received.latest.get_mut(&op)) {

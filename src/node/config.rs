@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::base::id::{Address, ClusterId, NodeId, Zone};
 use crate::base::limits::{CAPACITY_MAX, N_MAX, NAME_MAX, PREFIXES_MAX, VALUE_DEFAULT_MAX, VALUE_MAX};
 use crate::base::time::Duration;
-use crate::member::gossip::GossipLimits;
+use crate::member::gossip::{GossipLimits, Join};
 pub use crate::node::consistency::ConfigError;
 use crate::node::consistency::Consistency;
 use crate::node::limits::{self, Limits};
@@ -39,8 +39,12 @@ pub struct Config {
     pub seeds: Vec<Address>,
     /// The number of nodes, including the founder, that must be up before the founder creates the cluster.
     pub founders: u16,
-    /// Whether the node joins the cluster without an order from an operator, and proposes automatic layout changes.
-    pub joins_itself: bool,
+    /// When the node becomes a member. With [`Join::Manual`], it also proposes no automatic layout changes.
+    pub join: Join,
+    /// The time for which the load must be high before the cluster wants more members.
+    pub grow_after: Duration,
+    /// The time for which the load must be low before the cluster wants one member fewer.
+    pub shrink_after: Duration,
     /// The number of replicas of each key.
     pub n: u8,
     /// The prefixes of strong keys. If this node founds the cluster, its setting applies to the whole cluster for good.
@@ -87,7 +91,9 @@ impl Config {
             address,
             clients: None,
             founders: 1,
-            joins_itself: true,
+            join: Join::Auto,
+            grow_after: Duration::from_secs(120),
+            shrink_after: Duration::from_secs(900),
             n: 3,
             strong: StrongPrefixes::default(),
             consistency: Consistency::default(),

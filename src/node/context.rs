@@ -6,7 +6,7 @@
 
 use alloc::collections::VecDeque;
 
-use crate::base::id::{NodeId, OpId, Zone};
+use crate::base::id::{Generation, NodeId, OpId, Zone};
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant, Now};
 use crate::causal::clock::Clock;
@@ -148,6 +148,14 @@ impl Context<'_> {
         let retry = self.retry_silent();
         if self.usable(node) {
             self.responses.closed(node, self.view.generation(node), self.now.mono, retry);
+        }
+    }
+
+    /// Records that the generation `life` of `node` is about to stop.
+    pub fn note_stopping(&mut self, node: NodeId, life: Generation) {
+        let retry = self.retry_silent();
+        if self.view.generation(node) == Some(life) {
+            self.responses.stopping(node, life, self.now.mono, retry);
         }
     }
 

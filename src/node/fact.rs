@@ -323,4 +323,16 @@ facts! {
     ReadRetried = "read_retried",
     /// The filter of a table was damaged, so every read had to search the table itself.
     FilterLost = "filter_lost",
+    /// A node started with the Merkle trees that it had saved when it stopped.
+    TreesLoaded = "trees_loaded",
+    /// A node finished computing its Merkle trees while it was already serving requests.
+    TreesCounted = "trees_counted",
+    /// A transfer began to pause longer between its pages, because clients or the disk had slowed down.
+    TransferSlowed = "transfer_slowed",
+    /// An operator forced a new layout without a majority of the members.
+    LayoutForced = "layout_forced",
+    /// A spare became a member.
+    SpareJoined = "spare_joined",
+    /// A member became a spare again.
+    SpareReleased = "spare_released",
 }

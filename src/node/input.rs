@@ -3,6 +3,7 @@
 use crate::base::id::{ClientTag, NodeId};
 use crate::base::time::Now;
 use crate::disk::{Disk, DiskError};
+use crate::member::load::Usage;
 use crate::node::cluster::plan::Orders;
 use crate::node::message::Message;
 use crate::node::outbox::Outbox;
@@ -30,6 +31,8 @@ pub enum Input {
     List { tag: ClientTag, from: Place, max: u16 },
     /// An operator's orders to change the cluster.
     Order(Orders),
+    /// The driver is about to close the node. The node continues to work, but asks its peers to use other nodes.
+    Stopping,
     /// A sync that the node requested through the outbox has ended.
     Synced { ticket: SyncTicket, result: Result<(), DiskError> },
     /// A job that the node requested through the outbox has ended.
@@ -44,11 +47,12 @@ pub struct Env<'a> {
     /// A placement that another node in the same process has computed. If this node has the same layouts, it reuses
     /// that placement to save time and memory. This does not affect the results.
     pub placement: Option<&'a Placement>,
+    pub usage: Usage,
 }
 
 impl<'a> Env<'a> {
     pub fn new(now: Now, disk: &'a mut dyn Disk, out: &'a mut Outbox) -> Env<'a> {
-        Env { now, disk, out, placement: None }
+        Env { now, disk, out, placement: None, usage: Usage::default() }
     }
 
     /// Returns the placement under the layouts of a valid history; `None` if those layouts cannot be in force at the

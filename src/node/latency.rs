@@ -93,6 +93,8 @@ pub struct Foreground {
     is_busy: bool,
     /// Whether a request has timed out since the last call to [`Foreground::suffer`].
     timed_out: bool,
+    /// Whether this node has sent or received a page of a transfer in this round.
+    has_transferred: bool,
 }
 
 /// The factor by which latencies must exceed those in quiet times before clients are considered to suffer.
@@ -119,6 +121,13 @@ impl Foreground {
         core::mem::take(&mut self.timed_out) | self.is_strained()
     }
 
+    /// Records that this node has sent or received a page of a transfer. Returns whether client requests are now much
+    /// slower than in quiet times.
+    pub fn note_transfer(&mut self) -> bool {
+        (self.is_busy, self.has_transferred) = (true, true);
+        self.is_strained()
+    }
+
     fn is_strained(&self) -> bool {
         let (Some(quiet), Some(recent)) =
             (self.quiet.within_all_but(OUTLIERS), self.recent.within_all_but(OUTLIERS))
@@ -131,7 +140,7 @@ impl Foreground {
     /// Begins a round. `is_busy` must be true if background work is in progress during the round.
     pub fn begin_round(&mut self, is_busy: bool) {
         self.recent = Latencies::default();
-        self.is_busy = is_busy;
+        self.is_busy = is_busy | core::mem::take(&mut self.has_transferred);
     }
 }
 

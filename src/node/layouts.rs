@@ -2,10 +2,12 @@
 
 use crate::base::id::NodeId;
 use crate::disk::DiskError;
+use crate::member::gossip::Standing;
 use crate::node::cluster::decide::Messages;
 use crate::node::cluster::decision::Decision;
 use crate::node::cluster::{Adopted, Cluster};
 use crate::node::context::Shared;
+use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
@@ -64,7 +66,18 @@ pub fn look_after(
     env: &mut Env,
 ) -> Result<bool, DiskError> {
     let is_whole = at.replica.is_whole(&shared.context(cluster.view(), cluster.placement(), env));
-    let is_news = cluster.publish(is_whole, at.repair.sweep.progress(), &shared.config);
+    let (before, store) = (cluster.view().own_standing(), &at.replica.store);
+    let standing = Standing {
+        whole: if is_whole { cluster.layout() } else { before.whole },
+        has_old_data: cluster.has_left()
+            && store.exact_forest().is_none_or(|forest| forest.slots().next().is_some()),
+        sweep: at.repair.sweep.progress(),
+        stored_kib: store.engine.size() >> 10,
+        transfer: at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole),
+        pace: at.repair.rebuild.pace,
+        ..before
+    };
+    let is_news = cluster.publish(standing, &shared.config);
     let Shared { identity, config, rng, .. } = shared;
     if let Some(history) = cluster.found(identity, config, rng, env).or(cluster.settled()) {
         adopt(&history, shared, cluster, at, env)?;
@@ -117,9 +130,14 @@ pub fn remove_surplus(
 pub fn propose(
     shared: &mut Shared,
     cluster: &mut Cluster,
-    _: &mut Mechanisms,
+    at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
+    if let Some(history) = cluster.take_forced(shared.identity.node) {
+        env.out.facts.push(Fact::LayoutForced);
+        adopt(&history, shared, cluster, at, env)?;
+    }
+    cluster.weigh_load(shared.identity.node, &shared.config, env);
     let is_silent = |node, life| shared.responses.is_silent(node, life, env.now.mono);
     let messages = cluster.propose(&shared.identity, &shared.config, &is_silent);
     send(messages, shared, cluster, env);

@@ -11,6 +11,7 @@ use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::replica::Replica;
 use crate::node::replica::numbering::OwnLoss;
+use crate::node::replica::saved_trees::SavedTrees;
 use crate::storage::{self, Position};
 
 /// Begins a new life with a generation above `known`, because this node's disk may lack writes that the node has
@@ -127,5 +128,7 @@ pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
     if replica.numbering.loss().is_some() {
         return Err(DiskError::Full);
     }
-    replica.close(env.disk)
+    replica.close(env.disk)?;
+    SavedTrees::save(&replica.store, &shared.identity, env.disk);
+    Ok(())
 }

@@ -7,6 +7,7 @@ use crate::repair::exchange::COMPARED_SLOTS_MAX;
 use crate::repair::hint::WINDOW_MAX;
 use crate::repair::page::KEYS_MAX;
 use crate::repair::refetch::{PAGE_ENTRIES_MAX, UNKNOWN_MAX};
+use crate::repair::wanted::ROOTS_MAX;
 use crate::storage;
 
 chosen_limits! {
@@ -48,10 +49,15 @@ chosen_limits! {
     /// Entries that one round adds back to the Merkle trees after the repair of a table. Each 4 KiB of a value counts
     /// as one more entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;
+    /// Entries whose Merkle trees a node computes after a crash, before it serves requests.
+    counted_at_start: usize = 16_384, 0 to 1 << 20;
+    /// Entries in each of the steps that compute the remaining trees.
+    counted_at_once: usize = 256, 1 to 1 << 16;
+    /// Slots whose Merkle roots are compared in one request of a transfer.
+    transfer_roots: usize = ROOTS_MAX, 4 to ROOTS_MAX;
     /// Bytes after which a page of refetched data ends. A replica refetches data that it has lost.
     refetch_bytes: usize = 256 << 10, 1 to 256 << 10;
-    /// Stored entries that a page of refetched data covers, including entries that the requesting node does not
-    /// replicate.
+    /// Entries on a page of refetched data.
     refetch_entries: usize = PAGE_ENTRIES_MAX, 1 to PAGE_ENTRIES_MAX;
     /// Registers whose last state a node keeps in memory, so that the next change to each of them needs only one round
     /// trip.

@@ -56,6 +56,16 @@ impl<'a> Look<'a> {
         self.is_usable(node) && !self.shared.responses.is_silent(node, life, now)
     }
 
+    /// Returns whether a peer is waiting for the outcome of a write that it has forwarded to this node.
+    pub fn owes_outcomes(self) -> bool {
+        self.shared.arrivals.has_open()
+    }
+
+    /// Returns whether the node is still computing its Merkle trees after a crash.
+    pub fn is_counting(self) -> bool {
+        self.at.replica.store.is_counting()
+    }
+
     /// Returns the number of hints that this node keeps for other nodes.
     pub fn hints(self) -> u64 {
         self.at.hints.len() as u64

@@ -2,7 +2,7 @@
 
 use alloc::boxed::Box;
 
-use crate::base::id::{ClientTag, OpId};
+use crate::base::id::{ClientTag, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::disk::DiskError;
 use crate::node::context::Context;
@@ -11,12 +11,14 @@ use crate::node::coordinate::answer::Asker;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
+use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::repair::surplus::Surplus;
 use crate::node::repair::{Repair, misfits};
 use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
+use crate::node::timer::Timer;
 use crate::node::wire::Sender;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
@@ -91,17 +93,42 @@ impl Mechanisms {
             Message::Registered { op, answer } => {
                 coordinator.registers.on_answer(op, from, *answer, replica, ctx);
             }
-            Message::List { op, range } => {
-                let page = names::read(&range, replica, ctx);
-                let page = page.map(|page| page.merge(hints.list(&range, replica, ctx), range.max.into()));
-                ctx.send(from, Message::Listed { op, page: page.map(Box::new) });
-            }
+            Message::List { op, range } => self.on_list(from, op, &range, ctx),
             Message::Listed { op, page } => {
                 coordinator.listings.on_listed(op, from, page.map(|page| *page), ctx);
             }
+            Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(from, *exchange, replica, ctx),
             Message::Gossip(_) | Message::LayoutWanted | Message::Layouts(_) | Message::Decision(_) => {
                 debug_assert!(false, "messages for the cluster must not reach the mechanisms");
+            }
+        }
+    }
+
+    fn on_list(&mut self, from: NodeId, op: OpId, range: &ListRange, ctx: &mut Context) {
+        let page = names::read(range, &mut self.replica, ctx);
+        let page =
+            page.map(|page| page.merge(self.hints.list(range, &mut self.replica, ctx), range.max.into()));
+        ctx.send(from, Message::Listed { op, page: page.map(Box::new) });
+    }
+
+    /// Handles a timer that concerns only the mechanisms.
+    pub fn on_timer(&mut self, timer: Timer, ctx: &mut Context) {
+        match timer {
+            Timer::Handoff => self.hand_off(ctx),
+            Timer::Scrub => self.replica.store.engine.scrub(),
+            Timer::Jobs => self.replica.store.engine.pause_jobs(false),
+            Timer::Count => {
+                for range in self.repair.recount.count(&mut self.replica, ctx) {
+                    self.hints.find(&range, &mut self.replica, ctx);
+                }
+            }
+            Timer::Transfer => self.repair.rebuild.ask(&self.replica, ctx),
+            Timer::Op(op) => self.expire(op, ctx),
+            Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
+            Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
+            Timer::Gossip | Timer::Layout | Timer::Exchange => {
+                debug_assert!(false, "timers that concern the cluster must not reach the mechanisms");
             }
         }
     }
@@ -113,7 +140,7 @@ impl Mechanisms {
     }
 
     /// Sends hints to their targets, and deletes keys that have expired.
-    pub fn hand_off(&mut self, ctx: &mut Context) {
+    fn hand_off(&mut self, ctx: &mut Context) {
         self.hints.round(&mut self.replica, ctx);
         for (op, read) in self.expiry.round(&mut self.replica, ctx) {
             self.act_alone(op, read, ctx);
@@ -164,14 +191,8 @@ impl Mechanisms {
         repair.rebuild.round(replica, ctx);
     }
 
-    /// Handles an operation that has waited longer than usual for other nodes: asks these nodes again, or continues
-    /// without them.
-    pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
-        self.coordinator.hurry(op, &mut self.replica, ctx);
-    }
-
     /// Handles an operation that has reached its deadline.
-    pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
+    fn expire(&mut self, op: OpId, ctx: &mut Context) {
         if self.hints.began(op) {
             self.hints.expire(op, ctx);
         } else {
@@ -221,7 +242,7 @@ impl Mechanisms {
 mod tests {
     use super::*;
     use crate::base::bytes::Bytes;
-    use crate::base::id::{Generation, NodeId, Slot};
+    use crate::base::id::{Generation, Slot};
     use crate::node::repair::tombstones::Sweep;
     use crate::node::testing::Bench;
     use crate::ring::layout::{Layout, LayoutId};

@@ -113,6 +113,8 @@ pub enum Message {
         op: OpId,
         page: Option<Box<KeyPage>>,
     },
+    /// "I am about to stop: forward no more writes to me."
+    Stopping,
 }
 
 /// The data that one node has for a key.
@@ -190,6 +192,7 @@ impl Message {
                 beside.as_ref().is_none_or(|beside| beside.is_valid())
             }
             Message::LayoutWanted
+            | Message::Stopping
             | Message::Fetched { held: Held::Digest(_) | Held::Refused, .. }
             | Message::Forwarded { .. } => true,
         }

@@ -24,6 +24,7 @@ use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
 use crate::node::replica::numbering::Numbering;
+use crate::node::replica::saved_trees::SavedTrees;
 use crate::node::replica::store::Store;
 use crate::node::responses::Responses;
 use crate::node::timer::{Timer, Timers};
@@ -38,12 +39,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         let is_damage = matches!(error, IdentityError::Damaged | IdentityError::Missing);
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
     })?;
-    let (engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
-        let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
-        env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
-        OpenError::Storage(error)
-    })?;
-    let mut store = Store::new(engine, env.disk)?;
+    let (mut store, recovery) = open_store(&config, &identity, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
     let cluster = Cluster::open(&config, &identity, &mut store, env);
     let completeness = Completeness::open(&identity, cluster.layout(), &mut store, env.disk);
@@ -68,6 +64,9 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         // The node gossips at once, so that the other members can confirm that its disk is not an old copy.
         timers.replace(env.now.mono, Timer::Gossip);
     }
+    if at.replica.store.is_counting() {
+        timers.set(env.now.mono, Timer::Count);
+    }
     let mut shared = Shared {
         timers,
         config,
@@ -89,6 +88,18 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         dropped.map_err(|_| OpenError::Disk(DiskError::Full))?;
     }
     Ok((shared, cluster, at))
+}
+
+fn open_store(config: &Config, identity: &Identity, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
+    let saved = SavedTrees::read(env.disk);
+    let (engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
+        let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
+        env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
+        OpenError::Storage(error)
+    })?;
+    let forest = saved.and_then(|saved| saved.of(&engine, identity));
+    env.out.facts.extend(forest.is_some().then_some(Fact::TreesLoaded));
+    Ok((Store::new(engine, forest, config.limits.counted_at_start, env.disk)?, recovery))
 }
 
 /// Returns facts that describe what recovery found on the disk.

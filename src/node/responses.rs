@@ -63,6 +63,8 @@ struct Silence {
     since: Instant,
     /// The time until which requests pass over the node.
     retry: Instant,
+    /// Whether the generation has announced its end, so that its last responses do not end the silence.
+    is_stopping: bool,
 }
 
 impl Default for Responses {
@@ -88,7 +90,7 @@ impl Responses {
     /// earlier generation.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
-        if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life)) {
+        if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life) && !silence.is_stopping) {
             self.silent.remove(&node);
         }
     }
@@ -140,7 +142,7 @@ impl Responses {
         since: Instant,
         retry: Instant,
     ) -> Instant {
-        let new = Silence { life, since, retry };
+        let new = Silence { life, since, retry, is_stopping: false };
         let silence = self.silent.entry(node).or_insert(new);
         if silence.life != life {
             *silence = new;
@@ -152,6 +154,11 @@ impl Responses {
     /// Records that the process of `node` has probably ended. Requests pass over the node until `retry`.
     pub fn closed(&mut self, node: NodeId, life: Option<Generation>, now: Instant, retry: Instant) {
         self.note_silence(node, life, now, retry);
+    }
+
+    /// Records that the generation `life` of `node` is about to stop.
+    pub fn stopping(&mut self, node: NodeId, life: Generation, now: Instant, retry: Instant) {
+        self.silent.insert(node, Silence { life: Some(life), since: now, retry, is_stopping: true });
     }
 
     /// Returns whether requests pass over the generation `life` of `node`.

@@ -67,6 +67,7 @@ impl Node {
             Input::PeerClosed { node } => self.act(env, |_, ctx| ctx.note_closed(node)),
             Input::Client { tag, request } => self.act(env, |at, ctx| at.begin(tag, request, ctx)),
             Input::List { tag, from, max } => self.act(env, |at, ctx| at.list(tag, from, max, ctx)),
+            Input::Stopping => self.cluster.announce_stop(self.shared.identity.node, env.out),
             Input::Order(orders) => self.cluster.order(orders),
             Input::Synced { ticket, result } => {
                 self.act(env, |at, ctx| at.replica.synced(ticket, result, ctx))?;
@@ -182,12 +183,7 @@ impl Node {
                 self.act(env, Mechanisms::repair);
                 self.follow(env, layouts::remove_surplus);
             }
-            Timer::Handoff => self.act(env, Mechanisms::hand_off),
-            Timer::Scrub => self.at.replica.store.engine.scrub(),
-            Timer::Jobs => self.at.replica.store.engine.pause_jobs(false),
-            Timer::Op(op) => self.act(env, |at, ctx| at.expire(op, ctx)),
-            Timer::Late(op) => self.act(env, |at, ctx| at.hurry(op, ctx)),
-            Timer::Whole(op) => self.act(env, |at, ctx| at.coordinator.reads.ask_another(op, ctx)),
+            _ => self.act(env, |at, ctx| at.on_timer(timer, ctx)),
         }
         self.shared.timers.repeat(timer, &self.shared.config, env.now.mono);
     }

@@ -4,7 +4,11 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Address, Generation, NodeId, Slot, Zone};
+use crate::base::time::{Duration, Instant};
+use crate::member::gossip::Standing;
+use crate::member::load::Load;
 use crate::node::cluster::plan::{self, Orders};
+use crate::node::cluster::{force, scaling};
 use crate::node::look::Look;
 use crate::ring::layout::{Layout, LayoutError};
 
@@ -27,6 +31,10 @@ pub struct Status {
     /// Whether the node has lost its disk, or may have lost it. Such a node serves no reads of a slot until the other
     /// replicas have sent the slot's data.
     pub rebuilding: bool,
+    /// The number of members that the cluster should have for its load; zero while the cluster is forming.
+    pub nodes_wanted: usize,
+    /// The mean load of the members.
+    pub load: Load,
 }
 
 /// The state of one node, as seen by the node that reports the status.
@@ -44,6 +52,10 @@ pub struct MemberStatus {
     pub is_fetching: bool,
     /// Whether the node has left the cluster, but other nodes still need its data.
     pub is_awaited: bool,
+    /// What the node has published about itself.
+    pub standing: Standing,
+    /// The number of hints that the reporting node keeps for the node.
+    pub hints: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,6 +81,8 @@ impl Look<'_> {
     pub fn status(self) -> Status {
         let Look { shared, cluster, at } = self;
         let (owned, slots_short) = self.count_slots();
+        let hints: BTreeMap<NodeId, u64> =
+            at.hints.kept().map(|kept| (kept.target, kept.hints as u64)).collect();
         let members = cluster.view().members().into_iter().map(|(card, up)| MemberStatus {
             node: card.node,
             address: card.address.clone(),
@@ -87,6 +101,8 @@ impl Look<'_> {
                 placement.slots_to_fetch(card.node) > 0 && !is_done
             }),
             is_awaited: self.placement().is_some_and(|placement| plan::is_awaited(card.node, placement)),
+            standing: cluster.view().standing(card.node),
+            hints: hints.get(&card.node).copied().unwrap_or(0),
         });
         Status {
             node: shared.identity.node,
@@ -102,6 +118,8 @@ impl Look<'_> {
             open_ops: (at.coordinator.len() + at.hints.open_ops()) as u64,
             damaged_tables: at.replica.store.engine.damaged_tables(),
             rebuilding: !self.is_complete(),
+            nodes_wanted: cluster.nodes_wanted(),
+            load: self.mean_load(),
         }
     }
 
@@ -123,14 +141,43 @@ impl Look<'_> {
         (owned, short)
     }
 
+    fn mean_load(self) -> Load {
+        let Some(placement) = self.placement() else { return Load::default() };
+        let total = scaling::cluster_load(self.shared.identity.node, placement, self.cluster.view());
+        Load { busy: (total.busy / total.members) as u8, fill: (total.fill / total.members) as u8 }
+    }
+
+    /// Returns the age of the last complete comparison with all other replicas; `None` if there has been none since the
+    /// node started or the layout changed.
+    pub fn repair_age(self, now: Instant) -> Option<Duration> {
+        let since = self.at.repair.agreement.since(self.shared.identity.node, self.placement()?, now)?;
+        Some(now.since(since))
+    }
+
+    /// Returns the nodes that have to return or be given up before the members can decide on a layout.
+    pub fn missing_majority(self) -> Vec<NodeId> {
+        let (me, view) = (self.shared.identity.node, self.cluster.view());
+        self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
+    }
+
     /// Returns whether this node expects `node` to respond.
     pub fn is_usable(self, node: NodeId) -> bool {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
+    /// Returns the orders that undo the change in progress; `None` if there is nothing to undo.
+    pub fn abort(self) -> Option<Orders> {
+        let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));
+        (orders != Orders::default()).then_some(orders)
+    }
+
     /// Returns the layout that an operator's orders would create; `None` if the orders would change nothing now.
     pub fn after_orders(self, orders: &Orders) -> Option<Result<Layout, LayoutError>> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
+        if !orders.gone.is_empty() {
+            let forced = force::without(&orders.gone, me, self.placement()?.history(), view)?;
+            return Some(Ok(forced.newest().clone()));
+        }
         plan::next(me, self.placement()?, orders, false, view, &|_, _| true)
     }
 }

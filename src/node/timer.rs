@@ -22,6 +22,10 @@ pub enum Timer {
     Scrub,
     /// Retry flushes and compactions.
     Jobs,
+    /// Compute more of the Merkle trees that are missing after a crash.
+    Count,
+    /// Request the next page of a transfer.
+    Transfer,
     /// An operation has timed out.
     Op(OpId),
     /// An operation has waited longer than usual for other nodes.
@@ -53,7 +57,13 @@ impl Timers {
             Timer::Gossip | Timer::Handoff => config.gossip_every,
             Timer::Exchange => config.exchange_every,
             Timer::Scrub => config.scrub_every,
-            Timer::Layout | Timer::Jobs | Timer::Op(_) | Timer::Late(_) | Timer::Whole(_) => return,
+            Timer::Layout
+            | Timer::Jobs
+            | Timer::Count
+            | Timer::Transfer
+            | Timer::Op(_)
+            | Timer::Late(_)
+            | Timer::Whole(_) => return,
         };
         self.set(now + every, timer);
     }

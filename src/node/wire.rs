@@ -34,7 +34,7 @@ use crate::ring::layout::LayoutId;
 /// The number of bytes before the message.
 pub const HEADER: usize = 48;
 const MAGIC: [u8; 2] = *b"kv";
-const VERSION: u8 = 14;
+const VERSION: u8 = 15;
 const SUM_AT: usize = 40;
 
 /// The sender of a frame.
@@ -184,12 +184,12 @@ mod tests {
         assert_eq!(
             text,
             concat!(
-                "370000006b760e00",
+                "370000006b760f00",
                 "0700000000000000",
                 "0300000000000000",
                 "0800000005000000",
                 "0600000004000000",
-                "473bc9aff8c033e7",
+                "6eed8ed700ad8da1",
                 "0a09036b657900",
             )
         );

@@ -27,6 +27,7 @@ use crate::base::id::{Address, ClusterId, Zone};
 use crate::base::limits::{N_MAX, VALUE_MAX};
 use crate::base::name::Name;
 use crate::file::{self, Problem};
+use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
 use crate::real::peers::secret::Secrets;
@@ -133,6 +134,8 @@ struct Timing {
     exchange_every: Option<Field>,
     scrub_every: Option<Field>,
     sweep_every: Option<Field>,
+    grow_after: Option<Field>,
+    shrink_after: Option<Field>,
     clock_skew_max: Option<Field>,
 }
 
@@ -163,10 +166,9 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     node.seeds = seeds(&file, overrides, &node.address)?;
     set(&mut node.founders, &file.founders, |field| whole(field, 1..=1000))?;
     node.strong = strong(&file.strong)?;
-    set(&mut node.joins_itself, &file.join, |field| match field.get_ref().as_str() {
-        Some("auto") => Ok(true),
-        Some("manual") => Ok(false),
-        _ => refuse(field, "auto or manual"),
+    set(&mut node.join, &file.join, |field| {
+        let join = Join::ALL.into_iter().find(|join| field.get_ref().as_str() == Some(join.name()));
+        join.map_or_else(|| refuse(field, "auto, manual or spare"), Ok)
     })?;
     replication(&mut node, &file.replication)?;
     limits(&mut node, &file.limits)?;
@@ -323,6 +325,8 @@ fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
     set(&mut node.exchange_every, &file.exchange_every, span)?;
     set(&mut node.scrub_every, &file.scrub_every, span)?;
     set(&mut node.sweep_every, &file.sweep_every, span_or_zero)?;
+    set(&mut node.grow_after, &file.grow_after, span)?;
+    set(&mut node.shrink_after, &file.shrink_after, span)?;
     set(&mut node.clock_skew_max, &file.clock_skew_max, span)
 }
 
@@ -464,7 +468,7 @@ mod tests {
             ("capacity = 0", "0", "a whole number from 1 to 1000"),
             ("advertise = '1.2.3.4'", "'1.2.3.4'", "a host and a port, such as \"node1:7379\""),
             ("zone = 7", "7", "a string of 1 to 256 bytes"),
-            ("join = 'no'", "'no'", "auto or manual"),
+            ("join = 'no'", "'no'", "auto, manual or spare"),
             ("redis.transactions = true", "true", "ordered or refused"),
             ("seeds = ['a:1', 'b']", "'b'", "a host and a port, such as \"node1:7379\""),
             ("seeds = ['a:0']", "'a:0'", "a host and a port, such as \"node1:7379\""),

@@ -23,12 +23,14 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
-use crate::base::id::Slot;
+use crate::base::id::{OpId, Slot};
 use crate::base::limits::{KEY_MAX, SLOTS};
 use crate::base::rng::Stream;
+use crate::causal::dot::SERIES_MAX;
 use crate::repair::merkle::{Forest, GROUPS, LEAVES, slots_of};
 use crate::repair::page::{KEYS_MAX, Page, Span};
 use crate::repair::refetch::{Content, Part};
+use crate::repair::wanted::Wanted;
 use crate::ring::token::slot_of;
 
 /// The maximum number of slots whose leaves a message can list.
@@ -59,6 +61,21 @@ pub enum Exchange {
     Census { layout: u64, series: u32, hashes: Vec<(u8, u64)> },
     /// The response to `Census`: the groups with equal hashes, one bit for each group.
     Agreed { layout: u64, series: u32, groups: u128 },
+    /// Like `Refetch`, but requests only the slots that the sender lacks. `pass` identifies the set of these slots.
+    Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
+    /// One page of the response to `Transfer`.
+    Transferred { layout: u64, page: TransferPage },
+}
+
+/// A page of a transfer, and the state of the replica that sent it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct TransferPage {
+    pub pass: OpId,
+    pub content: Content,
+    /// The series below which tombstones may have been removed, and are thus missing from the page.
+    pub swept: u32,
+    /// Whether the requests of the sender's clients take much longer than before the transfer.
+    pub is_strained: bool,
 }
 
 /// Work that a message requires from the node's storage.
@@ -73,10 +90,14 @@ pub enum Action {
     Send { slot: Slot, keys: Vec<Bytes> },
     /// Send the peer everything that is stored in this part for slots that both nodes own.
     Gather(Part),
-    /// Collect the peer's data for a part that is damaged or missing on this node.
+    /// Collect the peer's data for a part that is damaged on this node.
     Take(Content),
     /// Record that the peer has the same data in these groups.
     Agree { series: u32, groups: u128 },
+    /// Send the peer a page of the slots that it lacks.
+    Supply { pass: OpId, part: Part, wanted: Wanted },
+    /// Store a page of a transfer.
+    Receive(TransferPage),
 }
 
 /// The response to a message: replies to the peer, and work for the node.
@@ -129,6 +150,8 @@ pub fn respond(
         | Exchange::Content { layout: theirs, .. }
         | Exchange::Census { layout: theirs, .. }
         | Exchange::Agreed { layout: theirs, .. }
+        | Exchange::Transfer { layout: theirs, .. }
+        | Exchange::Transferred { layout: theirs, .. }
             if theirs != layout =>
         {
             return Err(Refused::OtherLayout { theirs });
@@ -154,6 +177,10 @@ pub fn respond(
         Exchange::Keys(_) | Exchange::More(_) | Exchange::Want { .. } => {}
         Exchange::Refetch { part, .. } => response.actions.push(Action::Gather(part)),
         Exchange::Content { content, .. } => response.actions.push(Action::Take(content)),
+        Exchange::Transfer { pass, part, wanted, .. } => {
+            response.actions.push(Action::Supply { pass, part, wanted })
+        }
+        Exchange::Transferred { page, .. } => response.actions.push(Action::Receive(page)),
         Exchange::Census { series, hashes, .. } => {
             let equal = hashes.iter().filter(|&&(group, hash)| forest.group(group, shared) == Some(hash));
             let groups = equal.fold(0, |groups, &(group, _)| groups | 1 << group);
@@ -199,6 +226,14 @@ fn leaves_of_differing(
 }
 
 impl Exchange {
+    /// Returns whether the recipient needs its Merkle trees to respond.
+    pub fn needs_trees(&self) -> bool {
+        matches!(
+            self,
+            Exchange::Groups { .. } | Exchange::Slots(_) | Exchange::Leaves(_) | Exchange::Census { .. }
+        )
+    }
+
     /// Returns whether a correct peer could have sent this message. The message must be within all limits, and every
     /// list in it must be strictly ascending. The strict order also limits the length of the lists, and ensures that
     /// no work is done twice.
@@ -228,6 +263,10 @@ impl Exchange {
             Exchange::Refetch { part, .. } => part.is_well_formed(),
             Exchange::Content { content, .. } => content.is_well_formed(),
             Exchange::Agreed { .. } => true,
+            Exchange::Transfer { part, wanted, .. } => {
+                part.is_well_formed() && wanted.is_well_formed(part.from.0)
+            }
+            Exchange::Transferred { page, .. } => page.content.is_well_formed() && page.swept <= SERIES_MAX,
         }
     }
 }

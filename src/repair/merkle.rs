@@ -3,9 +3,8 @@
 //! A tree has two levels: 16 leaves and a root. A leaf is the wrapping sum of the hashes of its entries, so a write
 //! costs one subtraction and one addition, and the order of writes does not matter. (This is an incremental multiset
 //! hash, as in Clarke et al., ASIACRYPT 2003. With 64 bits, it protects against accidental collisions, but not against
-//! attacks.) The roots and the group hashes are computed on demand. The trees are kept in memory and are rebuilt from
-//! storage when the node starts. Callers of [`Forest::update`] must pass the correct `old` digest, because a wrong
-//! digest causes a difference that repair never removes.
+//! attacks.) The roots and the group hashes are computed on demand. Callers of [`Forest::update`] must pass the
+//! correct `old` digest, because a wrong digest causes a difference that repair never removes.
 //!
 //! The trees use about 140 bytes of memory for each non-empty slot, or 2.3 MB if no slot is empty.
 
@@ -13,6 +12,7 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
 use crate::base::checksum::{checksum, mix};
+use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
 
@@ -29,7 +29,7 @@ const ENTRY_SEED: u64 = 0x656e_7472_795f_7631;
 const LEAF_SEED: u64 = 0x6c65_6166_5f5f_7631;
 
 /// The trees of all non-empty slots.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Forest {
     /// The leaves of each non-empty slot. Clones of a node share this map until the next write, so that cloning is
     /// cheap.
@@ -78,6 +78,11 @@ impl Forest {
     /// Returns the non-empty slots, sorted.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.slots.keys().copied()
+    }
+
+    /// Returns the non-empty slots from `first` on, sorted.
+    pub fn slots_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
+        self.slots.range(first..).map(|(&slot, _)| slot)
     }
 
     /// Returns the leaves of a slot. The leaves of an empty slot are all zero.

@@ -7,3 +7,4 @@ pub mod hint;
 pub mod merkle;
 pub mod page;
 pub mod refetch;
+pub mod wanted;

@@ -30,8 +30,7 @@ use crate::base::limits::{KEY_MAX, SLOTS};
 use crate::causal::siblings::Siblings;
 use crate::ring::token::slot_of;
 
-/// The maximum number of stored entries that a page can cover. Entries in slots that the requesting node does not own
-/// also count.
+/// The maximum number of entries on a page.
 pub const PAGE_ENTRIES_MAX: usize = 4096;
 /// The maximum number of damaged parts that a page can list.
 pub const UNKNOWN_MAX: usize = 1024;
@@ -191,6 +190,11 @@ impl Refetch {
         self.open.keys().copied()
     }
 
+    /// Stops waiting for `node`, as if it had sent everything.
+    pub fn give_up(&mut self, node: NodeId) {
+        self.open.remove(&node);
+    }
+
     /// Returns whether `node` has sent all its data in a slot.
     pub fn has_sent(&self, node: NodeId, slot: Slot) -> bool {
         let Some(told) = self.open.get(&node) else { return true };
@@ -251,12 +255,6 @@ impl Refetch {
         let before = found.value_bytes();
         found.merge(siblings);
         self.held = (self.held + new + found.value_bytes()).saturating_sub(before);
-    }
-
-    /// Removes and returns everything received so far, for a caller that does not wait for the rest.
-    pub fn drain(&mut self) -> BTreeMap<Bytes, Siblings> {
-        self.held = 0;
-        core::mem::take(&mut self.found)
     }
 
     /// Returns whether any replica has reported damage of its own.

@@ -12,8 +12,10 @@ use crate::ring::layout::{Layout, LayoutId};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 4;
+/// The version of a forced layout is a multiple of this number, and skips at least this many versions.
+const ERA: u32 = 1000;
 
-/// The layouts in force, oldest first, with consecutive versions.
+/// The layouts in force, oldest first. Their versions are consecutive unless a layout was forced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct History(Vec<Layout>);
 
@@ -27,7 +29,7 @@ impl History {
     /// Returns whether a correct node could have sent this history.
     pub fn is_valid(&self) -> bool {
         let follows = |(one, next): (&Layout, &Layout)| {
-            next.id().is_next_of(one.id()) && next.founding == one.founding && next.strong == one.strong
+            next.version > one.version && next.founding == one.founding && next.strong == one.strong
         };
         (1..=LIVE_MAX).contains(&self.0.len())
             && self.0.iter().all(|layout| layout.validate().is_ok())
@@ -68,6 +70,27 @@ impl History {
         (self.0.len() < LIVE_MAX).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
+    /// Returns the history that results when the member `by` forces `next` without a majority. The new version depends
+    /// on the member, so that one layout prevails if operators force layouts on both sides of a partition.
+    pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
+        let rank = self.newest().nodes().position(|node| node == by)? as u32;
+        next.version = (self.newest().version / ERA + 2 + rank).checked_mul(ERA)?;
+        let mut layouts = self.0.clone();
+        if layouts.len() == LIVE_MAX {
+            // Every write also needed a quorum under the oldest layout, which stays in force.
+            layouts.remove(1);
+        }
+        layouts.push(next);
+        Some(History(layouts))
+    }
+
+    /// Returns whether a forced layout has skipped this version.
+    fn skips(&self, version: u32) -> bool {
+        let mut steps =
+            self.0.iter().zip(self.0.iter().skip(1)).map(|(one, next)| (one.version, next.version));
+        steps.any(|(one, next)| next - one >= ERA && one < version && version < next)
+    }
+
     /// Returns the history that remains once all layouts except the newest have been retired.
     pub fn settled(&self) -> History {
         History::from(self.newest().clone())
@@ -78,7 +101,9 @@ impl History {
     pub fn merged(&self, other: &History) -> Option<History> {
         let (ours, theirs) = (self.0.first()?.version, other.0.first()?.version);
         let newer = if other.newest().version > self.newest().version { other } else { self };
-        let layouts = newer.0.iter().filter(|layout| layout.version >= ours.max(theirs));
+        // Nodes that were declared lost may have moved their data among themselves. That retires no layout here.
+        let oldest = Some(ours.max(theirs)).filter(|&oldest| !newer.skips(oldest)).unwrap_or(0);
+        let layouts = newer.0.iter().filter(|layout| layout.version >= oldest);
         let merged = History(layouts.cloned().collect());
         (!merged.0.is_empty() && merged != *self).then_some(merged)
     }
@@ -116,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn a_history_is_bounded_and_has_no_gaps() {
+    fn a_history_is_bounded_and_ascending() {
         assert!(history(3..=6).is_valid() && !history(3..=7).is_valid());
         assert!(!History(Vec::new()).is_valid());
-        assert!(!History([layout(1, 3), layout(3, 3)].into()).is_valid());
+        assert!(!History([layout(3, 3), layout(3, 3)].into()).is_valid());
         assert_eq!(history(1..=4).followed_by(layout(5, 3)), None);
         assert_eq!(history(2..=2).followed_by(layout(3, 3)), Some(history(2..=3)));
     }
@@ -134,6 +159,15 @@ mod tests {
         assert_eq!(merged(1..=1, 3..=4), Some(history(3..=4)));
         assert_eq!(merged(3..=4, 1..=1), None);
         assert_eq!(merged(2..=2, 2..=2), None);
+    }
+
+    #[test]
+    fn only_versions_before_a_forced_layout_retire_its_predecessors() {
+        let by = layout(1, 3).nodes().next().expect("a member");
+        let forced = history(1..=4).forced(layout(5, 3), by).expect("a member can force a layout");
+        assert!(forced.is_valid());
+        let versions = |own| history(own).merged(&forced).expect("news").versions();
+        assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [(2000, 1), (2000, 3), (2000, 1)]);
     }
 
     #[test]

@@ -19,6 +19,12 @@ impl SlotSet {
         self.0[usize::from(slot.0 / WORD)] |= 1 << (slot.0 % WORD);
     }
 
+    pub fn remove(&mut self, slot: Slot) {
+        if let Some(word) = self.0.get_mut(usize::from(slot.0 / WORD)) {
+            *word &= !(1 << (slot.0 % WORD));
+        }
+    }
+
     pub fn contains(&self, slot: Slot) -> bool {
         self.0.get(usize::from(slot.0 / WORD)).is_some_and(|word| word >> (slot.0 % WORD) & 1 == 1)
     }
@@ -32,7 +38,7 @@ impl SlotSet {
     pub fn retain(&mut self, keep: impl Fn(Slot) -> bool) {
         let removed = (0..SLOTS).map(Slot).filter(|&slot| self.contains(slot) && !keep(slot));
         for slot in removed.collect::<Vec<_>>() {
-            self.0[usize::from(slot.0 / WORD)] &= !(1 << (slot.0 % WORD));
+            self.remove(slot);
         }
     }
 

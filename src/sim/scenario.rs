@@ -35,6 +35,7 @@ use std::vec::Vec;
 
 use crate::base::id::Address;
 use crate::base::time::Duration;
+use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::node::consistency::{Consistency, Durability, Options};
 use crate::quorum::tally::Level;
@@ -168,6 +169,9 @@ impl Scenario {
     /// Returns the minimum number of replicas of a key. The cluster may shrink temporarily, because some nodes may
     /// leave before others join.
     pub fn fewest_replicas(&self) -> u8 {
+        if self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. })) {
+            return 1;
+        }
         let leavers = self.nodes.len() - self.members();
         let members = usize::from(self.nodes[0].founders).saturating_sub(leavers).max(1);
         self.orders_of_n().min().unwrap_or(1).min(u8::try_from(members).unwrap_or(u8::MAX))
@@ -178,6 +182,17 @@ impl Scenario {
         usize::from(self.nodes[0].founders) < self.nodes.len()
             || self.members() < self.nodes.len()
             || self.orders_of_n().count() > 1
+            || self.has_open_membership()
+    }
+
+    /// Returns whether the final members depend on the course of the run: on the load, or on the state that an
+    /// operator's intervention meets.
+    pub fn has_open_membership(&self) -> bool {
+        self.nodes.iter().any(|node| node.join == Join::Spare)
+            || self
+                .faults
+                .iter()
+                .any(|fault| matches!(fault.action, Action::Abort { .. } | Action::Force { .. }))
     }
 
     /// Returns whether every client request needs responses from a majority of the replicas. Stand-ins do not count as

@@ -36,6 +36,7 @@ use std::{format, vec};
 use crate::base::checksum::state_hash;
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
+use crate::member::gossip::Join;
 use crate::node::fact::Fact;
 use crate::node::outbox::Outbox;
 use crate::sim::scenario::Scenario;
@@ -150,8 +151,11 @@ impl World {
             }
         }
         let mut queue = Queue::default();
-        // Nodes that are not founders start later, at the times that the scenario sets.
-        for node in 0..nodes.min(scenario.nodes[0].founders.into()) as u32 {
+        // Nodes that are neither founders nor spares start later, at the times that the scenario sets.
+        let starts = |node: usize| {
+            node < scenario.nodes[0].founders.into() || scenario.nodes[node].join == Join::Spare
+        };
+        for node in (0..nodes as u32).filter(|&node| starts(node as usize)) {
             let after = Stream::new(seed, "host.start", node.into()).between(Duration::ZERO, START_WITHIN);
             queue.schedule(Instant::ZERO + after, Event::Start { node });
         }

@@ -188,6 +188,11 @@ impl Engine {
         &self.config
     }
 
+    /// Returns the size of the tables and the active log, in bytes.
+    pub fn size(&self) -> u64 {
+        self.levels.tables().map(|table| table.size()).sum::<u64>() + self.wal.len()
+    }
+
     /// Returns the position of the last accepted write.
     pub fn appended(&self) -> Position {
         self.wal.appended()

@@ -1,6 +1,7 @@
 //! Tests for sloppy quorums and hinted hand-off.
 
 use kvsim::base::time::Duration;
+use kvsim::member::gossip::Join;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
@@ -295,7 +296,7 @@ fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
 #[test]
 fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     let now = Table::with(6, |config| {
-        (config.exchange_every, config.joins_itself) = (Duration::from_secs(100_000), false);
+        (config.exchange_every, config.join) = (Duration::from_secs(100_000), Join::Manual);
     });
     let more = |node| if node == 6 { 3 } else { 1 };
     let mut later = now.clone();

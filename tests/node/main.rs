@@ -2,6 +2,7 @@
 
 mod boot;
 mod bounds;
+mod changes;
 mod costs;
 mod damage;
 mod hints;
@@ -21,5 +22,7 @@ mod silence;
 mod stand_in;
 mod sweep;
 mod table;
+mod transfer;
+mod trees;
 mod types;
 mod zones;

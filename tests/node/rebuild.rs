@@ -347,8 +347,9 @@ fn a_rebuild_fetches_a_large_replica_page_by_page() {
     table.disks.insert(1, SimDisk::new());
     table.boot(config).expect("it starts");
     table.advance(Duration::from_secs(8));
+    // The data fills six pages, and each of the two replicas then confirms that it has nothing else.
     let pages = table.delivered.iter().filter(|sent| sent.1 == 1 && is_content(&sent.2)).count();
-    assert!(pages >= 2 * 5 && table.count(Fact::RefetchContinued) >= 2 * 4, "{pages}");
+    assert!(pages >= 6 + 2 && table.count(Fact::RefetchContinued) >= 4, "{pages}");
     for number in 0..300 {
         let key = format!("key{number}");
         assert_eq!(table.peek(1, &key), table.peek(2, &key));
@@ -378,5 +379,5 @@ fn a_page_that_was_not_requested_is_ignored() {
 }
 
 fn is_content(message: &Message) -> bool {
-    matches!(message, Message::Exchange(exchange) if matches!(**exchange, Exchange::Content { .. }))
+    matches!(message, Message::Exchange(exchange) if matches!(**exchange, Exchange::Transferred { .. }))
 }

@@ -111,6 +111,27 @@ impl Table {
         table
     }
 
+    /// Starts a further node, which has an empty disk and the settings of the first running node.
+    pub fn add(&mut self, node: u64) {
+        let Config { node: id, address, .. } = config(node, 1);
+        let first = self.nodes.values().next().expect("a node").look().config().clone();
+        self.disks.insert(node, SimDisk::new());
+        self.boot(Config { node: id, address, ..first }).expect("a new node starts");
+    }
+
+    /// Returns the members according to `node`; `None` while data is moving.
+    pub fn members(&self, node: u64) -> Option<Vec<u64>> {
+        let placement = self.nodes[&node].look().placement().filter(|it| !it.history().is_changing())?;
+        Some(placement.layout().nodes().map(|node| node.0).collect())
+    }
+
+    /// Writes `value` under `count` keys, and returns the keys.
+    pub fn fill(&mut self, count: usize, value: &str) -> Vec<String> {
+        let keys: Vec<String> = (0..count).map(|number| format!("k{number}")).collect();
+        keys.iter().for_each(|key| assert!(matches!(self.put(1, key, value), Some(Outcome::Written { .. }))));
+        keys
+    }
+
     pub fn boot(&mut self, config: Config) -> Result<(), OpenError> {
         let id = config.node.expect("nodes in tests have numbers").0;
         self.boots += 1;

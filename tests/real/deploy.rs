@@ -112,6 +112,9 @@ fn alerts_and_the_dashboard_use_only_metrics_and_labels_that_exist() {
     let metric = Regex::new(r"kvnode_\w+").expect("valid");
     let label = Regex::new("(\\w+)=~?\"([^\"]+)\"").expect("valid");
     let mut count = 0;
+    let scaler = deploy("autoscaler.yaml");
+    let scaler = Yaml::load_from_str(&scaler).expect("valid YAML");
+    assert!(known.contains(text(&scaler[0]["spec"]["metrics"][0]["external"]["metric"]["name"])));
     for query in alerts.chain(targets) {
         let query = query.replace("job=\"kvnode\"", "");
         for found in metric.find_iter(&query) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode};
 
 /// A lock that lets only one of these tests run at a time. In a debug build, each test needs a whole CPU core to
 /// compute its layouts.
@@ -241,4 +241,35 @@ fn the_founder_decides_which_keys_are_strong() {
     assert_eq!(status["strong_ignored"], true);
     let log = fs::read_to_string(nodes[1].folder.join("log")).expect("a log");
     assert_eq!(log.matches("list of strong prefixes has no effect").count(), 1, "{log}");
+}
+
+/// Runs `kvnode cluster`, and returns what it has printed.
+fn cluster(through: &Node, line: &str) -> String {
+    let mut command = kvnode(&["cluster", "--node", &through.client.to_string()]);
+    let output = command.args(line.split(' ')).output().expect("kvnode starts");
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+#[test]
+fn the_command_that_status_prints_rescues_a_cluster_without_a_majority() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut nodes = nodes(&scratch, 2);
+    nodes.iter_mut().for_each(Node::start);
+    await_settled(&nodes[1], 2);
+    assert_eq!(nodes[1].connect().insist(&["SET", "key", "1"]), Value::from("OK"));
+    let plan = cluster(&nodes[1], &format!("plan --remove {} --replicas 1", nodes[0].peer));
+    assert!(plan.contains("0 slot copies to move"), "{plan}");
+    assert!(cluster(&nodes[1], "abort").contains("no change"));
+
+    nodes[0].kill();
+    let force = eventually("advice", || {
+        thread::sleep(Duration::from_millis(100));
+        Some(cluster(&nodes[1], "status").split_once("    kvnode cluster ")?.1.trim().to_owned())
+    });
+    for refused in ["force", "force n1", "replicas 1"] {
+        assert!(cluster(&nodes[1], refused).contains(&force), "{refused}");
+    }
+    assert!(cluster(&nodes[1], &force).contains("may be lost"));
+    await_settled(&nodes[1], 1);
+    assert_eq!(nodes[1].connect().insist(&["GETSET", "key", "2"]), Value::from("1"));
 }

@@ -13,8 +13,10 @@
 pub mod acquaintances;
 pub mod decide;
 pub mod decision;
+pub mod force;
 pub mod notes;
 pub mod plan;
+pub mod scaling;
 pub mod seed;
 
 use alloc::boxed::Box;
@@ -24,12 +26,13 @@ use crate::base::id::{Address, NodeId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::disk::{Disk, DiskError};
-use crate::member::gossip::{Card, Gossip, Standing, SweepProgress};
+use crate::member::gossip::{Card, Gossip, Join, Standing};
 use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
 use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::cluster::notes::Notes;
 use crate::node::cluster::plan::{IsSilent, Orders};
+use crate::node::cluster::scaling::Scaling;
 use crate::node::cluster::seed::Seed;
 use crate::node::config::Config;
 use crate::node::fact::Fact;
@@ -65,6 +68,7 @@ pub struct Cluster {
     layout_heard: LayoutId,
     proposer: Proposer,
     orders: Orders,
+    scaling: Scaling,
     /// Descriptions of members that are new or have restarted. These descriptions still have to be stored on the disk.
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
@@ -108,6 +112,7 @@ impl Cluster {
             notes,
             proposer: Proposer::default(),
             orders: Orders::default(),
+            scaling: Scaling::default(),
             met: Vec::new(),
             forming: 0,
         };
@@ -117,6 +122,7 @@ impl Cluster {
             cluster.note_changes(&changes, env.out);
         }
         cluster.met.clear();
+        cluster.publish(Standing::default(), config);
         cluster
     }
 
@@ -156,15 +162,18 @@ impl Cluster {
         self.note_changes(&changes, env.out);
     }
 
-    /// Publishes this node's progress in sweeps, and whether the node wants to be a member. If `is_whole` is true, also
-    /// publishes that this node has all the data of its slots. Returns whether any of this information except `sweep`
-    /// has changed.
-    pub fn publish(&mut self, is_whole: bool, sweep: SweepProgress, config: &Config) -> bool {
+    /// Returns whether this node was removed from the cluster.
+    pub fn has_left(&self) -> bool {
+        self.notes.has_left
+    }
+
+    /// Publishes `standing`, together with the condition under which this node joins. Returns whether there is news
+    /// that a layout change may be waiting for.
+    pub fn publish(&mut self, standing: Standing, config: &Config) -> bool {
         let before = self.view.own_standing();
-        let whole = if is_whole { self.layout() } else { before.whole };
-        let standing = Standing { whole, joins: config.joins_itself && !self.notes.has_left, sweep };
-        self.view.publish(standing);
-        (standing.whole, standing.joins) != (before.whole, before.joins)
+        let join = if self.has_left() && config.join == Join::Auto { Join::Manual } else { config.join };
+        self.view.publish(Standing { join, ..standing });
+        (standing.whole, join) != (before.whole, before.join)
     }
 
     /// Gossips with random members, with some of the members that watch this node, and with each seed whose address
@@ -286,7 +295,9 @@ impl Cluster {
         if !is_founder && !self.is_elected(identity.node) {
             return None;
         }
-        let up = self.view.members().into_iter().filter(|(card, up)| *up || card.node == identity.node);
+        let up = self.view.members().into_iter().filter(|(card, up)| {
+            *up && self.view.standing(card.node).join != Join::Spare || card.node == identity.node
+        });
         let members = up.map(|(card, _)| {
             let &Card { node, capacity, birth, .. } = card;
             Member::new(node, card.zone.clone(), capacity, birth)
@@ -351,6 +362,10 @@ impl Cluster {
             Err(DiskError::Full) => return Ok(Adopted::Nothing),
             Err(error) => return Err(error),
         }
+        let was_member = self.may_vote(identity);
+        if self.view.own_standing().join == Join::Spare && was_member != is_member(placement.layout()) {
+            env.out.facts.push(if was_member { Fact::SpareReleased } else { Fact::SpareJoined });
+        }
         self.notes = notes;
         if placement.id().is_newer_than(self.layout_heard)
             || placement.id().founding != self.layout_heard.founding
@@ -409,12 +424,44 @@ impl Cluster {
         self.orders.add(orders);
     }
 
+    /// Returns the layouts that an operator has forced, if there is such an order and it is still justified.
+    pub fn take_forced(&mut self, me: NodeId) -> Option<History> {
+        let is_current = !self.layout_heard.is_newer_than(self.layout());
+        let gone = core::mem::take(&mut self.orders.gone);
+        force::without(&gone, me, self.placement.as_ref().filter(|_| is_current)?.history(), &self.view)
+    }
+
+    /// Measures the load, and decides how many members the cluster should have.
+    pub fn weigh_load(&mut self, me: NodeId, config: &Config, env: &Env) {
+        if let Some(placement) = &self.placement {
+            self.scaling.round(me, placement, &mut self.view, config, env);
+        }
+    }
+
+    /// Returns the number of members that the cluster should have; zero while the cluster is forming.
+    pub fn nodes_wanted(&self) -> usize {
+        self.placement.as_ref().map_or(0, |placement| self.scaling.wanted(placement))
+    }
+
+    /// Tells all other nodes that are up that the node `me` is about to stop.
+    pub fn announce_stop(&self, me: NodeId, out: &mut Outbox) {
+        let others = self.view.members().into_iter().filter(|(card, is_up)| *is_up && card.node != me);
+        out.sends
+            .extend(others.map(|(card, _)| Send { to: Target::Node(card.node), message: Message::Stopping }));
+    }
+
     /// Proposes the next layout, if a change is necessary.
     pub fn propose(&mut self, identity: &Identity, config: &Config, is_silent: IsSilent) -> Messages {
         let Some(placement) = self.placement.as_ref().filter(|_| self.may_vote(identity)) else {
             return Messages::new();
         };
-        match plan::next(identity.node, placement, &self.orders, config.joins_itself, &self.view, is_silent) {
+        let (me, is_automatic) = (identity.node, config.join != Join::Manual);
+        let is_first =
+            placement.layout().nodes().find(|&node| node == me || self.view.usable(node)) == Some(me);
+        let scales = is_automatic && is_first && !placement.history().is_changing();
+        let mut orders = if scales { self.scaling.orders(placement, &self.view) } else { Orders::default() };
+        orders.add(self.orders.clone());
+        match plan::next(me, placement, &orders, is_automatic, &self.view, is_silent) {
             Some(Ok(next)) => self.proposer.propose(identity.node, placement.layout(), next),
             Some(Err(_)) | None => Messages::new(),
         }
@@ -523,7 +570,7 @@ mod tests {
     }
 
     fn meet(cluster: &mut Cluster, bench: &mut Bench, node: u64, layout: LayoutId) {
-        let standing = Standing { whole: layout, joins: true, ..Standing::default() };
+        let standing = Standing { whole: layout, join: Join::Auto, ..Standing::default() };
         let sender = News { card: card(node), heartbeat: 1, keeps_for: Vec::new(), standing };
         let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
         let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
@@ -593,7 +640,7 @@ mod tests {
         assert_eq!(decide(&mut cluster, &mut bench), None, "node 2 must not join before it knows the layout");
         let news = |cluster: &mut Cluster, bench: &mut Bench, layout| {
             bench.pass(Duration::from_secs(1));
-            let standing = Standing { whole: layout, joins: true, ..Standing::default() };
+            let standing = Standing { whole: layout, join: Join::Auto, ..Standing::default() };
             let sender = News { card: card(2), heartbeat: bench.now.mono.0, keeps_for: Vec::new(), standing };
             let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
             let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
@@ -630,7 +677,7 @@ mod tests {
         };
         let hear = |cluster: &mut Cluster, bench: &mut Bench, node: u64, at: u64| {
             let card = Card { address: card(at).address, ..card(node) };
-            let standing = Standing { whole: history.id(), joins: true, ..Standing::default() };
+            let standing = Standing { whole: history.id(), join: Join::Auto, ..Standing::default() };
             let sender = News { card, heartbeat: bench.now.mono.0, keeps_for: Vec::new(), standing };
             let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
             let layout = history.id();

@@ -8,9 +8,9 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
-use crate::member::gossip::Card;
+use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
-use crate::ring::history::LIVE_MAX;
+use crate::ring::history::{History, LIVE_MAX};
 use crate::ring::layout::{Layout, LayoutError, Member};
 use crate::ring::placement::Placement;
 
@@ -42,17 +42,32 @@ pub struct Orders {
     pub nodes: BTreeMap<NodeId, Order>,
     /// The new number of replicas of each key.
     pub n: Option<u8>,
+    /// The nodes to remove [without a majority](super::force), sorted. This order is tried only once.
+    pub gone: Vec<NodeId>,
 }
 
 impl Orders {
     pub fn of(node: NodeId, order: Order) -> Orders {
-        Orders { nodes: [(node, order)].into(), n: None }
+        Orders { nodes: [(node, order)].into(), ..Orders::default() }
+    }
+
+    /// Returns the orders that restore the members and the number of replicas of the oldest layout in force.
+    pub fn abort(history: &History, usable: impl Fn(NodeId) -> bool) -> Orders {
+        let (oldest, newest) = (&history.layouts()[0], history.newest());
+        // The data of a node that was joining can be given up, because every write also needs the old replicas.
+        let leave = |node| (node, if usable(node) { Order::Leave } else { Order::ForceLeave });
+        let joined = newest.nodes().filter(|&node| oldest.member(node).is_none()).map(leave);
+        let left =
+            oldest.nodes().filter(|&node| newest.member(node).is_none()).map(|node| (node, Order::Join));
+        let n = (oldest.n != newest.n).then_some(oldest.n);
+        Orders { nodes: joined.chain(left).collect(), n, gone: Vec::new() }
     }
 
     /// Adds newer orders, which replace older orders for the same nodes.
     pub fn add(&mut self, newer: Orders) {
         self.nodes.extend(newer.nodes);
         self.n = newer.n.or(self.n);
+        self.gone = newer.gone;
     }
 
     /// Removes the orders that the layouts in force have carried out.
@@ -110,7 +125,8 @@ pub fn next(
     for (card, _) in &known {
         let standing = view.standing(card.node);
         let is_ready = usable(card.node) && standing.whole == current.id();
-        if !is_ready || leaves(card.node) {
+        let is_outdated = standing.has_old_data && placement.member(card.node).is_none();
+        if !is_ready || is_outdated || leaves(card.node) {
             continue;
         }
         let is_ordered = orders.contains_key(&card.node);
@@ -118,23 +134,19 @@ pub fn next(
             if is_automatic && !only_replaces {
                 *member = Member { seat: member.seat, ..described(card) };
             }
-        } else if is_ordered || is_automatic && standing.joins {
+        } else if is_ordered || is_automatic && standing.join != Join::Manual {
             let is_predecessor = |member: &Member| {
                 let of_member = known.iter().find(|(card, _)| card.node == member.node);
                 member.node != me && of_member.is_some_and(|(other, _)| other.address == card.address)
             };
             match members.iter_mut().find(|member| is_predecessor(member)) {
                 Some(member) if only_replaces && usable(member.node) => {}
-                None if only_replaces => {}
+                None if only_replaces || !is_ordered && standing.join == Join::Spare => {}
                 Some(member) => {
                     lost.push(member.node);
                     *member = Member { seat: member.seat, ..described(card) };
                 }
-                None => {
-                    let is_taken = members.iter().any(|member| member.seat == card.node);
-                    let seat = if is_taken { NodeId(card.birth) } else { card.node };
-                    members.push(Member { seat, ..described(card) });
-                }
+                None => members.push(seated(card, &members, placement)),
             }
         }
     }
@@ -201,6 +213,13 @@ fn ready(
         is_safe
     });
     ready
+}
+
+/// Returns a new member with a seat that none of the `members` has. A node that is still leaving gets its seat back.
+fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
+    let seat = placement.member(card.node).map_or(card.node, |former| former.seat);
+    let is_taken = members.iter().any(|member| member.seat == seat);
+    Member { seat: if is_taken { NodeId(card.birth) } else { seat }, ..described(card) }
 }
 
 fn described(card: &Card) -> Member {

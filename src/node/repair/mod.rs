@@ -13,9 +13,10 @@
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
-//! Table repair and rebuild use the same protocol, [`crate::repair::refetch`]. Read repair is not part of this module:
-//! the coordinator of each read performs it.
+//! Table repair and the [`transfer`] of a rebuild use the same pages, those of [`crate::repair::refetch`]. Read repair
+//! is not part of this module: the coordinator of each read performs it.
 
+pub mod agreement;
 pub mod merkle;
 pub mod misfits;
 pub mod rebuild;
@@ -23,30 +24,34 @@ pub mod recount;
 pub mod surplus;
 pub mod table;
 pub mod tombstones;
+pub mod transfer;
 
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::repair::agreement::Agreement;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::surplus::SurplusRemoval;
 use crate::node::repair::table::TableRepair;
 use crate::node::repair::tombstones::Sweep;
-use crate::node::replica::{Replica, pages};
-use crate::repair::exchange::{self, Action, Exchange, Response};
+use crate::node::replica::{Replica, pages, promises};
+use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
 use crate::repair::refetch::{Content, Part};
+use crate::repair::wanted::Wanted;
 use crate::storage::{KeyRange, Suspect};
 
 /// The repair mechanisms of a node.
 #[derive(Clone, Debug, Hash)]
 pub struct Repair {
     merkle: MerkleRepair,
-    recount: Recount,
+    pub(in crate::node) agreement: Agreement,
+    pub(in crate::node) recount: Recount,
     pub(in crate::node) table: TableRepair,
     pub(in crate::node) rebuild: Rebuild,
     pub(in crate::node) surplus: SurplusRemoval,
@@ -59,6 +64,7 @@ impl Repair {
     pub fn new(is_tail_uncertain: bool, damage: Vec<Suspect>, sweep: Sweep) -> Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
+            agreement: Agreement::default(),
             recount: Recount::new(damage),
             table: TableRepair::default(),
             rebuild: Rebuild::default(),
@@ -72,7 +78,9 @@ impl Repair {
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let ended = self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
-        self.merkle.round(replica, ctx);
+        if !replica.store.is_counting() {
+            self.merkle.round(replica, ctx);
+        }
         ended
     }
 
@@ -87,11 +95,18 @@ impl Repair {
         let Some(placement) = ctx.placement else { return };
         let (me, layout) = (ctx.me(), placement.id().number());
         let shared = |slot: Slot| placement.owns(from, slot) && placement.owns(me, slot);
+        if exchange.needs_trees() && replica.store.is_counting() {
+            return;
+        }
+        let is_opening = matches!(exchange, Exchange::Groups { .. });
         let slots_max = ctx.config.limits.exchange_slots;
         let response =
             exchange::respond(&replica.store.forest, layout, &shared, slots_max, ctx.rng, exchange);
         // A peer with a different layout gets no reply: gossip must first bring both nodes to the newer layout.
         let Ok(Response { messages, actions }) = response else { return ctx.fact(Fact::LayoutDiffered) };
+        if is_opening {
+            self.agreement.note(from, messages.first(), placement, ctx.now.mono);
+        }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));
         messages.into_iter().for_each(|message| ctx.send(from, Message::exchange(message)));
@@ -100,25 +115,57 @@ impl Repair {
                 Action::List(span) => merkle::list(from, span, replica, ctx),
                 Action::Compare(page) => merkle::compare(from, page, replica, ctx),
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
-                Action::Gather(part) => self.on_refetch(from, part, layout, &shared, replica, ctx),
-                Action::Take(content) => self.on_content(from, content, replica, ctx),
+                Action::Gather(part) => {
+                    if let Some(content) = self.gather(part, &shared, replica, ctx) {
+                        ctx.send(from, Message::exchange(Exchange::Content { layout, content }));
+                    }
+                }
+                Action::Supply { pass, part, wanted } => {
+                    if let Some(page) = self.supply(pass, part, wanted, &shared, replica, ctx) {
+                        ctx.send(from, Message::exchange(Exchange::Transferred { layout, page }));
+                    }
+                }
+                Action::Receive(page) => self.rebuild.on_page(from, page, replica, ctx),
+                Action::Take(content) if self.table.has_asked(from, &content.part) => {
+                    self.table.on_content(from, content, ctx)
+                }
+                Action::Take(_) => ctx.fact(Fact::ContentIgnored),
                 Action::Agree { series, groups } => self.sweep.on_agreed(from, series, groups),
             }
         }
     }
 
-    /// Replies to a peer that requests the data in a range. The reply contains the data stored here for the slots that
-    /// both nodes own, and lists the ranges that are damaged here. While this node is rebuilding a lost disk, the reply
-    /// also lists the incomplete slots.
-    fn on_refetch(
+    /// Returns the next page of a transfer.
+    fn supply(
         &mut self,
-        from: NodeId,
+        pass: OpId,
         part: Part,
-        layout: u64,
+        wanted: Wanted,
         shared: &dyn Fn(Slot) -> bool,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) {
+    ) -> Option<TransferPage> {
+        let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
+        let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
+        let lacking = wanted.lacking(replica.store.exact_forest());
+        let content = self.gather(described, &|slot| lacking.contains(slot) && shared(slot), replica, ctx)?;
+        let content = Content { part, next: content.next.or(end), ..content };
+        // A damaged note must not stop the transfer, because its repair may be waiting for the recipient.
+        let swept =
+            promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
+        Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })
+    }
+
+    /// Returns a page of the data in a range. The page contains the data stored here for the `shared` slots, and lists
+    /// the ranges that are damaged here. While this node is rebuilding a lost disk, the page also lists the incomplete
+    /// slots.
+    fn gather(
+        &mut self,
+        part: Part,
+        shared: &dyn Fn(Slot) -> bool,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<Content> {
         // Damage that was found earlier may have been transient. The node reads the damaged ranges again before it
         // replies, because the requesting node treats damaged ranges as lost data.
         if replica.store.engine.is_damaged() {
@@ -135,19 +182,13 @@ impl Repair {
                     content.limit_unknown(ctx.config.limits.refetch_unknown);
                 }
                 ctx.out.facts.extend(content.next.is_some().then_some(Fact::RefetchContinued));
-                ctx.send(from, Message::exchange(Exchange::Content { layout, content }));
+                Some(content)
             }
             // The node sends no reply, because an unreadable range must not look like an empty range.
-            Err(_) => ctx.fact(Fact::DamageRefused),
-        }
-    }
-
-    /// Passes a page from a peer to the mechanism that requested it: table repair or rebuild.
-    fn on_content(&mut self, from: NodeId, content: Content, replica: &mut Replica, ctx: &mut Context) {
-        if self.table.has_asked(from, &content.part) {
-            self.table.on_content(from, content, ctx);
-        } else {
-            self.rebuild.on_content(from, content, replica, ctx);
+            Err(_) => {
+                ctx.fact(Fact::DamageRefused);
+                None
+            }
         }
     }
 }
@@ -190,7 +231,8 @@ mod tests {
         let files = bench.disk.list().expect("readable");
         let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
         bench.disk.publish(table, FileName::new(FileKind::Temp, 99)).expect("the file exists");
-        bench.replica.store = Store::new(engine, &mut bench.disk).expect("readable around the damage");
+        bench.replica.store =
+            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("readable around the damage");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| {
             replica.completeness.add([slot].into_iter(), &mut replica.store, ctx);

@@ -5,7 +5,7 @@
 //! write, and then the disk of n1 is replaced. The coordinator of a later read asks n1, which has no data, and n3,
 //! which never received the write. Both replicas reply that the key does not exist, although R + W > N. For this
 //! reason, if a node may have lost acknowledged writes, it serves no reads of a slot, and coordinates no writes to this
-//! slot, until every other replica of the slot has sent all its data ([`crate::repair::refetch`]). The node still
+//! slot, until every other replica of the slot has sent all its data ([`super::transfer`]). The node still
 //! stores and acknowledges the writes that it receives, because these writes are on its new disk.
 //!
 //! The node detects the loss as follows. A disk gets a random *birth* number when it is first used, and the layout
@@ -34,32 +34,37 @@
 
 use alloc::vec::Vec;
 
-use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
-use crate::base::limits::SLOTS;
+use crate::base::time::{Duration, Instant};
+use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::message::Message;
-use crate::node::replica::Replica;
-use crate::repair::exchange::Exchange;
-use crate::repair::refetch::{Content, Part, Refetch};
-use crate::ring::layout::{Layout, LayoutId};
+use crate::node::repair::transfer::{Transfer, everything};
+use crate::node::replica::{Replica, promises};
+use crate::repair::exchange::TransferPage;
+use crate::repair::refetch::Part;
+use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 use crate::storage::Position;
 
-/// The transfer of missing data to this node, or `None` if no data is missing.
+/// The transfer of missing data to this node.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Rebuild(Option<RebuildTask>);
+pub struct Rebuild {
+    /// `None` if no data is missing.
+    task: Option<RebuildTask>,
+    /// The bytes per second of the latest large transfer; zero if there was none.
+    pub pace: u64,
+}
 
 #[derive(Clone, Debug, Hash)]
 struct RebuildTask {
-    /// The ID of the layout that determines the replicas.
-    layout: LayoutId,
+    /// The ID of the newest layout in force, and the version of the oldest. They determine the replicas.
+    layouts: (LayoutId, u32),
     why: Why,
-    refetch: Refetch,
-    /// The ID of the oldest layout in force and the unusable replicas, as of the last check of all slots. Together with
-    /// the received data, they determine which slots are complete.
-    checked: Option<(LayoutId, Vec<NodeId>)>,
+    transfer: Transfer,
+    /// The unusable replicas, as of the last check of all slots. Together with the received data, they determine which
+    /// slots are complete.
+    checked: Option<Vec<NodeId>>,
     /// The log position that has to become durable before the rebuild ends; `None` until all data has arrived.
     received: Option<Position>,
 }
@@ -74,114 +79,103 @@ impl Rebuild {
     /// Requests the next page from each replica that has not sent all its data yet. The node calls this function in
     /// every gossip round, because requests and replies may be lost.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let Some(placement) = ctx.placement else { return };
+        // Without its Merkle trees, the node would fetch data that it already has.
+        let Some(placement) = ctx.placement.filter(|_| !replica.store.is_counting()) else { return };
         let why = match ctx.identity.loss() {
             Some(_) => Why::DiskLost,
-            None if replica.is_whole(ctx) => return self.0 = None,
+            None if replica.is_whole(ctx) => return self.task = None,
             None => Why::SlotsGained,
         };
-        let has_ended = |task: &RebuildTask| why == Why::SlotsGained && task.received.is_some();
-        let current = self.0.as_ref().filter(|task| (task.layout, task.why) == (placement.id(), why));
-        if current.is_none_or(has_ended) {
-            let partners = placement.partners(ctx.me()).collect();
-            let parts = match why {
-                Why::DiskLost => alloc::vec![everything()],
-                Why::SlotsGained => missing_parts(replica, placement, ctx.me()),
-            };
-            let refetch = Refetch::new(parts, partners, ctx.config.limits.refetch_memory);
-            self.0 =
-                Some(RebuildTask { layout: placement.id(), why, refetch, checked: None, received: None });
-        }
-        let Some(job) = &mut self.0 else { return };
-        for node in job.refetch.open().filter(|&node| ctx.usable(node)).collect::<Vec<_>>() {
-            job.ask(node, ctx);
-        }
-        if why == Why::SlotsGained {
-            // More slots may now be complete: a replica that this node was waiting for may have failed, or an older
-            // layout may no longer be in force.
-            let oldest = placement.history().layouts().first().map(Layout::id).unwrap_or_default();
-            let absent = placement.partners(ctx.me()).filter(|&node| !ctx.usable(node)).collect();
-            let now = Some((oldest, absent));
-            if job.checked != now {
-                job.checked = now;
-                job.note_complete(&everything(), replica, ctx);
-            }
+        let (me, layouts) = (ctx.me(), (placement.id(), placement.history().versions().1));
+        let has_ended = |task: &RebuildTask| why == Why::SlotsGained && task.is_exhausted(ctx);
+        self.task.take_if(|task| (task.layouts, task.why) != (layouts, why) || has_ended(task));
+        let job = self.task.get_or_insert_with(|| {
+            let is_missing =
+                |slot| placement.fetches(me, slot) && !replica.completeness.received().contains(slot);
+            let transfer = Transfer::new(|slot| why == Why::DiskLost || is_missing(slot), placement, ctx);
+            RebuildTask { layouts, why, transfer, checked: None, received: None }
+        });
+        job.transfer.adapt(ctx);
+        let absent: Vec<NodeId> = placement.partners(me).filter(|&node| !ctx.usable(node)).collect();
+        if job.checked.as_ref() != Some(&absent) {
+            // More slots may now be complete, because a replica that this node was waiting for may have failed.
+            let lost =
+                absent.iter().filter(|&&node| why == Why::DiskLost && placement.layout().is_lost(node));
+            lost.for_each(|&node| job.transfer.give_up(node));
+            job.checked = Some(absent);
+            job.note_complete(&everything(), replica, ctx);
         }
         job.note_received(replica);
+        self.ask(replica, ctx);
+    }
+
+    /// Sends the requests that are due.
+    pub fn ask(&mut self, replica: &Replica, ctx: &mut Context) {
+        if let Some(job) = &mut self.task {
+            job.transfer.ask(replica.store.exact_forest(), ctx);
+        }
     }
 
     /// Stores a page that a replica has sent, and requests the next page.
-    pub fn on_content(&mut self, from: NodeId, content: Content, replica: &mut Replica, ctx: &mut Context) {
-        let Some(job) = &mut self.0 else { return ctx.fact(Fact::ContentIgnored) };
-        let covered = content.covered();
-        if !job.refetch.take(from, content) {
-            return ctx.fact(Fact::ContentIgnored);
+    pub fn on_page(
+        &mut self,
+        from: NodeId,
+        mut page: TransferPage,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
+        let Some(job) = &mut self.task else { return ctx.fact(Fact::ContentIgnored) };
+        let (covered, swept) = (page.content.covered(), page.swept);
+        // If flushes or compactions fall further behind, the engine refuses the writes of clients too.
+        page.is_strained |= replica.store.engine.delay() > Duration::ZERO;
+        let Some(entries) = job.transfer.take(from, page, ctx) else { return ctx.fact(Fact::ContentIgnored) };
+        let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
+            && entries.iter().all(|(key, siblings)| replica.merge(key, siblings, ctx).is_ok());
+        if !is_stored {
+            // The disk is full or damaged. The next round restarts the rebuild.
+            self.task = None;
+            return ctx.fact(Fact::RebuildRestarted);
         }
-        for (key, siblings) in job.refetch.drain() {
-            if replica.merge(&key, &siblings, ctx).is_err() {
-                // The disk is full or damaged. The next round restarts the rebuild.
-                self.0 = None;
-                return ctx.fact(Fact::RebuildRestarted);
-            }
-        }
-        job.ask(from, ctx);
         job.note_complete(&covered, replica, ctx);
         job.note_received(replica);
+        self.pace = job.transfer.pace().unwrap_or(self.pace);
+        self.ask(replica, ctx);
+    }
+
+    /// Returns the progress of the transfer; `None` if no data is missing.
+    pub fn progress(&self, now: Instant) -> Option<TransferProgress> {
+        self.task.as_ref().map(|job| job.transfer.progress(now))
     }
 
     /// Restarts the rebuild when the node begins a new life, because the node's disk may lack writes that the node has
     /// acknowledged.
     pub fn restart(&mut self) {
-        self.0 = None;
+        self.task = None;
     }
 
     /// Ends a rebuild that replaces the data of a lost disk, if all the data has arrived and is durable. Returns true
     /// if this call has ended the rebuild.
     pub fn has_ended(&mut self, durable: Position) -> bool {
-        let job = self.0.as_ref().filter(|job| job.why == Why::DiskLost);
+        let job = self.task.as_ref().filter(|job| job.why == Why::DiskLost);
         let has_ended = job.and_then(|job| job.received).is_some_and(|position| position <= durable);
         if has_ended {
-            self.0 = None;
+            self.task = None;
         }
         has_ended
     }
 
     /// Returns the replicas that have not sent all their data yet.
     pub fn waits_for(&self) -> Vec<NodeId> {
-        self.0.iter().flat_map(|job| job.refetch.open()).collect()
+        self.task.iter().flat_map(|job| job.transfer.compared().open()).collect()
     }
-}
-
-fn everything() -> Part {
-    Part { from: (Slot(0), Bytes::default()), to: (Slot(SLOTS), Bytes::default()) }
-}
-
-/// Returns the ranges of slots that this node has to fetch because of a layout change. If the node lacks the data of
-/// all its slots, it requests the whole key space as a single range. Even so, the other replicas send only the data of
-/// slots that this node owns.
-fn missing_parts(replica: &Replica, placement: &Placement, me: NodeId) -> Vec<Part> {
-    let sent = replica.completeness.received();
-    let is_new = |slot| !placement.keeps(me, slot) || placement.gains(me, slot);
-    if sent.is_empty() && placement.runs().all(|run| is_new(Slot(run.start))) {
-        return alloc::vec![everything()];
-    }
-    let place = |slot| (Slot(slot), Bytes::default());
-    let mut parts: Vec<Part> = Vec::new();
-    for Slot(slot) in placement.fetched_by(me).filter(|&slot| !sent.contains(slot)) {
-        match parts.last_mut().filter(|part| part.to.0.0 == slot) {
-            Some(part) => part.to = place(slot + 1),
-            None => parts.push(Part { from: place(slot), to: place(slot + 1) }),
-        }
-    }
-    parts
 }
 
 impl RebuildTask {
-    fn ask(&self, node: NodeId, ctx: &mut Context) {
-        if let Some(part) = self.refetch.question(node) {
-            let layout = self.layout.number();
-            ctx.send(node, Message::exchange(Exchange::Refetch { layout, part }));
-        }
+    /// Returns whether only a new transfer can complete further slots. A source that could not send a slot may be able
+    /// to send it now, and the node must ask it again even if another source stays down.
+    fn is_exhausted(&self, ctx: &Context) -> bool {
+        let compared = self.transfer.compared();
+        self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))
     }
 
     /// Records which slots in `part` are now complete.
@@ -203,13 +197,14 @@ impl RebuildTask {
     /// Returns whether every other replica of a slot has sent all its data for that slot.
     fn is_rebuilt(&self, slot: Slot, me: NodeId, placement: &Placement) -> bool {
         let replicas = placement.replicas(slot);
-        replicas.contains(&me) && replicas.iter().all(|&node| node == me || self.refetch.has_sent(node, slot))
+        replicas.contains(&me)
+            && replicas.iter().all(|&node| node == me || self.transfer.compared().has_sent(node, slot))
     }
 
     /// Returns whether enough replicas have sent their data for a slot that this node gains.
     fn is_fetched(&self, slot: Slot, placement: &Placement, ctx: &Context) -> bool {
         let me = ctx.me();
-        let has_sent = |node: NodeId| node == me || self.refetch.has_sent_whole(node, slot);
+        let has_sent = |node: NodeId| node == me || self.transfer.compared().has_sent_whole(node, slot);
         let is_lost = |node: NodeId| placement.layout().is_lost(node);
         let is_dispensable =
             |node: NodeId| is_lost(node) || (placement.keeps(node, slot) && !ctx.usable(node));
@@ -224,7 +219,7 @@ impl RebuildTask {
     }
 
     fn note_received(&mut self, replica: &Replica) {
-        if self.received.is_none() && self.refetch.open().next().is_none() {
+        if self.received.is_none() && self.transfer.compared().open().next().is_none() {
             self.received = Some(replica.store.appended());
         }
     }
@@ -233,35 +228,52 @@ impl RebuildTask {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::Generation;
+    use crate::base::bytes::Bytes;
+    use crate::base::id::{Generation, OpId};
+    use crate::base::limits::SLOTS;
     use crate::node::identity::Memory;
+    use crate::node::message::Message;
     use crate::node::testing::{Bench, ME, written};
+    use crate::repair::exchange::Exchange;
+    use crate::repair::refetch::Content;
     use alloc::sync::Arc;
     use alloc::vec;
 
-    /// Returns a node whose disk was lost, its rebuild, and the first requests.
-    fn begin(nodes: u64) -> (Bench, Rebuild, Vec<(NodeId, Part)>) {
+    type Question = (NodeId, OpId, Part);
+
+    fn questions(bench: &mut Bench) -> Vec<Question> {
+        let question = |(node, message)| match message {
+            Message::Exchange(exchange) => match *exchange {
+                Exchange::Transfer { pass, part, .. } => (node, pass, part),
+                other => panic!("{other:?}"),
+            },
+            other => panic!("{other:?}"),
+        };
+        bench.sent().into_iter().map(question).collect()
+    }
+
+    /// Returns a node whose disk was lost, its rebuild, and the first requests of the comparison. Each page of the copy
+    /// has arrived twice.
+    fn begin(nodes: u64) -> (Bench, Rebuild, Vec<Question>) {
         let (mut bench, mut rebuild) = (Bench::new(nodes), Rebuild::default());
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
         assert_eq!(bench.sent(), [], "a complete disk needs no rebuild");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
-        let part = |message| match message {
-            Message::Exchange(exchange) => match *exchange {
-                Exchange::Refetch { part, .. } => part,
-                other => panic!("{other:?}"),
-            },
-            other => panic!("{other:?}"),
-        };
-        let asked = bench.sent().into_iter().map(|(node, message)| (node, part(message)));
-        let asked = asked.collect();
+        let (copies, key) = (questions(&mut bench), bench.key(true));
+        for question in copies.iter().chain(&copies) {
+            answer(&mut bench, &mut rebuild, question.clone(), &key);
+        }
+        assert!(bench.replica.completeness.received().is_empty(), "the copy completes no slot");
+        let asked = questions(&mut bench);
         (bench, rebuild, asked)
     }
 
-    fn answer(bench: &mut Bench, rebuild: &mut Rebuild, (node, part): (NodeId, Part), key: &Bytes) {
+    fn answer(bench: &mut Bench, rebuild: &mut Rebuild, (node, pass, part): Question, key: &Bytes) {
         let entries = vec![(key.clone(), Arc::new(written("value")))];
         let content = Content { part, entries, unknown: Vec::new(), may_pass: false, next: None };
-        bench.act(|replica, ctx| rebuild.on_content(node, content, replica, ctx));
+        let page = TransferPage { pass, content, swept: 0, is_strained: false };
+        bench.act(|replica, ctx| rebuild.on_page(node, page, replica, ctx));
     }
 
     #[test]

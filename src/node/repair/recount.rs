@@ -2,16 +2,24 @@
 //! repair of a table does not add them. For this reason, the node recomputes the trees of the affected slots once the
 //! damage is gone: when a repair or a compaction has replaced the damaged table, or when the disk has become readable
 //! again.
+//!
+//! After a crash, the node has no [saved trees](crate::node::replica::saved_trees), and computes all of them in small
+//! steps. Reads and writes need no trees; comparisons, sweeps and transfers to this node wait for them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::id::Slot;
+use crate::base::time::Duration;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::Replica;
 use crate::node::replica::keyspace;
+use crate::node::timer::Timer;
 use crate::storage::{KeyRange, Suspect};
+
+/// The time between two steps of the computation, during which the node serves requests.
+const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Recount {
@@ -48,6 +56,18 @@ impl Recount {
         ended
     }
 
+    /// Computes the next trees of a node that has started without them. Returns the same ranges as [`Recount::round`].
+    pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
+        let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
+        if replica.store.is_counting() {
+            let pause = if counted.is_ok() { PAUSE } else { ctx.config.exchange_every };
+            ctx.timers.set(ctx.now.mono + pause, Timer::Count);
+        } else {
+            ctx.fact(Fact::TreesCounted);
+        }
+        self.compare(replica, ctx)
+    }
+
     /// Schedules a recount of the slots whose damage has disappeared since the last call. Returns the corresponding
     /// ranges.
     fn compare(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
@@ -60,6 +80,7 @@ impl Recount {
             }
         }
         self.left_out = damage;
+        replica.store.awaits_recount = !self.left_out.is_empty() || !self.slots.is_empty();
         ended
     }
 }
@@ -89,7 +110,8 @@ mod tests {
         let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
         let elsewhere = FileName::new(FileKind::Temp, 99);
         bench.disk.publish(table, elsewhere).expect("the file exists");
-        bench.replica.store = Store::new(engine, &mut bench.disk).expect("readable around the damage");
+        bench.replica.store =
+            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("readable around the damage");
         let mut recount = Recount::new(bench.replica.store.engine.suspects(&mut bench.disk));
         assert_ne!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
         bench.disk.publish(elsewhere, table).expect("the file exists");

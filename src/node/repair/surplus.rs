@@ -7,6 +7,7 @@
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{NodeId, Slot};
+use crate::member::gossip::Join;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
@@ -41,9 +42,13 @@ impl SurplusRemoval {
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
             return false;
         };
-        // A former member keeps its data, which an operator may want to inspect.
+        // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it
+        // can join again.
         let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
-        if is_former || ctx.identity.loss().is_some() {
+        if is_former && ctx.config.join != Join::Spare
+            || ctx.identity.loss().is_some()
+            || replica.store.is_counting()
+        {
             return false;
         }
         let mut left = ctx.config.limits.surplus_removed;

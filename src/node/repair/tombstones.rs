@@ -257,7 +257,7 @@ impl Sweep {
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
     let has_surplus = || replica.store.forest.slots().any(|slot| !placement.owns(ctx.me(), slot));
-    ctx.identity.loss().is_none() && (is_former || !has_surplus())
+    ctx.identity.loss().is_none() && !replica.store.is_counting() && (is_former || !has_surplus())
 }
 
 /// Returns up to `max` keys from the index of deleted keys, beginning at the engine key in `from`.

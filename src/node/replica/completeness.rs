@@ -73,6 +73,8 @@ impl Completeness {
     pub fn complete_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
         let runs = ctx
             .placement
+            // A forced layout can return slots to a lost node that has already removed their data.
+            .filter(|placement| !placement.layout().is_lost(ctx.me()))
             .into_iter()
             .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
         runs.flatten().map(Slot).filter(|&slot| self.is_complete(slot, ctx))

@@ -40,6 +40,9 @@ pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 /// The engine key of the note that contains the highest ballot of all deleted registers whose tombstones were removed.
 pub const SWEPT_BALLOT: &[u8] = &[NOTE, b'b', b'a', b'l', b'l', b'o', b't'];
 
+/// The engine key of the note that contains the highest floor of any replica that has sent slots to this node.
+pub const SWEPT_SERIES: &[u8] = &[NOTE, b's', b'w', b'e', b'p', b't'];
+
 const MEMBER: u8 = b'm';
 
 /// Returns the engine key under which the description of a member is stored.

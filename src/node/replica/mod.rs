@@ -15,6 +15,7 @@ pub mod numbering;
 pub mod pages;
 pub mod promises;
 pub mod queue;
+pub mod saved_trees;
 pub mod store;
 pub mod votes;
 

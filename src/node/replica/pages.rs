@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::Slot;
+use crate::base::limits::SLOTS;
 use crate::causal::siblings::SiblingsRef;
 use crate::disk::Disk;
 use crate::node::limits::Limits;
@@ -58,28 +59,8 @@ pub fn gather(
     limits: &Limits,
     disk: &mut dyn Disk,
 ) -> Result<Content, StoreError> {
-    let (from, to) = (keyspace::place(&part.from), keyspace::place(&part.to));
     let mut content = Content { part, entries: Vec::new(), unknown: Vec::new(), may_pass: false, next: None };
-    let (mut seen, mut bytes, mut is_damaged) = (0, 0, false);
-    let scanned = store.scan_with(Engine::scan_beside, from, &to, disk, |_, engine_key, value| {
-        let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
-        if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries {
-            content.next = Some((slot, Bytes::new(key)));
-            return false;
-        }
-        seen += 1;
-        if shared(slot) {
-            match keyspace::decode_value(value) {
-                Ok(siblings) => content.entries.push((Bytes::new(key), Arc::new(siblings))),
-                Err(_) => is_damaged = true,
-            }
-            bytes += key.len() + value.len();
-        }
-        true
-    });
-    if scanned.is_err() || is_damaged {
-        return Err(StoreError::Damaged);
-    }
+    fill(&mut content, store, shared, limits, disk)?;
     // The damaged ranges must be listed after the scan, because the scan itself may find damage.
     let covered = content.covered();
     let suspects = store.engine.suspects(disk);
@@ -89,4 +70,42 @@ pub fn gather(
     content.may_pass = !content.unknown.is_empty() && store.engine.may_pass(disk);
     content.limit_unknown(limits.refetch_unknown);
     Ok(content)
+}
+
+/// Adds entries to an empty page until it is full. The scan jumps over slots that are not `shared`.
+fn fill(
+    content: &mut Content,
+    store: &mut Store,
+    shared: &dyn Fn(Slot) -> bool,
+    limits: &Limits,
+    disk: &mut dyn Disk,
+) -> Result<(), StoreError> {
+    let (mut start, to) = (Some(content.part.from.clone()), keyspace::place(&content.part.to));
+    let (mut seen, mut bytes, mut is_damaged) = (0, 0, false);
+    while let Some(from) = start.take().filter(|from| *from < content.part.to) {
+        let from = keyspace::place(&from);
+        let scanned = store.scan_with(Engine::scan_beside, from, &to, disk, |_, engine_key, value| {
+            let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
+            if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries {
+                content.next = Some((slot, Bytes::new(key)));
+                return false;
+            }
+            if !shared(slot) {
+                start =
+                    (slot.0..SLOTS).map(Slot).find(|&next| shared(next)).map(|next| (next, Bytes::default()));
+                return false;
+            }
+            match keyspace::decode_value(value) {
+                Ok(siblings) => content.entries.push((Bytes::new(key), Arc::new(siblings))),
+                Err(_) => is_damaged = true,
+            }
+            seen += 1;
+            bytes += key.len() + value.len();
+            true
+        });
+        if scanned.is_err() || is_damaged {
+            return Err(StoreError::Damaged);
+        }
+    }
+    Ok(())
 }

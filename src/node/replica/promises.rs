@@ -1,6 +1,7 @@
 //! Stores this replica's promises for registers ([`Promise`]).
 
 use crate::base::bytes::Bytes;
+use crate::base::codec::BorrowDecode;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
@@ -61,9 +62,32 @@ pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(),
 }
 
 fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, StoreError> {
-    let bytes = store.engine.get(keyspace::SWEPT_BALLOT, disk).map_err(|_| StoreError::Damaged)?;
-    let ballot = bytes.map(|bytes| keyspace::decode_value(&bytes)).transpose();
-    Ok(ballot.map_err(|_| StoreError::Damaged)?.unwrap_or_default())
+    note(keyspace::SWEPT_BALLOT, store, disk)
+}
+
+/// Returns a series above those of all registers that were removed by this replica, or by the replicas from which it
+/// has received its slots. A missing register continues with the revisions of this series.
+pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, StoreError> {
+    Ok(store.floor.series().max(note(keyspace::SWEPT_SERIES, store, disk)?))
+}
+
+/// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot adopt this series as its
+/// floor, because a floor also claims that the node has all older writes.
+pub fn inherit_swept(series: u32, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    if series > store.floor.series() && series > swept_series(store, disk)? {
+        store.write(keyspace::SWEPT_SERIES, &series, disk)?;
+    }
+    Ok(())
+}
+
+fn note<T: Default + for<'a> BorrowDecode<'a, ()>>(
+    key: &[u8],
+    store: &mut Store,
+    disk: &mut dyn Disk,
+) -> Result<T, StoreError> {
+    let bytes = store.engine.get(key, disk).map_err(|_| StoreError::Damaged)?;
+    let note = bytes.map(|bytes| keyspace::decode_value(&bytes)).transpose();
+    Ok(note.map_err(|_| StoreError::Damaged)?.unwrap_or_default())
 }
 
 #[cfg(test)]

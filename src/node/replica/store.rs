@@ -9,6 +9,7 @@ use crate::base::bytes::Bytes;
 use crate::base::codec::Encode;
 use crate::base::id::Slot;
 use crate::base::invariant::{Broken, holds};
+use crate::base::limits::SLOTS;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::disk::Disk;
@@ -36,6 +37,10 @@ const RECOUNTED_AS_ONE: usize = 4 << 10;
 pub struct Store {
     pub(in crate::node) engine: Engine,
     pub(in crate::node) forest: Forest,
+    /// The first slot whose tree has not been computed since the node started; `None` if there is no such slot.
+    uncounted: Option<Slot>,
+    /// Whether some trees have to be computed again because of damage.
+    pub(in crate::node) awaits_recount: bool,
     pub(in crate::node) floor: Floor,
     /// The keys whose newest state is not durable yet, each with the log position of that state.
     unsynced: BTreeMap<Bytes, Position>,
@@ -121,17 +126,41 @@ pub struct Merged {
 }
 
 impl Store {
-    /// Creates a store for a newly opened engine, and builds the Merkle forest in one scan. The forest omits damaged
-    /// keys, so the other replicas treat these keys as missing and send their own copies.
-    pub fn new(engine: Engine, disk: &mut dyn Disk) -> Result<Store, ReadError> {
+    /// Creates a store for a newly opened engine. Without a `saved` Merkle forest, the store computes the trees of its
+    /// first `max` entries, and [`Store::count`] has to compute the rest.
+    pub fn new(
+        engine: Engine,
+        saved: Option<Forest>,
+        max: usize,
+        disk: &mut dyn Disk,
+    ) -> Result<Store, ReadError> {
         let mut store = Store::over(engine, disk);
         store.floor.suspend();
-        let (from, to) = keyspace::data_range();
-        store.scan_with(Engine::scan_around, from, &to, disk, |forest, engine_key, value| {
-            add_to_forest(forest, engine_key, value);
-            true
-        })?;
+        match saved {
+            Some(forest) => (store.forest, store.uncounted) = (forest, None),
+            None => store.count(max, disk)?,
+        }
         Ok(store)
+    }
+
+    /// Computes the next missing trees, for about `max` entries. The trees omit damaged keys, so the other replicas
+    /// treat these keys as missing and send their own copies.
+    pub fn count(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
+        if let Some(first) = self.uncounted {
+            self.uncounted = self.recount((first, Slot(SLOTS - 1)), max, disk)?;
+            self.awaits_recount |= self.engine.is_damaged();
+        }
+        Ok(())
+    }
+
+    /// Returns whether some trees have not been computed yet. Until then, the forest says nothing about the data.
+    pub fn is_counting(&self) -> bool {
+        self.uncounted.is_some()
+    }
+
+    /// Returns the Merkle forest if it is known to match the data.
+    pub fn exact_forest(&self) -> Option<&Forest> {
+        (!self.is_counting() && !self.awaits_recount && !self.engine.is_damaged()).then_some(&self.forest)
     }
 
     /// Opens a disk only to read its data. The Merkle forest is not built, so only [`Store::load`], [`Store::appended`]
@@ -147,7 +176,16 @@ impl Store {
         engine.look_again(disk);
         let floor = Floor::load(&mut engine, disk);
         let (forest, unsynced, syncing) = (Forest::default(), BTreeMap::new(), VecDeque::new());
-        Store { engine, forest, floor, unsynced, syncing, scratch: Scratch::default() }
+        Store {
+            engine,
+            forest,
+            uncounted: Some(Slot(0)),
+            awaits_recount: false,
+            floor,
+            unsynced,
+            syncing,
+            scratch: Scratch::default(),
+        }
     }
 
     /// Returns the last position of the log.

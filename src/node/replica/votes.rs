@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
+use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -85,6 +86,12 @@ fn vote(
         && held.ballot() != state.ballot()
     {
         store.save(key, fingerprint(&held), state, ctx.disk)?;
+    }
+    if let RegisterAnswer::Holds { is_vote, .. } = answer
+        && held.is_empty()
+    {
+        let state = Arc::new(Siblings::missing(promises::swept_series(store, ctx.disk)?));
+        return Ok(RegisterAnswer::Holds { state, is_vote });
     }
     Ok(answer)
 }

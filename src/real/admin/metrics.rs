@@ -96,6 +96,24 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The number of slots without enough nodes for the default consistency.",
         unserved,
     );
+    out.gauge(
+        "nodes_wanted",
+        "The number of members that the cluster should have for its load.",
+        status.nodes_wanted,
+    );
+    let ratio = |percent: u8| f64::from(percent) / 100.0;
+    out.gauge(
+        "mean_busy_ratio",
+        "The mean share of the time in which the members work.",
+        ratio(status.load.busy),
+    );
+    out.gauge(
+        "mean_disk_ratio",
+        "The mean used share of the members' file systems.",
+        ratio(status.load.fill),
+    );
+    let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
+    out.gauge("repair_age_seconds", "The age of the last complete comparison with all other replicas.", age);
     out.gauge("hints", "The number of writes that this node keeps for other nodes.", status.hints);
     out.gauge("damaged_tables", "The number of tables with damaged parts.", status.damaged_tables);
     let rebuilding = u8::from(status.rebuilding);

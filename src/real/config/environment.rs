@@ -20,7 +20,7 @@ const OTHERS: [&str; 2] = ["KVNODE_LOG", "KVNODE_USER"];
 const TEXTS: [&str; 6] = ["cluster", "data", "zone", "tls.certificate", "tls.key", "tls.clients_ca"];
 /// Settings whose values must not be quoted in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 36] = [
+const OTHER_SETTINGS: [&str; 38] = [
     "sync",
     "client",
     "peer",
@@ -55,6 +55,8 @@ const OTHER_SETTINGS: [&str; 36] = [
     "timing.exchange_every",
     "timing.scrub_every",
     "timing.sweep_every",
+    "timing.grow_after",
+    "timing.shrink_after",
     "timing.clock_skew_max",
     "redis.transactions",
 ];

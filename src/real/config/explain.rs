@@ -78,7 +78,7 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("zone", node.zone.to_string()),
         ("capacity", node.capacity.to_string()),
         ("seeds", node.seeds.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")),
-        ("join", if node.joins_itself { "auto" } else { "manual" }.to_owned()),
+        ("join", node.join.name().to_owned()),
         ("founders", node.founders.to_string()),
         ("strong", node.strong.all().collect::<Vec<_>>().join(", ")),
         ("secret", hidden(!config.secrets.all().is_empty())),
@@ -108,6 +108,8 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("timing.exchange_every", node.exchange_every.to_string()),
         ("timing.scrub_every", node.scrub_every.to_string()),
         ("timing.sweep_every", node.sweep_every.to_string()),
+        ("timing.grow_after", node.grow_after.to_string()),
+        ("timing.shrink_after", node.shrink_after.to_string()),
         ("timing.clock_skew_max", node.clock_skew_max.to_string()),
         ("redis.transactions", transactions.to_owned()),
     ];

@@ -47,7 +47,7 @@ fn moment(disk: &mut RealDisk) -> Result<Moment, DiskError> {
                 let content = read_all(disk, file, DECODE_LIMIT as u64)?;
                 now.small.push((file.to_string(), BASE64_STANDARD.encode(content)));
             }
-            FileKind::Table | FileKind::Temp | FileKind::Reserve => {}
+            FileKind::Table | FileKind::Temp | FileKind::Reserve | FileKind::Trees => {}
         }
     }
     Ok(now)

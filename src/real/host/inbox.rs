@@ -108,6 +108,10 @@ pub enum Event {
     },
     /// The named thread has panicked, and the node must stop.
     Died(&'static str),
+    /// A request to tell the peers that the node is about to stop.
+    Stopping,
+    /// A request for a signal once no peer is waiting for the outcome of a forwarded write.
+    AwaitForwards(tokio::sync::oneshot::Sender<()>),
     /// A request to process the queued events, close the node, and stop.
     Stop,
 }

@@ -137,6 +137,9 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "members_unreachable", in_state(Reachability::Unreachable));
     line(&mut out, "members_down", in_state(Reachability::Down));
     line(&mut out, "slots_short", status.slots_short);
+    line(&mut out, "nodes_wanted", status.nodes_wanted);
+    line(&mut out, "mean_busy_percent", status.load.busy);
+    line(&mut out, "mean_disk_percent", status.load.fill);
     for (number, member) in status.members.iter().enumerate() {
         let (state, slots) = (member.state.name(), member.slots.unwrap_or(0));
         let _infallible = write!(out, "member{number}:id={},address={}", member.node, member.address);
@@ -195,6 +198,8 @@ mod tests {
             slots: Some(7),
             is_fetching: false,
             is_awaited: false,
+            standing: Default::default(),
+            hints: 0,
         };
         let status = Status {
             node: NodeId(1),
@@ -206,6 +211,8 @@ mod tests {
             open_ops: 0,
             damaged_tables: 3,
             rebuilding: true,
+            nodes_wanted: 6,
+            load: Default::default(),
         };
         let mut counters = Counters::default();
         counters.fact(Fact::ReadRepaired);
@@ -229,6 +236,7 @@ mod tests {
             "layout:2",
             "damaged_tables:3",
             "rebuilding:1",
+            "nodes_wanted:6",
             "members_down:1",
             "member1:id=n2,address=a:1,zone=z,state=down,slots=7",
             "uptime_in_seconds:7",

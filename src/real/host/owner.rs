@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use crate::base::bytes::Bytes;
@@ -26,6 +27,7 @@ use crate::real::host::inbox::{Answer, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::report::Report;
 use crate::real::host::topology::Topology;
+use crate::real::host::usage::Gauges;
 use crate::real::peers::link::Links;
 use crate::ring::placement::Placement;
 use crate::storage::{Job, JobId, SyncRequest};
@@ -53,6 +55,9 @@ pub struct Owner {
     pub next_tag: u64,
     /// The founding ID of the cluster with which this node's settings were last compared.
     pub founding: Option<u32>,
+    pub gauges: Gauges,
+    /// The signal that [`Event::AwaitForwards`] has requested.
+    pub forwards_ended: Option<oneshot::Sender<()>>,
 }
 
 /// The reason why the owner ended.
@@ -93,6 +98,9 @@ impl Owner {
         while ended.is_none() {
             self.publish();
             self.links.flush();
+            if let Some(signal) = self.forwards_ended.take_if(|_| !self.node.look().owes_outcomes()) {
+                let _late = signal.send(());
+            }
             ended = self.turn().await;
         }
         self.links.flush();
@@ -182,7 +190,7 @@ impl Owner {
                 None
             }
             Event::Cluster { ask, ticket } => {
-                let (answer, input) = match cluster::answer(&self.node, &ask) {
+                let (answer, input) = match cluster::answer(self.node.look(), &ask, self.clock.mono()) {
                     Ok((text, input)) => (Answer::Info(text), input),
                     Err(error) => (Answer::Refused(error), None),
                 };
@@ -191,6 +199,11 @@ impl Owner {
             }
             Event::Backup { ticket } => {
                 ticket.answer(backup::describe(&mut self.disk));
+                None
+            }
+            Event::Stopping => self.step(Input::Stopping),
+            Event::AwaitForwards(signal) => {
+                self.forwards_ended = Some(signal);
                 None
             }
             Event::Died(thread) => Some(Ended::Died(thread)),
@@ -205,6 +218,7 @@ impl Owner {
 
     fn step(&mut self, input: Input) -> Option<Ended> {
         let mut env = Env::new(self.clock.now(), &mut self.disk, &mut self.out);
+        env.usage = self.gauges.read();
         self.node.step(input, &mut env);
         self.drain()
     }
@@ -251,6 +265,13 @@ impl Owner {
                 Fact::ClusterYielded => info!(
                     "this node's cluster gives way to an older cluster: joining that cluster, and handing over the data"
                 ),
+                Fact::LayoutForced => {
+                    warn!("an operator has forced a new layout without a majority of the members")
+                }
+                Fact::SpareJoined => info!("this spare has become a member"),
+                Fact::SpareReleased => {
+                    info!("this node is a spare again, and deletes its data once it has moved")
+                }
                 Fact::GenerationRaised if !yielded => info!(
                     generation,
                     "the data directory is new or outdated: rebuilding this node's data from its peers"

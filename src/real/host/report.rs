@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::{PerReplica, SLOTS};
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::node::consistency::{Consistency, Durability};
 use crate::node::coordinate::route::{Route, all_write_demands};
 use crate::node::look::Look;
@@ -30,6 +30,7 @@ pub struct Report {
     pub ring: Vec<String>,
     /// The number of slots for which this node can serve requests with its default consistency.
     pub slots_served: u32,
+    pub repair_age: Option<Duration>,
     pub counters: Counters,
     pub uptime: Duration,
     pub queue: Queue,
@@ -37,11 +38,12 @@ pub struct Report {
 
 impl Report {
     pub fn new(look: Look, counters: &Counters, uptime: Duration, queue: Queue) -> Box<Report> {
-        let status = look.status();
+        let (status, now) = (look.status(), Instant::ZERO + uptime);
         let slots = (0..SLOTS).step_by(usize::from(SLOTS) / SHOWN);
         let first = |slot| look.replicas_of(Slot(slot)).first().map(ToString::to_string);
         Box::new(Report {
-            cluster: cluster::describe(look, &status),
+            cluster: cluster::describe(look, &status, now),
+            repair_age: look.repair_age(now),
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
             status,

@@ -30,6 +30,7 @@ use crate::real::host::info::Counters;
 use crate::real::host::listen::accept;
 use crate::real::host::owner::{Ended, Owner};
 use crate::real::host::socket::{ListenError, Listener};
+use crate::real::host::usage::Gauges;
 use crate::real::host::{jobs, sync};
 use crate::real::peers::link::Links;
 use crate::real::peers::peer::Peers;
@@ -39,6 +40,10 @@ use crate::storage;
 
 /// The time that a stopping node is given, in addition to the request timeout, to send its last replies.
 const GRACE: Duration = Duration::from_millis(500);
+/// The time that peers are given to learn that this node stops.
+const NOTICE: Duration = Duration::from_millis(200);
+/// The time that the last frames are given to leave the process.
+const LAST_FRAMES: Duration = Duration::from_millis(20);
 
 /// The reason why a node did not start, or why it ended.
 #[derive(Debug)]
@@ -161,6 +166,8 @@ fn start(config: &NodeConfig, mut disk: RealDisk) -> Result<Started, ServeError>
         waiting: Map::default(),
         next_tag: 0,
         founding: None,
+        gauges: Gauges::spawn(config.data.clone())?,
+        forwards_ended: None,
     };
     let (end, ended) = oneshot::channel();
     tokio::spawn(async move {
@@ -206,7 +213,8 @@ async fn serve(
     // Peer connections stay open until the last requests have ended, because these requests need responses from peers.
     stop_clients.send_replace(true);
     let patience = Duration::from_millis(config.node.consistency.timeout.as_millis()) + GRACE;
-    let _late = tokio::time::timeout(patience, &mut serving).await;
+    let _late =
+        tokio::time::timeout(patience, async { tokio::join!(&mut serving, finish_forwards(&inbox)) }).await;
     stop_peers.send_replace(true);
     inbox.deliver(Event::Stop);
     match started.ended.await.unwrap_or(Ended::Died("node")) {
@@ -216,4 +224,15 @@ async fn serve(
         }
         ended => Err(ServeError::Ended(ended)),
     }
+}
+
+/// Asks the peers to forward no more writes, and finishes the writes that they have already forwarded. A peer cannot
+/// repeat such a write elsewhere, so its client would otherwise receive `UNKNOWN`.
+async fn finish_forwards(inbox: &Inbox) {
+    inbox.deliver(Event::Stopping);
+    tokio::time::sleep(NOTICE).await;
+    let (signal, ended) = oneshot::channel();
+    inbox.deliver(Event::AwaitForwards(signal));
+    let _halted = ended.await;
+    tokio::time::sleep(LAST_FRAMES).await;
 }

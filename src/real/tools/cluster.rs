@@ -44,10 +44,7 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
         Task::Status => status(&reply),
         Task::Plan(..) => plan(&reply),
         Task::Change(..) => {
-            format!(
-                "{}\nThe members are now deciding on the change. `kvnode cluster status` shows the progress.",
-                plan(&reply)
-            )
+            format!("{}\nThe change begins now. `kvnode cluster status` shows the progress.", plan(&reply))
         }
     })
 }
@@ -56,24 +53,54 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), String::from)
 }
 
-fn status(reply: &Value) -> String {
-    let mut out = String::new();
-    let number = |name: &str| reply[name].as_u64().unwrap_or(0);
-    let members = reply["members"].as_array().cloned().unwrap_or_default();
-    let _infallible =
-        writeln!(out, "{:<16}  {:<22}  {:<10}  {:<11}  slots", "node", "address", "zone", "state");
-    for member in &members {
-        let slots = match () {
+fn list(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn size(bytes: &Value) -> String {
+    match bytes.as_f64().unwrap_or(0.0) {
+        bytes if bytes < 1e6 => format!("{:.0} kB", bytes / 1e3),
+        bytes if bytes < 1e9 => format!("{:.1} MB", bytes / 1e6),
+        bytes => format!("{:.1} GB", bytes / 1e9),
+    }
+}
+
+fn span(seconds: u64) -> String {
+    if seconds < 120 { format!("{seconds} s") } else { format!("{} min", seconds / 60) }
+}
+
+fn table(members: &[Value]) -> String {
+    let row = |[node, address, zone, state, busy, disk, data, slots]: [&str; 8]| {
+        format!(
+            "{node:<16}  {address:<22}  {zone:<10}  {state:<11}  {busy:>4}  {disk:>4}  {data:>9}  {slots}\n"
+        )
+    };
+    let mut out = row(["node", "address", "zone", "state", "busy", "disk", "data", "slots"]);
+    for member in members {
+        let mut slots = match () {
             () if member["awaited"] == true => "leaving".into(),
-            () if member["slots"].is_null() => "not a member".into(),
-            () => text(&member["slots"]),
+            () if !member["slots"].is_null() => text(&member["slots"]),
+            () if member["join"] == "spare" => "spare".into(),
+            () => "not a member".into(),
         };
-        let moving = if member["moving"] == true { ", fetching data" } else { "" };
+        let is_up = member["state"] == "up";
+        if is_up && (member["moving"] == true || member["fetched_percent"].is_u64()) {
+            slots += &format!(", fetching data: {}%", member["fetched_percent"].as_u64().unwrap_or(0));
+            slots.extend(member["seconds_left"].as_u64().map(|left| format!(", {} left", span(left))));
+        }
         let [node, address, zone, state] =
             ["node", "address", "zone", "state"].map(|name| text(&member[name]));
-        let _infallible =
-            writeln!(out, "{node:<16}  {address:<22}  {zone:<10}  {state:<11}  {slots}{moving}");
+        let known = |text| if is_up { text } else { String::from("-") };
+        let [busy, disk] = ["busy_percent", "disk_percent"].map(|name| known(format!("{}%", member[name])));
+        out += &row([&node, &address, &zone, &state, &busy, &disk, &known(size(&member["bytes"])), &slots]);
     }
+    out
+}
+
+fn status(reply: &Value) -> String {
+    let number = |name: &str| reply[name].as_u64().unwrap_or(0);
+    let members = list(&reply["members"]);
+    let mut out = table(members);
     if number("layout") == 0 {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
                 peer addresses of other nodes.\n";
@@ -91,40 +118,88 @@ fn status(reply: &Value) -> String {
             "the setting `strong` of {node} differs from this list and has no effect; correct the setting"
         );
     }
-    if reply["changing"] == true {
-        let fetching = members.iter().filter(|member| member["moving"] == true);
-        let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
-        let _infallible = writeln!(out, "changing: data is moving to {}", names.join(", "));
-        for member in members.iter().filter(|member| member["awaited"] == true && member["state"] != "up") {
-            let node = text(&member["node"]);
-            let _infallible = writeln!(
-                out,
-                "waiting for data from {node}, which has left but does not respond: start it again, or give up its \
-                 data with\n    kvnode cluster remove {node} --force"
-            );
-        }
+    let _infallible = writeln!(out, "members wanted for the current load: {}", number("nodes_wanted"));
+    let age = reply["repair_age_seconds"].as_u64().map(|age| format!("{} ago", span(age)));
+    let age = age.unwrap_or_else(|| "none since this node started or the layout changed".into());
+    let _infallible = writeln!(out, "last complete comparison with the other replicas: {age}");
+    for member in members.iter().filter(|member| member["hints"].as_u64() > Some(0)) {
+        let _infallible =
+            writeln!(out, "writes that this node keeps for {}: {}", text(&member["node"]), member["hints"]);
     }
     if number("slots_short") > 0 {
         let _infallible =
             writeln!(out, "{} of 16384 slots have a replica that does not respond", number("slots_short"));
     }
+    if reply["changing"] == true {
+        out += &change(members);
+    }
+    let missing: Vec<String> = list(&reply["missing_majority"]).iter().map(text).collect();
+    if !missing.is_empty() {
+        let _infallible = writeln!(
+            out,
+            "\nToo few members are up to decide on a change. Start the missing nodes again.\n\
+             If they are gone for good, give them up, together with the writes that only they have\n\
+             (--plan shows how many slots this affects):\n    kvnode cluster force {}",
+            missing.join(" ")
+        );
+    }
+    out
+}
+
+/// Describes the change in progress, and the nodes that may hold it up.
+fn change(members: &[Value]) -> String {
+    let fetching = members.iter().filter(|member| member["moving"] == true);
+    let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
+    let mut out = format!("changing: data is moving to {}\n", names.join(", "));
+    for member in members.iter().filter(|member| member["state"] != "up") {
+        let node = text(&member["node"]);
+        out += &match () {
+            () if member["awaited"] == true => format!(
+                "waiting for data from {node}, which has left but does not respond: start it again, or give up its \
+                 data with\n    kvnode cluster remove {node} --force\n"
+            ),
+            () if member["moving"] == true => format!(
+                "waiting for {node}, which has to fetch data but does not respond: start it again, or run\n    \
+                 kvnode cluster remove {node}\n"
+            ),
+            () => {
+                format!("{node} does not respond; a slot moves only if a majority of its replicas responds\n")
+            }
+        };
+    }
     out
 }
 
 fn plan(reply: &Value) -> String {
-    let mut out = format!("{:<16}  {:>6}  {:>6}  {:>6}\n", "node", "gains", "loses", "slots");
-    for node in reply["nodes"].as_array().into_iter().flatten() {
-        let [gains, loses, slots] = ["gains", "loses", "slots"].map(|name| text(&node[name]));
-        let _infallible = writeln!(out, "{:<16}  {gains:>6}  {loses:>6}  {slots:>6}", text(&node["node"]));
+    let row = |[node, gains, loses, slots, data]: [&str; 5]| {
+        format!("{node:<16}  {gains:>6}  {loses:>6}  {slots:>6}  {data:>9}\n")
+    };
+    let (nodes, mut out) = (list(&reply["nodes"]), row(["node", "gains", "loses", "slots", "data"]));
+    for one in nodes {
+        let [node, gains, loses, slots] = ["node", "gains", "loses", "slots"].map(|name| text(&one[name]));
+        out += &row([&node, &gains, &loses, &slots, &size(&one["bytes"])]);
     }
-    let _infallible = write!(out, "\nlayout {}: {} slot copies to move", reply["layout"], reply["moved"]);
+    let (layout, moved, bytes) = (&reply["layout"], &reply["moved"], size(&reply["bytes"]));
+    out += &format!("\nlayout {layout}: {moved} slot copies to move, about {bytes}");
+    out.extend(
+        reply["seconds"]
+            .as_u64()
+            .map(|seconds| format!(" ({} at the pace of earlier transfers)", span(seconds))),
+    );
+    let fullest = nodes.iter().max_by_key(|node| node["slots"].as_u64());
+    out.extend(fullest.map(|node| format!("\nmost slots afterwards: {}", text(&node["node"]))));
+    let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {
         let short = &reply["slots_without_majority"];
-        let effect = match reply["forced"] == true {
+        let effect = match is_forced {
             true => "Data that is only on unresponsive replicas may be lost.",
             false => "Their data will move when more of their replicas respond.",
         };
-        let _infallible = write!(out, "\nWARNING: {short} slots lack a responsive majority. {effect}");
+        out += &format!("\nWARNING: {short} slots lack a responsive majority. {effect}");
+    }
+    if is_forced && reply["slots_without_replica"].as_u64() > Some(0) {
+        let lost = &reply["slots_without_replica"];
+        out += &format!("\nWARNING: {lost} slots have no responsive replica. All their keys will be lost.");
     }
     out
 }

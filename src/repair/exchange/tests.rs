@@ -91,7 +91,11 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
                     (send, messages)
                 }
                 Action::Send { keys, .. } => (keys, vec![]),
-                Action::Gather(_) | Action::Take(_) | Action::Agree { .. } => {
+                Action::Gather(_)
+                | Action::Supply { .. }
+                | Action::Receive(_)
+                | Action::Take(_)
+                | Action::Agree { .. } => {
                     panic!("unexpected action: no replica is damaged")
                 }
             };

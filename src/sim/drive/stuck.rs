@@ -26,6 +26,7 @@ pub fn is_at_rest(world: &World) -> bool {
     world.waiting() == 0
         && nodes.len() == world.hosts().len()
         && nodes.iter().all(|node| node.hints() == 0 && !node.hands_over() && !node.is_rebuilding())
+        && !nodes.iter().any(|node| node.is_counting())
         && differing(&nodes).next().is_none()
 }
 

@@ -12,7 +12,7 @@ use crate::node::request::{Command, Outcome};
 use crate::node::wire;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
-use crate::repair::exchange::Exchange;
+use crate::repair::exchange::{Exchange, TransferPage};
 use crate::sim::drive::narrate;
 use crate::sim::report::story;
 use crate::sim::world::World;
@@ -55,6 +55,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
         | Message::Listed { op, .. } => *op,
         Message::Gossip(_)
         | Message::LayoutWanted
+        | Message::Stopping
         | Message::Layouts(_)
         | Message::Decision(_)
         | Message::Exchange(_) => return None,
@@ -80,7 +81,10 @@ pub fn names(message: &Message, name: &Bytes) -> bool {
         Message::Exchange(exchange) => match &**exchange {
             Exchange::Keys(page) => page.listing.entries.iter().any(|(key, _)| key == name),
             Exchange::Want { keys, .. } => keys.contains(name),
-            Exchange::Content { content, .. } => content.entries.iter().any(|(key, _)| key == name),
+            Exchange::Content { content, .. }
+            | Exchange::Transferred { page: TransferPage { content, .. }, .. } => {
+                content.entries.iter().any(|(key, _)| key == name)
+            }
             _ => false,
         },
         message => key(message) == Some(name),
@@ -94,7 +98,9 @@ pub fn carries_data(message: &Message) -> bool {
         Message::Fetched { held, .. } => matches!(held, Held::Siblings(_) | Held::Hints(_)),
         Message::Register { ask, .. } => matches!(**ask, RegisterAsk::Accept(_)),
         Message::Registered { answer, .. } => matches!(**answer, RegisterAnswer::Holds { .. }),
-        Message::Exchange(exchange) => matches!(**exchange, Exchange::Content { .. }),
+        Message::Exchange(exchange) => {
+            matches!(**exchange, Exchange::Content { .. } | Exchange::Transferred { .. })
+        }
         _ => false,
     }
 }
@@ -154,6 +160,7 @@ pub fn message(message: &Message) -> String {
                 if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };
             format!("news about members{accused}")
         }
+        Message::Stopping => "announces that it stops".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(_) => "the layouts".into(),
         Message::Decision(_) => "a step towards the next layout".into(),
@@ -200,17 +207,7 @@ pub fn message(message: &Message) -> String {
             }
             RegisterAnswer::Unable => "cannot vote now".into(),
         },
-        Message::Exchange(exchange) => match &**exchange {
-            Exchange::Groups { .. } | Exchange::Slots(_) | Exchange::Leaves(_) => "compares hashes",
-            Exchange::Keys(_) => "lists keys whose data may differ",
-            Exchange::More(_) => "asks for more keys",
-            Exchange::Want { .. } => "asks for data that differs",
-            Exchange::Refetch { .. } => "asks for lost data",
-            Exchange::Content { .. } => "returns lost data",
-            Exchange::Census { .. } => "compares hashes for a sweep",
-            Exchange::Agreed { .. } => "confirms equal hashes",
-        }
-        .into(),
+        Message::Exchange(exchange) => step_of_repair(exchange).into(),
         Message::List { .. } => "asks for a list of keys".into(),
         Message::Listed { .. } => "the listed keys".into(),
     }
@@ -233,5 +230,20 @@ fn command(command: &Command) -> String {
             1 => "an edit".to_string(),
             count => format!("{count} edits"),
         },
+    }
+}
+
+fn step_of_repair(exchange: &Exchange) -> &'static str {
+    match exchange {
+        Exchange::Groups { .. } | Exchange::Slots(_) | Exchange::Leaves(_) => "compares hashes",
+        Exchange::Keys(_) => "lists keys whose data may differ",
+        Exchange::More(_) => "asks for more keys",
+        Exchange::Want { .. } => "asks for data that differs",
+        Exchange::Refetch { .. } => "asks for lost data",
+        Exchange::Content { .. } => "returns lost data",
+        Exchange::Transfer { .. } => "asks for the slots that it lacks",
+        Exchange::Transferred { .. } => "transfers slots",
+        Exchange::Census { .. } => "compares hashes for a sweep",
+        Exchange::Agreed { .. } => "confirms equal hashes",
     }
 }

@@ -85,6 +85,9 @@ pub fn probe(world: &World) -> Probe {
             probe.gone.insert(node);
         }
     }
+    if world.scenario().has_open_membership() {
+        probe.gone = (0..world.hosts().len()).filter(|&node| !is_member(world, node)).collect();
+    }
     let (mut named, mut floor) = (Map::default(), 0);
     for operation in world.history() {
         if named.insert(&operation.key, ()).is_none() {

@@ -98,6 +98,8 @@ fn unit(action: &Action) -> &'static str {
         | Action::Disk { .. }
         | Action::Restart { .. }
         | Action::Leave { .. }
+        | Action::Abort { .. }
+        | Action::Force { .. }
         | Action::Replicas { .. } => "hits",
     }
 }

@@ -181,7 +181,9 @@ fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) 
         }
         FaultKind::Clock => Some(draw_clock(node, stream)),
         FaultKind::Stop => Some(Action::Stop { node }),
-        FaultKind::Restart | FaultKind::Leave | FaultKind::Replicas => None,
+        FaultKind::Restart | FaultKind::Leave | FaultKind::Replicas | FaultKind::Abort | FaultKind::Force => {
+            None
+        }
     }
 }
 

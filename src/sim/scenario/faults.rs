@@ -68,6 +68,8 @@ impl Stage<'_> {
             Typed::Stop(it) => self.timed(&it.at, &it.lasts, Action::Stop { node: self.node(&it.node)? }),
             Typed::Restart(it) => self.timed(&it.at, &None, Action::Restart { node: self.node(&it.node)? }),
             Typed::Leave(it) => self.timed(&it.at, &None, Action::Leave { node: self.node(&it.node)? }),
+            Typed::Abort(it) => self.timed(&it.at, &None, Action::Abort { node: self.node(&it.node)? }),
+            Typed::Force(it) => self.timed(&it.at, &None, Action::Force { node: self.node(&it.node)? }),
             Typed::Replicas(it) => {
                 let nodes = u8::try_from(self.nodes.len()).unwrap_or(N_MAX);
                 let n = within("n", &Some(it.n), 1, 1, N_MAX.min(nodes))?;

@@ -58,6 +58,7 @@ pub(super) struct File {
 pub(super) struct Cluster {
     pub nodes: Spanned<u16>,
     pub founders: Option<Spanned<u16>>,
+    pub spares: Option<Spanned<u16>>,
     pub n: Option<Spanned<u8>>,
     #[schemars(extend("enum" = ["available", "quorum"]))]
     pub consistency: Option<Spanned<String>>,
@@ -73,6 +74,8 @@ pub(super) struct Cluster {
     pub exchange_every: Option<Spanned<As<Duration>>>,
     pub scrub_every: Option<Spanned<As<Duration>>>,
     pub sweep_every: Option<Spanned<As<Duration>>>,
+    pub grow_after: Option<Spanned<As<Duration>>>,
+    pub shrink_after: Option<Spanned<As<Duration>>>,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -17,6 +17,7 @@ use crate::base::name::Name;
 use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
 use crate::file::Problem;
+use crate::member::gossip::Join;
 use crate::node::config::{Config, ConfigError};
 use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
@@ -84,7 +85,8 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
 fn nodes(file: &File) -> Checked<Vec<Config>> {
     let cluster = &file.cluster;
     let count = within("nodes", &Some(cluster.nodes.clone()), 0, 1, NODES_MAX)?;
-    let founders = within("founders", &cluster.founders, count, 1, count)?;
+    let regular = count - within("spares", &cluster.spares, 0, 0, count - 1)?;
+    let founders = within("founders", &cluster.founders, regular, 1, regular)?;
     let n_max = N_MAX.min(u8::try_from(count).unwrap_or(N_MAX));
     let n = within("n", &cluster.n, n_max.min(3), 1, n_max)?;
     let zones = list("zones", &cluster.zones, count)?.unwrap_or_else(|| vec!["zone".into(); count.into()]);
@@ -98,6 +100,7 @@ fn nodes(file: &File) -> Checked<Vec<Config>> {
         config.capacity = capacities[index];
         config.seeds = (1..=count.min(3)).map(address).collect();
         config.founders = founders;
+        config.join = if number > regular { Join::Spare } else { Join::Auto };
         config.n = n;
         let strong = cluster.strong.iter().flat_map(Spanned::get_ref);
         config.strong = StrongPrefixes::new(strong.map(|prefix| Name::from(prefix.as_str())));
@@ -117,6 +120,8 @@ fn nodes(file: &File) -> Checked<Vec<Config>> {
         set(&mut config.exchange_every, &cluster.exchange_every);
         set(&mut config.scrub_every, &cluster.scrub_every);
         set(&mut config.sweep_every, &cluster.sweep_every);
+        set(&mut config.grow_after, &cluster.grow_after);
+        set(&mut config.shrink_after, &cluster.shrink_after);
         limits::set(&mut config, &file.limits, &file.storage)?;
         config.validate().map_err(|error| misfit(cluster, error))?;
         Ok(config)

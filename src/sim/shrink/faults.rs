@@ -26,7 +26,12 @@ pub fn entry(fault: &Fault, at: Instant, duration: Duration, nodes: usize) -> Op
         let jumps = matches!(fault.action, Action::Clock { what: ClockFault::Jump(_), .. });
         let is_brief = matches!(
             fault.action,
-            Action::Restart { .. } | Action::Leave { .. } | Action::Replicas { .. } | Action::Damage { .. }
+            Action::Restart { .. }
+                | Action::Leave { .. }
+                | Action::Abort { .. }
+                | Action::Force { .. }
+                | Action::Replicas { .. }
+                | Action::Damage { .. }
         );
         !jumps && !is_brief
     });
@@ -95,9 +100,12 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
             [("nodes", Value::Array([name(*one), name(*other)].into()))].into()
         }
         Action::Restore { node, age } => [on(node), ("age", span((*age).min(Duration(at.0))))].into(),
-        Action::Restart { node } | Action::Wipe { node } | Action::Stop { node } | Action::Leave { node } => {
-            [on(node)].into()
-        }
+        Action::Restart { node }
+        | Action::Wipe { node }
+        | Action::Stop { node }
+        | Action::Leave { node }
+        | Action::Abort { node }
+        | Action::Force { node } => [on(node)].into(),
         Action::Replicas { n } => [("n", number((*n).into()))].into(),
     }
 }

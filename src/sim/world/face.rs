@@ -15,6 +15,7 @@ use crate::causal::clock::Clock;
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::node::Node;
 use crate::node::cluster::notes;
+use crate::node::cluster::plan::Orders;
 use crate::node::config::Config;
 use crate::node::identity;
 use crate::node::input::{Env, Input};
@@ -127,6 +128,22 @@ impl Core {
     /// Returns whether this node is still rebuilding a lost disk.
     pub fn is_rebuilding(&self) -> bool {
         !self.0.look().is_complete()
+    }
+
+    /// Returns whether this node is still computing its Merkle trees after a crash.
+    pub fn is_counting(&self) -> bool {
+        self.0.look().is_counting()
+    }
+
+    /// Returns the orders that undo the layout change in progress, if there is one.
+    pub fn abort(&self) -> Option<Orders> {
+        self.0.look().abort()
+    }
+
+    /// Returns the orders that give up the missing members, if too few members are left to decide on a layout.
+    pub fn force(&self) -> Option<Orders> {
+        let gone = self.0.look().missing_majority();
+        (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
     }
 
     /// Returns this node's floor: every replica is known to have all writes in the series below the floor.

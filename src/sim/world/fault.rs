@@ -84,6 +84,10 @@ pub enum Action {
     Leave { node: usize },
     /// An operator changes the number of replicas of each key.
     Replicas { n: u8 },
+    /// An operator tells a node to undo the layout change in progress.
+    Abort { node: usize },
+    /// An operator tells a node to continue without the missing members, although they are the majority.
+    Force { node: usize },
 }
 
 impl Action {
@@ -103,6 +107,8 @@ impl Action {
             Action::Stop { .. } => FaultKind::Stop,
             Action::Leave { .. } => FaultKind::Leave,
             Action::Replicas { .. } => FaultKind::Replicas,
+            Action::Abort { .. } => FaultKind::Abort,
+            Action::Force { .. } => FaultKind::Force,
         }
     }
 
@@ -120,6 +126,8 @@ impl Action {
             | Action::Wipe { node }
             | Action::Restore { node, .. }
             | Action::Stop { node }
+            | Action::Abort { node }
+            | Action::Force { node }
             | Action::Leave { node } => [Some(*node), None],
         }
     }
@@ -145,6 +153,8 @@ impl Action {
             | Action::Wipe { node }
             | Action::Restore { node, .. }
             | Action::Stop { node }
+            | Action::Abort { node }
+            | Action::Force { node }
             | Action::Leave { node } => *node = target,
             Action::Link { .. } | Action::Swap { .. } | Action::Replicas { .. } => {}
         }
@@ -178,6 +188,8 @@ impl Action {
                 | Action::Clock { .. }
                 | Action::Disk { what: DiskFault::Full { .. }, .. }
                 | Action::Leave { .. }
+                | Action::Abort { .. }
+                | Action::Force { .. }
                 | Action::Replicas { .. }
         )
     }
@@ -191,6 +203,8 @@ impl Action {
             | Action::Restart { .. }
             | Action::Damage { .. }
             | Action::Leave { .. }
+            | Action::Abort { .. }
+            | Action::Force { .. }
             | Action::Replicas { .. } => false,
             Action::Clock { what, .. } => !matches!(what, ClockFault::Jump(_)),
             _ => true,

@@ -102,6 +102,8 @@ pub struct Host {
     pub turn: Option<Instant>,
     /// The step that keeps the processor busy.
     step: Step,
+    /// The total time that the steps of the node have taken.
+    worked: Duration,
     pub doomed: Option<Doom>,
     pub impairments: Impairments,
     /// Whether the node has encountered a disk fault since the last attempt to start it. Such a fault explains a halt
@@ -144,6 +146,7 @@ impl Host {
             wake_at: None,
             turn: None,
             step: Step::default(),
+            worked: Duration::ZERO,
             doomed: None,
             impairments: Impairments::default(),
             hurt: false,
@@ -222,6 +225,7 @@ impl Host {
         self.impairments.met().extend(self.clock.faults());
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
+        env.usage.worked = self.worked;
         node.step(input, &mut env);
         self.charge(now);
     }
@@ -382,6 +386,7 @@ impl Host {
         let waiting = self.plan.sync_min.saturating_mul(cost.syncs);
         self.step = Step { began: now, computing: self.cpu, disk: Duration(cost_of(cost) + waiting.0) };
         self.busy_until = now + self.takes();
+        self.worked.0 += self.busy_until.since(now).0;
     }
 
     /// Returns the time that the current step takes under the active impairments.

@@ -1,6 +1,5 @@
 //! Commands that Redis does not have.
 
-use std::borrow::ToOwned;
 use std::format;
 use std::string::String;
 use std::vec;
@@ -10,8 +9,9 @@ use crate::base::bytes::Bytes;
 use crate::base::limits::N_MAX;
 use crate::node::cluster::plan::Order;
 use crate::node::request::Outcome;
-use crate::real::host::cluster::{Ask, Change};
+use crate::real::host::cluster::Ask;
 use crate::real::host::inbox::{Answer, Event, Ticket};
+use crate::real::host::orders::Change;
 use crate::real::redis::action::Action;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
@@ -20,6 +20,9 @@ use crate::real::redis::task::Task;
 use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, upper};
 use crate::real::redis::{kv, peek, reply};
+
+const CLUSTER_USAGE: &str =
+    "STATUS | [PLAN] (ADD node | REMOVE node [FORCE] | REPLICAS n)... | [PLAN] ABORT | [PLAN] FORCE node...";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("KV.GET", -2, "readonly fast", ONE, |args| kv::get(args[0], &args[1..]))
@@ -49,7 +52,7 @@ pub const TABLE: &[Spec] = &[
         cluster(args).map(|ask| question(move |ticket| Event::Cluster { ask, ticket }))
     })
     .own(
-        "STATUS | [PLAN] ADD node | [PLAN] REMOVE node [FORCE] | [PLAN] REPLICAS n",
+        CLUSTER_USAGE,
         "Shows or changes the members of the cluster, or changes the number of replicas of each key.",
     ),
     Spec::new("KV.BACKUP", 1, "admin", NONE, |_| Ok(question(|ticket| Event::Backup { ticket })))
@@ -88,28 +91,35 @@ fn question(event: impl FnOnce(Ticket) -> Event + Send + 'static) -> Action {
 
 /// Parses the arguments of `KV.CLUSTER`. A node can be specified by its identifier or its address.
 fn cluster(words: &[&[u8]]) -> Result<Ask, String> {
-    let usage = || {
-        "ERR KV.CLUSTER takes STATUS, [PLAN] ADD node, [PLAN] REMOVE node [FORCE] or [PLAN] REPLICAS n"
-            .to_owned()
-    };
-    let (ask, words): (fn(Change) -> Ask, _) = match words {
-        [verb] if upper(verb) == "STATUS" => return Ok(Ask::Status),
-        [plan, words @ ..] if upper(plan) == "PLAN" => (Ask::Plan, words),
+    let is = |word: &[u8], name: &str| upper(word) == name;
+    let text = |word: &&[u8]| String::from_utf8_lossy(word).into_owned();
+    let (ask, mut words): (fn(Vec<Change>) -> Ask, _) = match words {
+        [verb] if is(verb, "STATUS") => return Ok(Ask::Status),
+        [plan, words @ ..] if is(plan, "PLAN") => (Ask::Plan, words),
         words => (Ask::Order, words),
     };
-    let [verb, name, options @ ..] = words else { return Err(usage()) };
-    let options: Vec<String> = options.iter().map(|option| upper(option).as_str().into()).collect();
-    let options: Vec<&str> = options.iter().map(String::as_str).collect();
-    let order = match (upper(verb).as_str(), options.as_slice()) {
-        ("ADD", []) => Order::Join,
-        ("REMOVE", []) => Order::Leave,
-        ("REMOVE", ["FORCE"]) => Order::ForceLeave,
-        ("REPLICAS", []) => {
-            let n = integer(name).ok().and_then(|n| u8::try_from(n).ok()).filter(|n| (1..=N_MAX).contains(n));
-            let refusal = || format!("ERR a cluster can keep 1 to {N_MAX} replicas of each key");
-            return n.map(|n| ask(Change::Replicas(n))).ok_or_else(refusal);
-        }
-        _ => return Err(usage()),
-    };
-    Ok(ask(Change::Member(order, core::str::from_utf8(name).map_err(|_| usage())?.to_owned())))
+    let mut changes = Vec::new();
+    while changes.is_empty() || !words.is_empty() {
+        let (change, rest): (_, &[&[u8]]) = match words {
+            [verb] if is(verb, "ABORT") && changes.is_empty() => (Change::Abort, &[]),
+            [verb, names @ ..] if is(verb, "FORCE") && changes.is_empty() => {
+                (Change::Force(names.iter().map(text).collect()), &[])
+            }
+            [verb, name, rest @ ..] if is(verb, "ADD") => (Change::Member(Order::Join, text(name)), rest),
+            [verb, name, force, rest @ ..] if is(verb, "REMOVE") && is(force, "FORCE") => {
+                (Change::Member(Order::ForceLeave, text(name)), rest)
+            }
+            [verb, name, rest @ ..] if is(verb, "REMOVE") => (Change::Member(Order::Leave, text(name)), rest),
+            [verb, n, rest @ ..] if is(verb, "REPLICAS") => (Change::Replicas(replicas(n)?), rest),
+            _ => return Err(format!("ERR KV.CLUSTER takes {CLUSTER_USAGE}")),
+        };
+        changes.push(change);
+        words = rest;
+    }
+    Ok(ask(changes))
+}
+
+fn replicas(word: &[u8]) -> Result<u8, String> {
+    let n = integer(word).ok().and_then(|n| u8::try_from(n).ok()).filter(|n| (1..=N_MAX).contains(n));
+    n.ok_or_else(|| format!("ERR a cluster can keep 1 to {N_MAX} replicas of each key"))
 }

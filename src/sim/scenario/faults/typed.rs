@@ -33,6 +33,8 @@ pub(in crate::sim::scenario) enum Fault {
     Stop(OfNode),
     Restart(Restart),
     Leave(Restart),
+    Abort(Restart),
+    Force(Restart),
     Replicas(Replicas),
     Rolling(Rolling),
     Pause(OfNode),

@@ -1,4 +1,4 @@
-//! Draws changes to the cluster: nodes that join during the run, and a node that leaves.
+//! Draws changes to the cluster: nodes that join during the run, a node that leaves, and aborts of these changes.
 
 use std::vec::Vec;
 
@@ -33,6 +33,12 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
         faults.push(change("leave", at(&mut draws, duration), node));
     }
     if !faults.is_empty() {
+        let mut draws = draft.stream("fault", "abort", 0);
+        // Most changes are brief, so the operator needs several attempts to meet one.
+        for _ in 0..if percent(&mut draws, 25) { 8 } else { 0 } {
+            let node = draws.below(size.nodes) as i64;
+            faults.push(change("abort", at(&mut draws, duration), node));
+        }
         draft.made.insert("fault".into(), Value::Array(faults));
     }
 }

@@ -32,6 +32,8 @@ pub enum FaultKind {
     Stop,
     Leave,
     Replicas,
+    Abort,
+    Force,
 }
 
 impl FaultKind {
@@ -95,6 +97,8 @@ impl FaultKind {
             FaultKind::Stop => "stop",
             FaultKind::Leave => "leave",
             FaultKind::Replicas => "replicas",
+            FaultKind::Abort => "abort",
+            FaultKind::Force => "force",
         }
     }
 

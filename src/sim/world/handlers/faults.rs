@@ -10,6 +10,7 @@ use crate::node::input::Input;
 use crate::sim::world::World;
 use crate::sim::world::disk;
 use crate::sim::world::event::Event;
+use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
 use crate::sim::world::workload::Client;
 
@@ -30,7 +31,12 @@ impl World {
                 self.network.disturb(index, self.ordinal(index), *what, links, until);
             }
             Action::Crash { node, on, .. } => self.doom(index, *node, *on),
-            Action::Stop { node } => self.close(index, *node),
+            Action::Stop { node } => {
+                self.give(*node, Input::Stopping);
+                self.close(index, *node);
+            }
+            Action::Abort { node } => self.intervene(index, *node, Core::abort),
+            Action::Force { node } => self.intervene(index, *node, Core::force),
             Action::Leave { .. } | Action::Replicas { .. } => self.order(index),
             Action::Restart { node } => {
                 self.strike(*node);
@@ -81,6 +87,14 @@ impl World {
         }
         self.effects[index].effective = true;
         self.give(by, Input::Order(orders));
+    }
+
+    /// Delivers an order that depends on the state of its receiver. The operator tries only once.
+    fn intervene(&mut self, index: usize, node: usize, orders: fn(&Core) -> Option<Orders>) {
+        if let Some(orders) = self.hosts[node].node.as_ref().and_then(orders) {
+            self.effects[index].effective = true;
+            self.give(node, Input::Order(orders));
+        }
     }
 
     /// Returns the adversary's faults that are still waiting for a target.
@@ -145,6 +159,8 @@ impl World {
             Action::Restart { .. }
             | Action::Damage { .. }
             | Action::Leave { .. }
+            | Action::Abort { .. }
+            | Action::Force { .. }
             | Action::Replicas { .. } => {}
         }
     }

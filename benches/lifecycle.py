@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+"""Measures restarts, transfers and clean stops with real processes.
+
+    benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
+    benches/lifecycle.py join [KEYS]       the duration and the traffic of a join, and its effect on clients
+    benches/lifecycle.py stop [STOPS]      the requests that fail while other nodes stop and start
+
+The environment variable KVNODE names the program (default: target/release/kvnode). `join` needs `ss`, from iproute2.
+"""
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+
+KVNODE = os.environ.get("KVNODE", "target/release/kvnode")
+PORT = 7600
+running = {}
+
+
+def kvnode(*args, **options):
+    return subprocess.Popen([KVNODE, *map(str, args)], **options)
+
+
+def address(number):
+    return f"127.0.0.1:{PORT + number}"
+
+
+def start(number):
+    running[number] = kvnode(
+        "serve", "--data", f"{folder}/{number}", "--listen-client", address(number),
+        "--listen-peer", address(50 + number), "--seed", address(50), stderr=subprocess.DEVNULL)
+
+
+def end(number, how):
+    getattr(running[number], how)()
+    running.pop(number).wait()
+
+
+def ask(number, line):
+    """Returns the string that a node replies with, or None."""
+    try:
+        with socket.create_connection(("127.0.0.1", PORT + number)) as connection:
+            connection.sendall(line.encode() + b"\r\n")
+            reply = connection.makefile("rb")
+            head = reply.readline()
+            return reply.read(int(head[1:])) if re.match(rb"\$\d", head) else None
+    except OSError:
+        return None
+
+
+def until(condition, pause=0.1):
+    """Returns the seconds until the condition holds."""
+    began = time.monotonic()
+    while not condition():
+        if any(process.poll() is not None for process in running.values()):
+            sys.exit(f"a node has ended: are the ports from {PORT} to {PORT + 60} free?")
+        time.sleep(pause)
+    return time.monotonic() - began
+
+
+def status(number=0):
+    return json.loads(ask(number, "KV.CLUSTER STATUS") or '{"members": []}')
+
+
+def members(now):
+    return [member for member in now["members"] if member["slots"] and member["state"] == "up"]
+
+
+def is_settled():
+    return all(len(members(now)) == len(running) and not now["changing"] for now in map(status, running))
+
+
+def form(count):
+    for number in range(count):
+        start(number)
+    until(is_settled)
+
+
+def bench(*args):
+    return kvnode("bench", "--json", "--node", address(0), *args, stdout=subprocess.PIPE)
+
+
+def result(process):
+    return json.loads(process.communicate()[0])
+
+
+def restart(keys=1_000_000):
+    form(1)
+    result(bench("--keys", keys, "--pipeline", 16, "--duration", "100ms"))
+    for how in ["terminate"] * 3 + ["kill"] * 3:
+        end(0, how)
+        start(0)
+        seconds = until(lambda: ask(0, "GET bench:000000000000"), 0.002)
+        print(f"{keys} keys, after {how}: first read after {seconds * 1000:.0f} ms", flush=True)
+
+
+def received(number):
+    """Returns the bytes that a node has received from its peers."""
+    sockets = subprocess.check_output(["ss", "-tin", f"sport = :{PORT + 50 + number}"], text=True)
+    return sum(map(int, re.findall(r"bytes_received:(\d+)", sockets)))
+
+
+def join(keys=300_000):
+    form(3)
+    data = ["--keys", keys, "--value-bytes", 1000, "--node", address(1), "--node", address(2)]
+    result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
+    time.sleep(10)
+    load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
+
+    def p99(seconds):
+        values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
+        errors = sum(sum(second["errors"].values()) for second in seconds)
+        return f"p99 of reads in the median second {values[len(values) // 2]:.1f} ms, {errors} errors"
+
+    for number, has_clients in [(3, False), (4, True)]:
+        if has_clients:
+            print("before:", p99([result(bench(*load)) for _ in range(10)]))
+        start(number)
+        until(lambda: len(members(status())) == len(running))
+        during, began = [], time.monotonic()
+        while status()["changing"]:
+            during.append(result(bench(*load)) if has_clients else time.sleep(0.1))
+        seconds = time.monotonic() - began
+        slots = next(it["slots"] for it in members(status()) if it["clients"] == address(number))
+        least = keys * (len("bench:000000000000") + 1000) * slots / 16384
+        print(f"{least / 1e6:.0f} MB of keys and values in {seconds:.1f} s ({least / 1e6 / seconds:.0f} MB/s),",
+              f"{received(number) / least:.2f} times as many bytes received;",
+              p99(during) if has_clients and during else "no clients", flush=True)
+
+
+def stop(stops=20):
+    form(5)
+    clients = bench("--mix", "set", "--keys", 1000, "--connections", 8, "--duration", f"{3 * stops + 2}s")
+    for turn in range(stops):
+        time.sleep(2.5)
+        end(1 + turn % 4, "terminate")
+        start(1 + turn % 4)
+    total = result(clients)
+    print(f"{total['operations']} writes during {stops} stops, errors: {total['errors']}")
+
+
+parts = {"restart": restart, "join": join, "stop": stop}
+if len(sys.argv) < 2 or sys.argv[1] not in parts:
+    sys.exit(__doc__)
+with tempfile.TemporaryDirectory() as folder:
+    try:
+        parts[sys.argv[1]](*map(int, sys.argv[2:]))
+    finally:
+        for number in list(running):
+            end(number, "kill")

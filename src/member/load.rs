@@ -1,0 +1,170 @@
+//! The load of the members, and the number of members that this load calls for.
+//!
+//! Latency is not a signal, because it also rises if a single key is busy, and more members do not help in that case.
+
+use core::cmp::Ordering;
+
+use crate::base::codec::{Decode, Encode};
+use crate::base::time::{Duration, Instant};
+
+/// The mean load, in percent, that a cluster has after it has grown.
+const TARGET: usize = 60;
+/// The mean load above which a cluster grows.
+const BUSY: usize = 70;
+const FULL: usize = 80;
+/// The mean disk usage above which a cluster grows even though a member is down or data is moving.
+const URGENT: usize = 90;
+/// A cluster shrinks if the remaining members would have less than this load.
+const IDLE: usize = 50;
+
+/// What a driver measures about its machine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Usage {
+    /// The total time for which the node's thread has worked, since any fixed moment.
+    pub worked: Duration,
+    /// The used share of the file system, in percent.
+    pub fill: u8,
+}
+
+/// The load that a node publishes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+pub struct Load {
+    /// The recent share of the time in which the node's thread has worked, in percent.
+    pub busy: u8,
+    /// The used share of the file system, in percent.
+    pub fill: u8,
+}
+
+/// Turns successive measurements into a smoothed load.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct LoadMeter {
+    last: Option<(Instant, Duration)>,
+    /// The moving average of the busy share, in thousandths.
+    busy: u64,
+}
+
+impl LoadMeter {
+    pub fn measure(&mut self, usage: Usage, now: Instant) -> Load {
+        if let Some((then, worked)) = self.last.replace((now, usage.worked)) {
+            let share =
+                usage.worked.0.saturating_sub(worked.0).saturating_mul(1000) / now.since(then).0.max(1);
+            self.busy = (3 * self.busy + share.min(1000)) / 4;
+        }
+        Load { busy: ((self.busy + 5) / 10) as u8, fill: usage.fill }
+    }
+}
+
+/// The state of a cluster, as far as it matters for its size.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClusterLoad {
+    pub members: usize,
+    /// The sums of the loads of all members.
+    pub busy: usize,
+    pub fill: usize,
+    /// The number of members that the replicas and the zones need.
+    pub least: usize,
+    /// Whether a member is down or data is moving. Both cause a load that does not last.
+    pub is_disturbed: bool,
+    pub has_hints: bool,
+}
+
+impl ClusterLoad {
+    /// Returns the number of members that would suit this load. A cluster at most doubles, and shrinks by one member at
+    /// a time.
+    pub fn wanted(self) -> usize {
+        let ClusterLoad { members, busy, fill, least, is_disturbed, has_hints } = self;
+        let (load, fewer) = (busy.max(fill), members.saturating_sub(1));
+        let is_strained = busy > BUSY * members || fill > FULL * members;
+        if is_strained && !is_disturbed || fill > URGENT * members {
+            load.div_ceil(TARGET).min(2 * members)
+        } else if load < IDLE * fewer && fewer >= least && !is_disturbed && !has_hints {
+            fewer
+        } else {
+            members
+        }
+    }
+}
+
+/// Lets a change of size wait until the need for it has lasted.
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Trend {
+    /// The number of members and the direction of the change, and the time since which both have been the same.
+    steady: Option<((usize, Ordering), Instant)>,
+}
+
+impl Trend {
+    /// Returns the number of members that the cluster should have now.
+    pub fn follow(
+        &mut self,
+        load: ClusterLoad,
+        grow_after: Duration,
+        shrink_after: Duration,
+        now: Instant,
+    ) -> usize {
+        let wanted = load.wanted();
+        let state = (load.members, wanted.cmp(&load.members));
+        self.steady.take_if(|(steady, _)| *steady != state);
+        let (_, since) = *self.steady.get_or_insert((state, now));
+        let wait = if wanted > load.members { grow_after } else { shrink_after };
+        if now.since(since) >= wait { wanted } else { load.members }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn load(members: usize, busy: usize, fill: usize) -> ClusterLoad {
+        ClusterLoad {
+            members,
+            busy: busy * members,
+            fill: fill * members,
+            least: 3,
+            ..ClusterLoad::default()
+        }
+    }
+
+    #[test]
+    fn the_size_follows_the_processors_and_the_disks() {
+        for (load, wanted) in [
+            (load(5, 70, 80), 5),
+            (load(5, 71, 0), 6),
+            (load(5, 100, 0), 9),
+            (load(5, 0, 81), 7),
+            (load(5, 40, 0), 5),
+            (load(5, 0, 40), 5),
+            (load(5, 39, 39), 4),
+            (load(3, 0, 0), 3),
+            (ClusterLoad { has_hints: true, ..load(5, 0, 0) }, 5),
+            (ClusterLoad { is_disturbed: true, ..load(5, 0, 0) }, 5),
+            (ClusterLoad { is_disturbed: true, ..load(5, 100, 90) }, 5),
+            (ClusterLoad { is_disturbed: true, ..load(5, 0, 91) }, 8),
+        ] {
+            assert_eq!(load.wanted(), wanted, "{load:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_lasting_load_changes_the_size() {
+        let mut trend = Trend::default();
+        let mut follow = |busy, at| trend.follow(load(5, busy, 0), Duration(10), Duration(100), Instant(at));
+        assert_eq!(
+            [follow(90, 0), follow(60, 9), follow(90, 10), follow(90, 19), follow(90, 20)],
+            [5, 5, 5, 5, 8]
+        );
+        assert_eq!([follow(10, 30), follow(10, 129), follow(10, 130)], [5, 5, 4]);
+    }
+
+    proptest! {
+        #[test]
+        fn noise_of_ten_percent_never_undoes_a_change(
+            members in 3..200usize, busy in 0..=100usize, noise in 90..=110usize
+        ) {
+            let before = load(members, busy, 0);
+            let after = ClusterLoad { members: before.wanted(), busy: before.busy * noise / 100, ..before };
+            let (first, second) = (after.members.cmp(&members), after.wanted().cmp(&after.members));
+            prop_assert!(first.is_eq() || second != first.reverse());
+        }
+    }
+}

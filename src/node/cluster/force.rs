@@ -1,0 +1,39 @@
+//! Forces a new layout after the loss of half of the members or more.
+//!
+//! Without a majority, the remaining members cannot decide on a layout. An operator can instead declare that the
+//! missing nodes are gone for good. One member then creates the next layout alone, and the data moves as after any
+//! other loss of a member. Writes that only the missing nodes had are lost.
+//!
+//! The missing nodes may have decided on further layouts, and may even return. The version of a forced layout
+//! therefore skips far ahead ([`History::forced`]), so that these nodes adopt it and learn that they have been removed.
+
+use alloc::vec::Vec;
+
+use crate::base::id::NodeId;
+use crate::member::view::ClusterView;
+use crate::ring::history::History;
+
+/// Returns the nodes without which `me` can force a layout, sorted. The list is empty if the members that are up can
+/// decide on a layout in the usual way.
+pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId> {
+    let (layout, is_up) = (history.newest(), |node| node == me || view.usable(node));
+    // A member with a new disk has forgotten its votes, so it does not count towards a majority.
+    let voters = view.members().into_iter().filter(|(card, _)| {
+        is_up(card.node) && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
+    });
+    if 2 * voters.count() > layout.members().len() || layout.nodes().all(is_up) {
+        return Vec::new();
+    }
+    history.nodes().into_iter().filter(|&node| !is_up(node) && !layout.is_lost(node)).collect()
+}
+
+/// Returns the layouts without the nodes that are `gone`; `None` unless exactly these nodes are [`missing`].
+pub fn without(gone: &[NodeId], me: NodeId, history: &History, view: &ClusterView) -> Option<History> {
+    if gone.is_empty() || gone != missing(me, history, view) {
+        return None;
+    }
+    let layout = history.newest();
+    let members = layout.members().iter().filter(|member| !gone.contains(&member.node)).cloned().collect();
+    let next = layout.next(layout.n, members, [layout.lost(), gone].concat()).ok()?;
+    history.forced(next, me)
+}

@@ -1,0 +1,88 @@
+//! [`Scaling`]: adapts the number of members to the [load](crate::member::load).
+//!
+//! The store starts no machines. Every node reports the number of members that the cluster should have, so that an
+//! autoscaler can follow it. In addition, running nodes with `join = "spare"` join and leave by themselves.
+
+use alloc::collections::BTreeSet;
+
+use crate::base::id::NodeId;
+use crate::member::gossip::{Join, Standing};
+use crate::member::load::{ClusterLoad, LoadMeter, Trend};
+use crate::member::view::ClusterView;
+use crate::node::cluster::plan::{Order, Orders};
+use crate::node::config::Config;
+use crate::node::input::Env;
+use crate::ring::layout::{LayoutId, Member};
+use crate::ring::placement::Placement;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Scaling {
+    meter: LoadMeter,
+    trend: Trend,
+    /// The layout of the last round, and the number of members that should follow it.
+    wanted: (LayoutId, usize),
+}
+
+impl Scaling {
+    /// Publishes the load of the node `me`, and judges the load of the cluster. Must be called in every gossip round.
+    pub fn round(
+        &mut self,
+        me: NodeId,
+        placement: &Placement,
+        view: &mut ClusterView,
+        config: &Config,
+        env: &Env,
+    ) {
+        view.publish(Standing { load: self.meter.measure(env.usage, env.now.mono), ..view.own_standing() });
+        let load = cluster_load(me, placement, view);
+        self.wanted =
+            (placement.id(), self.trend.follow(load, config.grow_after, config.shrink_after, env.now.mono));
+    }
+
+    /// Returns the number of members that the cluster should have. It is at least the number of replicas of each key.
+    pub fn wanted(&self, placement: &Placement) -> usize {
+        let (layout, (judged, wanted)) = (placement.layout(), self.wanted);
+        usize::from(layout.n).max(if judged == layout.id() { wanted } else { layout.members().len() })
+    }
+
+    /// Returns the orders for spares that bring the cluster closer to the wanted size.
+    pub fn orders(&self, placement: &Placement, view: &ClusterView) -> Orders {
+        let (members, wanted) = (placement.layout().members(), self.wanted(placement));
+        let is_spare = |node| view.standing(node).join == Join::Spare;
+        if wanted < members.len() {
+            let in_zone = |member: &Member| members.iter().filter(|other| other.zone == member.zone).count();
+            let spares = members.iter().filter(|member| is_spare(member.node));
+            let leaver =
+                spares.map(|member| (in_zone(member), member.node)).filter(|&(peers, _)| peers > 1).max();
+            return leaver.map(|(_, node)| Orders::of(node, Order::Leave)).unwrap_or_default();
+        }
+        let idle = view.members().into_iter().map(|(card, _)| card.node).filter(|&node| {
+            is_spare(node)
+                && view.usable(node)
+                && placement.member(node).is_none()
+                && !view.standing(node).has_old_data
+        });
+        let nodes = idle.take(wanted - members.len()).map(|node| (node, Order::Join)).collect();
+        Orders { nodes, ..Orders::default() }
+    }
+}
+
+/// Returns the load of the cluster as the node `me` knows it.
+pub fn cluster_load(me: NodeId, placement: &Placement, view: &ClusterView) -> ClusterLoad {
+    let layout = placement.layout();
+    let mut total = ClusterLoad {
+        members: layout.members().len(),
+        is_disturbed: placement.history().is_changing(),
+        has_hints: !view.keepers().is_empty(),
+        ..ClusterLoad::default()
+    };
+    let mut zones = BTreeSet::new();
+    for Member { node, zone, .. } in layout.members() {
+        let Standing { load, transfer, .. } = view.standing(*node);
+        total.busy += usize::from(load.busy);
+        total.fill += usize::from(load.fill);
+        total.is_disturbed |= transfer.is_some() || *node != me && !view.usable(*node);
+        zones.insert(zone);
+    }
+    ClusterLoad { least: zones.len().max(layout.n.into()), ..total }
+}

@@ -1,0 +1,72 @@
+//! [`Agreement`]: how long ago this node's data was last found to be the same as that of the other replicas.
+//!
+//! While clients write, two replicas are rarely equal in all slots at the same moment. A *pass* therefore ends once
+//! each group of slots has been equal at some time. Both replicas then have every write that either of them had when
+//! the pass began.
+
+use alloc::collections::BTreeMap;
+
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
+use crate::repair::exchange::Exchange;
+use crate::repair::merkle::SLOTS_PER_GROUP;
+use crate::ring::layout::LayoutId;
+use crate::ring::placement::Placement;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Agreement {
+    layout: LayoutId,
+    /// For each replica, the start of the current pass, and the groups that have differed ever since (one bit each).
+    open: BTreeMap<NodeId, (Instant, u128)>,
+    /// For each replica, the start of the last complete pass.
+    ended: BTreeMap<NodeId, Instant>,
+}
+
+impl Agreement {
+    /// Records this node's `reply` to the group hashes of a peer. There is no reply if all groups are equal.
+    pub fn note(&mut self, peer: NodeId, reply: Option<&Exchange>, placement: &Placement, now: Instant) {
+        if self.layout != placement.id() {
+            *self = Agreement { layout: placement.id(), ..Agreement::default() };
+        }
+        let differing = match reply {
+            Some(Exchange::Slots(roots)) => {
+                roots.iter().fold(0, |all, (slot, _)| all | 1 << (slot.0 / SLOTS_PER_GROUP))
+            }
+            _ => 0,
+        };
+        let (began, left) = self.open.remove(&peer).filter(|_| differing != 0).unwrap_or((now, u128::MAX));
+        match left & differing {
+            0 => drop(self.ended.insert(peer, began)),
+            left => drop(self.open.insert(peer, (began, left))),
+        }
+    }
+
+    /// Returns a time before which the node `me` lacks no write that another replica has; `None` if there has been no
+    /// complete pass with one of the replicas under the newest layout.
+    pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
+        let ended = |peer| self.ended.get(&peer).filter(|_| self.layout == placement.id());
+        placement.partners(me).try_fold(now, |oldest, peer| Some(oldest.min(*ended(peer)?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::Slot;
+    use crate::node::testing::{Bench, ME};
+
+    #[test]
+    fn a_pass_ends_once_every_group_has_been_equal_with_every_replica() {
+        let (placement, mut agreement) = (Bench::new(3).placement, Agreement::default());
+        let mut note = |peer, differing: Option<u16>, at| {
+            let reply = differing.map(|slot| Exchange::Slots([(Slot(slot), 1)].into()));
+            agreement.note(NodeId(peer), reply.as_ref(), &placement, Instant(at));
+            agreement.since(ME, &placement, Instant(at)).map(|since| since.0)
+        };
+        assert_eq!(note(2, Some(5), 10), None);
+        assert_eq!(note(3, None, 20), None);
+        assert_eq!(note(2, Some(6), 30), None, "the same group still differs");
+        assert_eq!(note(2, Some(5_000), 40), Some(10));
+        assert_eq!(note(2, None, 50), Some(20));
+    }
+}

@@ -1,0 +1,204 @@
+//! [`Transfer`]: the requests with which a node fetches whole slots from their other replicas (the *sources*).
+//!
+//! Any source may have a write that the other sources lack, so the node has to hear from several of them. But most of
+//! their data is the same. A transfer therefore makes two passes:
+//!
+//! 1. The *copy* fetches each slot from one source. It proves nothing, so it may skip sources that do not respond.
+//! 2. The *comparison* requests each slot from all sources.
+//!
+//! Every request lists the Merkle roots of the data that the node already has, and a source leaves out the slots with
+//! equal roots ([`Wanted`]). So the comparison usually moves almost no data, and neither does a transfer that starts
+//! again after a crash.
+//!
+//! Each source has one open request. If clients slow down, the node pauses between pages.
+
+use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::limits::{PerReplica, SLOTS};
+use crate::base::time::{Duration, Instant};
+use crate::causal::siblings::Siblings;
+use crate::member::gossip::TransferProgress;
+use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::message::Message;
+use crate::node::timer::Timer;
+use crate::repair::exchange::{Exchange, TransferPage};
+use crate::repair::merkle::Forest;
+use crate::repair::refetch::{Part, Refetch};
+use crate::repair::wanted::Wanted;
+use crate::ring::placement::Placement;
+use crate::ring::slots::SlotSet;
+
+/// The longest pause after a page, as a multiple of the time that the page took.
+const REST_MAX: u64 = 15;
+/// The share of the reported progress that the copy accounts for, in percent.
+const COPY_PERCENT: u64 = 95;
+/// The number of bytes from which the pace of a transfer says something about larger transfers.
+const PACE_FROM: u64 = 1 << 20;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Transfer {
+    /// The number of the layout that determines the sources.
+    layout: u64,
+    /// `None` once the copy has ended.
+    copy: Option<Pass>,
+    comparison: Pass,
+    /// The pause after a page, as a multiple of the time that the page took.
+    rest: u64,
+    /// Whether clients have slowed down in this gossip round, here or on a source.
+    is_strained: bool,
+    began: Instant,
+    /// The time at which the last page arrived.
+    advanced: Instant,
+    bytes: u64,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Pass {
+    /// Distinguishes the pages of this pass from late pages of other passes, which leave out other slots.
+    id: OpId,
+    sources: BTreeMap<NodeId, TransferSource>,
+    refetch: Refetch,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct TransferSource {
+    slots: SlotSet,
+    asked: Instant,
+    /// The time that the last page took.
+    took: Duration,
+    /// The earliest time for the next request, which is a repetition if no page has arrived by then.
+    due: Instant,
+}
+
+pub fn everything() -> Part {
+    Part { from: (Slot(0), Bytes::default()), to: (Slot(SLOTS), Bytes::default()) }
+}
+
+impl Pass {
+    fn new(sources: BTreeMap<NodeId, TransferSource>, ctx: &mut Context) -> Pass {
+        // Pages go straight to the store, so the refetch holds no data.
+        let refetch = Refetch::new([everything()].into(), sources.keys().copied().collect(), 0);
+        Pass { id: ctx.begin_question(), sources, refetch }
+    }
+
+    /// Returns the part of `whole` that corresponds to the progress of this pass.
+    fn share_of(&self, whole: u64) -> u64 {
+        let reached = |&node| self.refetch.question(node).map_or(SLOTS, |part| part.from.0.0);
+        let sum: u64 = self.sources.keys().map(reached).map(u64::from).sum();
+        (whole * sum).checked_div(self.sources.len() as u64 * u64::from(SLOTS)).unwrap_or(whole)
+    }
+}
+
+impl Transfer {
+    /// Prepares the transfer of those slots of this node for which `is_wanted` returns true.
+    pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
+        let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
+        let me = ctx.me();
+        for (turn, run) in placement.runs().filter(|run| placement.owns(me, Slot(run.start))).enumerate() {
+            let first = Slot(run.start);
+            let others = placement.replicas(first).iter().copied().filter(|&node| node != me);
+            let able: PerReplica<NodeId> =
+                others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first)).collect();
+            let chosen = able.get(turn % able.len().max(1));
+            for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
+                chosen.into_iter().for_each(|&node| one.entry(node).or_default().slots.insert(slot));
+                others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
+            }
+        }
+        Transfer {
+            layout: placement.id().number(),
+            copy: Some(Pass::new(one, ctx)),
+            comparison: Pass::new(all, ctx),
+            rest: 0,
+            is_strained: false,
+            began: ctx.now.mono,
+            advanced: ctx.now.mono,
+            bytes: 0,
+        }
+    }
+
+    /// Returns how far each source is known to have no data that this node lacks.
+    pub fn compared(&self) -> &Refetch {
+        &self.comparison.refetch
+    }
+
+    /// Stops waiting for a source.
+    pub fn give_up(&mut self, node: NodeId) {
+        self.comparison.refetch.give_up(node);
+    }
+
+    /// Adapts the pauses to the last gossip round: they grow quickly, and shrink slowly.
+    pub fn adapt(&mut self, ctx: &mut Context) {
+        if core::mem::take(&mut self.is_strained) {
+            self.rest = (2 * self.rest + 3).min(REST_MAX);
+            ctx.fact(Fact::TransferSlowed);
+        } else {
+            self.rest = self.rest * 3 / 4;
+        }
+    }
+
+    /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
+    pub fn ask(&mut self, held: Option<&Forest>, ctx: &mut Context) {
+        let now = ctx.now.mono;
+        let is_stalled = now.since(self.advanced) > ctx.config.suspect_after;
+        self.copy.take_if(|copy| is_stalled || !copy.refetch.open().any(|node| ctx.usable(node)));
+        let Pass { id, sources, refetch } = self.copy.as_mut().unwrap_or(&mut self.comparison);
+        for (&node, source) in sources.iter_mut().filter(|(_, source)| source.due <= now) {
+            let Some(part) = refetch.question(node).filter(|_| ctx.usable(node)) else { continue };
+            let patience = source.took.saturating_mul(2).max(ctx.config.gossip_every.divided(2));
+            (source.asked, source.due) = (now, now + patience.min(ctx.config.suspect_after));
+            let wanted =
+                Wanted::new(source.slots.clone(), part.from.0, held, ctx.config.limits.transfer_roots);
+            ctx.send(
+                node,
+                Message::exchange(Exchange::Transfer { layout: self.layout, pass: *id, part, wanted }),
+            );
+        }
+    }
+
+    /// Accepts a page, and returns its entries; `None` if the page does not answer the open request to its sender.
+    pub fn take(
+        &mut self,
+        from: NodeId,
+        mut page: TransferPage,
+        ctx: &mut Context,
+    ) -> Option<Vec<(Bytes, Arc<Siblings>)>> {
+        let pass = self.copy.as_mut().unwrap_or(&mut self.comparison);
+        let (source, now) = (pass.sources.get_mut(&from)?, ctx.now.mono);
+        let entries = core::mem::take(&mut page.content.entries);
+        if page.pass != pass.id || !pass.refetch.take(from, page.content) {
+            return None;
+        }
+        let bytes: usize = entries.iter().map(|(key, siblings)| key.len() + siblings.value_bytes()).sum();
+        self.bytes += bytes as u64;
+        self.advanced = now;
+        self.is_strained |= page.is_strained | ctx.clients.note_transfer();
+        source.took = now.since(source.asked);
+        let is_light = bytes < ctx.config.limits.refetch_bytes / 16;
+        let rest = if is_light { 0 } else { self.rest };
+        source.due = now + source.took.saturating_mul(rest).min(ctx.config.gossip_every.divided(4));
+        if source.due > now {
+            ctx.timers.set(source.due, Timer::Transfer);
+        }
+        Some(entries)
+    }
+
+    pub fn progress(&self, now: Instant) -> TransferProgress {
+        let copied = self.copy.as_ref().map_or(COPY_PERCENT, |copy| copy.share_of(COPY_PERCENT));
+        let percent = copied + self.comparison.share_of(100 - COPY_PERCENT);
+        let left = (now.since(self.began).as_millis() * (100 - percent)).checked_div(percent);
+        TransferProgress { percent: percent as u8, seconds_left: left.map(|left| left.div_ceil(1000) as u32) }
+    }
+
+    /// Returns the bytes of keys and values that have arrived per second; `None` if too few have arrived to tell.
+    pub fn pace(&self) -> Option<u64> {
+        (self.bytes * 1000)
+            .checked_div(self.advanced.since(self.began).as_millis())
+            .filter(|_| self.bytes >= PACE_FROM)
+    }
+}

@@ -1,0 +1,48 @@
+//! [`SavedTrees`]: the Merkle trees of a node that has stopped cleanly. They spare the next start a scan of all data.
+//!
+//! The file is only a cache. Recovery removes it, and a node that cannot use it computes its trees again.
+
+use crate::base::codec::{Decode, Encode};
+use crate::base::limits::DECODE_LIMIT;
+use crate::disk::{Disk, FileKind, FileName};
+use crate::node::identity::Identity;
+use crate::node::replica::store::Store;
+use crate::node::whole_file::WholeFile;
+use crate::repair::merkle::Forest;
+use crate::storage::Engine;
+
+const FILE: WholeFile = WholeFile {
+    name: FileName::new(FileKind::Trees, 0),
+    format: 1,
+    context: 0x7472_6565_735f_7631,
+    bytes_max: DECODE_LIMIT as u64,
+};
+
+#[derive(Encode, Decode)]
+pub struct SavedTrees {
+    /// The birth number of the disk, the count of the generation that may use the trees, and the end of the log. A
+    /// crash can undo the removal of the file, so its presence proves nothing.
+    valid_for: (u64, u32, u64),
+    forest: Forest,
+}
+
+impl SavedTrees {
+    /// Saves the trees of a closed store, if they match its data and the disk accepts them.
+    pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
+        if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()).cloned() {
+            let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);
+            let _optional = FILE.replace(&SavedTrees { valid_for, forest }, disk);
+        }
+    }
+
+    /// Reads the file. Must be called before the engine is opened.
+    pub fn read(disk: &mut dyn Disk) -> Option<SavedTrees> {
+        FILE.read(disk).ok()
+    }
+
+    /// Returns the trees if they describe the data of the newly opened `engine`.
+    pub fn of(self, engine: &Engine, identity: &Identity) -> Option<Forest> {
+        let now = (identity.birth, identity.generation.count, engine.appended().0);
+        (self.valid_for == now).then_some(self.forest)
+    }
+}

@@ -1,0 +1,153 @@
+//! Turns the changes that an operator requests into orders for the node, or explains why they are not possible.
+
+use std::format;
+use std::string::{String, ToString};
+use std::vec::Vec;
+
+use crate::base::id::NodeId;
+use crate::node::cluster::plan::{Order, Orders};
+use crate::node::look::Look;
+use crate::node::status::{MemberStatus, Status};
+use crate::ring::layout::Layout;
+use crate::ring::placement::Placement;
+
+/// A change that an operator requests. Nodes are named by their identifiers or their addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    Member(Order, String),
+    /// The new number of replicas of each key.
+    Replicas(u8),
+    /// Undoes the change in progress.
+    Abort,
+    /// Removes these nodes without a majority of the members.
+    Force(Vec<String>),
+}
+
+/// Returns the orders that make all these changes in one step.
+pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status) -> Result<Orders, String> {
+    let mut orders = Orders::default();
+    for change in changes {
+        orders.add(match change {
+            Change::Member(order, name) => Orders::of(subject(name, *order, status)?, *order),
+            Change::Replicas(n) if placement.layout().n == *n => {
+                return Err(format!("ERR the cluster already keeps {n} replicas of each key"));
+            }
+            Change::Replicas(n) => Orders { n: Some(*n), ..Orders::default() },
+            Change::Abort => look.abort().ok_or(
+                "ERR no change of the members or of the number of replicas is in progress: to undo a finished \
+                 change, make the opposite change",
+            )?,
+            Change::Force(names) => Orders { gone: confirmed(names, look, status)?, ..Orders::default() },
+        });
+    }
+    Ok(orders)
+}
+
+fn is_named(member: &MemberStatus, name: &str) -> bool {
+    member.node.to_string() == name || member.address.to_string() == name
+}
+
+fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> {
+    // A node that has lost its disk shares its address with the member that it used to be.
+    let named = status.members.iter().filter(|member| is_named(member, name));
+    let Some(found) = named.max_by_key(|member| member.slots.is_some() == order.leaves()) else {
+        return Err(format!(
+            "ERR unknown node {name}: KV.CLUSTER STATUS lists the nodes and their addresses"
+        ));
+    };
+    match (order, found.slots) {
+        (Order::Join, Some(_)) => Err(format!("ERR {name} is already a member")),
+        (Order::ForceLeave, None) if found.is_awaited => Ok(found.node),
+        (Order::Leave | Order::ForceLeave, None) => Err(format!("ERR {name} is not a member")),
+        _ => Ok(found.node),
+    }
+}
+
+fn spaced(nodes: &[NodeId]) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the missing nodes, if the operator has named exactly these.
+fn confirmed(names: &[String], look: Look, status: &Status) -> Result<Vec<NodeId>, String> {
+    let missing = look.missing_majority();
+    if missing.is_empty() {
+        return Err(
+            "ERR a majority of the members is up, so nothing has to be forced: use `kvnode cluster remove` \
+                    (a node that has just died counts as up for a few seconds)"
+                .into(),
+        );
+    }
+    let is_confirmed = |&node: &NodeId| {
+        let member = status.members.iter().find(|member| member.node == node);
+        names
+            .iter()
+            .any(|name| *name == node.to_string() || member.is_some_and(|member| is_named(member, name)))
+    };
+    if names.len() == missing.len() && missing.iter().all(is_confirmed) {
+        return Ok(missing);
+    }
+    Err(format!(
+        "ERR name exactly the nodes that do not respond, if they are gone for good: kvnode cluster force {}",
+        spaced(&missing)
+    ))
+}
+
+/// Returns an error if this node cannot bring about a decision on the orders.
+pub fn check_authority(
+    orders: &Orders,
+    look: Look,
+    placement: &Placement,
+    status: &Status,
+) -> Result<(), String> {
+    if placement.layout().member(status.node).is_none() {
+        return Err("ERR this node is not a member and cannot change the cluster: ask a member; \
+                    KV.CLUSTER STATUS shows which nodes have slots"
+            .into());
+    }
+    let missing = spaced(&look.missing_majority());
+    if missing.is_empty() || !orders.gone.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "ERR a majority of the members has to agree on a change, but too few are up: start the missing nodes \
+         again or, if they are gone for good, run `kvnode cluster force {missing}`"
+    ))
+}
+
+/// Returns the layout that the orders create, or an error if any of them cannot be carried out now.
+pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, String> {
+    let next = look.after_orders(orders).transpose().map_err(|error| format!("ERR {error}"))?;
+    for (&node, &order) in &orders.nodes {
+        if next.as_ref().is_none_or(|next| next.member(node).is_some() == order.leaves()) {
+            return Err(obstacle(node, order, look, status));
+        }
+    }
+    next.ok_or_else(|| BUSY.into())
+}
+
+const BUSY: &str =
+    "ERR earlier changes are still in progress: try again once `kvnode cluster status` shows none";
+
+/// Returns why an order cannot be carried out now, and what the operator can do.
+fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
+    let member = status.members.iter().find(|member| member.node == node);
+    let is_awaited = member.is_some_and(|member| member.is_awaited);
+    match order {
+        Order::ForceLeave if is_awaited => {
+            format!("ERR {node} has already left, and the other nodes are still fetching its data")
+        }
+        Order::Leave if !look.is_usable(node) => format!(
+            "ERR {node} is down, and may have data that no other node has: restart it, or give up this data with \
+             REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"
+        ),
+        Order::Join if !look.is_usable(node) => format!("ERR {node} is not up: start it first"),
+        Order::Join if !is_awaited && member.is_some_and(|member| member.standing.has_old_data) => format!(
+            "ERR {node} still has the data from before its removal, which could bring deleted keys back: stop it, \
+             empty its data directory, and start it again"
+        ),
+        Order::Join if member.is_some_and(|member| member.standing.whole.version != status.layout) => {
+            format!("ERR {node} has not confirmed the newest layout yet: try again in a few seconds")
+        }
+        _ => BUSY.into(),
+    }
+}

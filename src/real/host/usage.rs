@@ -1,0 +1,47 @@
+//! [`Gauges`]: measures how busy the node's thread is, and how full its file system is.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::{thread, time};
+
+use tokio::runtime::{Handle, RuntimeMetrics};
+
+use crate::base::time::Duration;
+use crate::member::load::Usage;
+
+const FILL_EVERY: time::Duration = time::Duration::from_secs(5);
+
+#[derive(Debug)]
+pub struct Gauges {
+    runtime: RuntimeMetrics,
+    fill: Arc<AtomicU8>,
+}
+
+impl Gauges {
+    /// Starts measuring. The file system is examined on a separate thread, because it may hang.
+    pub fn spawn(folder: PathBuf) -> io::Result<Gauges> {
+        let gauges = Gauges { runtime: Handle::current().metrics(), fill: Arc::default() };
+        let shared = Arc::downgrade(&gauges.fill);
+        thread::Builder::new().name("fill".into()).spawn(move || {
+            while let Some(percent) = shared.upgrade() {
+                percent.store(fill(&folder).unwrap_or(0), Ordering::Relaxed);
+                thread::sleep(FILL_EVERY);
+            }
+        })?;
+        Ok(gauges)
+    }
+
+    pub fn read(&self) -> Usage {
+        let worked = Duration(self.runtime.worker_total_busy_duration(0).as_nanos() as u64);
+        Usage { worked, fill: self.fill.load(Ordering::Relaxed) }
+    }
+}
+
+/// Returns the used share of a file system, in percent. Like `df`, it ignores the blocks that are reserved for root.
+fn fill(folder: &Path) -> Option<u8> {
+    let system = rustix::fs::statvfs(folder).ok()?;
+    let used = u128::from(system.f_blocks.saturating_sub(system.f_bfree));
+    (100 * used).checked_div(used + u128::from(system.f_bavail)).map(|percent| percent as u8)
+}

@@ -1,0 +1,130 @@
+//! Tests for the interventions of operators: forced layouts, aborted changes, and clean stops.
+
+use kvsim::base::id::NodeId;
+use kvsim::base::time::Duration;
+use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
+use kvsim::node::message::Message;
+
+use crate::table::Table;
+
+const A_WHILE: Duration = Duration::from_secs(12);
+
+fn force(table: &mut Table, by: u64, gone: &[u64]) {
+    let gone = gone.iter().copied().map(NodeId).collect();
+    table.step(by, Input::Order(Orders { gone, ..Orders::default() }));
+}
+
+fn order(table: &mut Table, by: u64, node: u64, order: Order) {
+    table.step(by, Input::Order(Orders::of(NodeId(node), order)));
+    table.advance(A_WHILE);
+}
+
+#[test]
+fn a_layout_is_forced_only_without_a_majority_and_only_for_exactly_the_missing_nodes() {
+    let mut table = Table::new(3);
+    table.fill(1, "v");
+    table.put(1, "strong:k", "v");
+    for dead in [1, 2] {
+        table.crash(dead);
+        table.advance(A_WHILE);
+        force(&mut table, 3, &[1]);
+        table.advance(Duration::from_secs(2));
+        assert_eq!(table.count(Fact::LayoutForced), 0);
+    }
+    force(&mut table, 3, &[1, 2]);
+    table.advance(A_WHILE);
+    assert_eq!(table.members(3), Some(vec![3]));
+    assert_eq!([table.get(3, "k0").0, table.get(3, "strong:k").0], [["v"]; 2]);
+}
+
+/// The operator is wrong: the majority is only cut off, and has removed the other nodes. It returns while the data of
+/// the forced layout is still moving.
+#[test]
+fn a_forced_layout_prevails_over_the_later_layouts_of_a_majority_that_returns() {
+    let mut table = Table::new(5);
+    let mut keys = table.fill(50, "v");
+    keys.retain(|key| table.replicas(key).0.iter().any(|&node| node > 3));
+    table.partition(&[4, 5]);
+    table.advance(A_WHILE);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::ForceLeave)));
+    order(&mut table, 1, 5, Order::ForceLeave);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    table.slow_disks.insert(5);
+    force(&mut table, 4, &[1, 2, 3]);
+    table.advance(Duration::from_secs(2));
+    table.heal();
+    table.advance(A_WHILE);
+    assert!((1..=5).all(|node| table.members(node).is_none()), "node 5 lacks its data");
+    table.release_syncs(5, Ok(()));
+    table.advance(A_WHILE);
+    assert!((1..=5).all(|node| table.members(node) == Some(vec![4, 5])));
+    assert!(keys.iter().all(|key| table.get(1, key).0 == ["v"]));
+}
+
+#[test]
+fn one_layout_prevails_if_both_sides_of_a_partition_are_forced() {
+    let mut table = Table::new(4);
+    table.partition(&[1, 2]);
+    table.advance(A_WHILE);
+    force(&mut table, 1, &[3, 4]);
+    force(&mut table, 3, &[1, 2]);
+    table.advance(A_WHILE);
+    assert_eq!(table.members(2), Some(vec![1, 2]));
+    table.heal();
+    table.advance(A_WHILE);
+    assert!((1..=4).all(|node| table.members(node) == Some(vec![3, 4])));
+}
+
+#[test]
+fn a_join_can_be_aborted_after_the_new_nodes_have_died() {
+    let mut table = Table::new(3);
+    let keys = table.fill(50, "v");
+    table.slow_disks.extend([4, 5]);
+    (4..=5).for_each(|node| table.add(node));
+    table.advance(A_WHILE);
+    (4..=5).for_each(|node| drop(table.crash(node)));
+    table.advance(A_WHILE);
+    let abort = table.nodes[&2].look().abort().expect("a change is in progress");
+    table.step(2, Input::Order(abort));
+    table.advance(A_WHILE);
+    assert_eq!((table.members(1), table.nodes[&2].look().abort()), (Some(vec![1, 2, 3]), None));
+    assert!(keys.iter().all(|key| table.get(1, key).0 == ["v"]));
+}
+
+#[test]
+fn a_removal_can_be_aborted_but_a_former_member_does_not_return_with_its_old_data() {
+    let mut table = Table::new(4);
+    table.fill(50, "v");
+    table.slow_disks.insert(3);
+    order(&mut table, 1, 4, Order::Leave);
+    let abort = table.nodes[&2].look().abort().expect("a change is in progress");
+    table.step(2, Input::Order(abort));
+    table.advance(A_WHILE);
+    table.release_syncs(3, Ok(()));
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3, 4]));
+    order(&mut table, 1, 4, Order::Leave);
+    order(&mut table, 1, 4, Order::Join);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+}
+
+#[test]
+fn no_write_is_forwarded_to_a_node_that_is_about_to_stop() {
+    let mut table = Table::new(5);
+    let is_forwarded_to = |table: &mut Table| {
+        table.delivered.clear();
+        for key in table.fill(30, "v") {
+            table.put(1, &format!("strong:{key}"), "v");
+        }
+        table.delivered.iter().any(|(_, to, message)| *to == 2 && matches!(message, Message::Forward { .. }))
+    };
+    table.step(2, Input::Stopping);
+    table.deliver();
+    assert!(!is_forwarded_to(&mut table));
+    let config = table.crash(2);
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(3));
+    assert!(is_forwarded_to(&mut table));
+}

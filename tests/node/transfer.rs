@@ -1,0 +1,95 @@
+//! Tests for transfers: a new replica receives everything that it needs, and receives it only once.
+
+use kvsim::base::id::NodeId;
+use kvsim::base::time::Duration;
+use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::input::Input;
+use kvsim::node::message::Message;
+use kvsim::node::request::{Command, Request};
+use kvsim::repair::exchange::Exchange;
+
+use crate::table::{Table, get};
+
+const NEVER: Duration = Duration::from_secs(1_000_000);
+
+/// Returns the number of entries that transfers have delivered.
+fn transferred(table: &Table) -> usize {
+    let entries = table.delivered.iter().map(|(_, _, message)| match message {
+        Message::Exchange(exchange) => match &**exchange {
+            Exchange::Transferred { page, .. } => page.content.entries.len(),
+            _ => 0,
+        },
+        _ => 0,
+    });
+    entries.sum()
+}
+
+#[test]
+fn a_new_member_receives_each_of_its_keys_once() {
+    let mut table = Table::with(4, |config| {
+        config.exchange_every = NEVER;
+        (config.limits.refetch_entries, config.limits.transfer_roots) = (7, 4);
+    });
+    let mut keys = table.fill(300, "v");
+    table.add(5);
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3, 4, 5]));
+    keys.retain(|key| table.replicas(key).0.contains(&5));
+    assert!(keys.iter().all(|key| !table.peek(5, key).is_empty()));
+    assert_eq!(transferred(&table), keys.len());
+}
+
+#[test]
+fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
+    let mut table =
+        Table::with(3, |config| (config.exchange_every, config.limits.hints_bytes_max) = (NEVER, 0));
+    table.fill(60, "old");
+    table.partition(&[3]);
+    let mut keys = table.fill(60, "new");
+    table.advance(Duration::from_secs(3));
+    table.heal();
+    table.add(4);
+    table.advance(Duration::from_secs(10));
+    keys.retain(|key| table.replicas(key).0.contains(&4));
+    assert!(keys.iter().any(|key| table.peek(3, key) != table.peek(1, key)));
+    assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
+}
+
+/// The new replicas take part in no sweep, so only the transfer can tell them that the key had a revision.
+#[test]
+fn the_revision_of_a_swept_key_moves_with_its_slot() {
+    let mut table = Table::with(1, |config| config.sweep_every = Duration::from_secs(2));
+    table.put(1, "strong:k", "v");
+    table.request(1, Request { command: Command::Delete { context: None }, ..get("strong:k") });
+    table.advance(Duration::from_secs(90));
+    assert!(table.peek(1, "strong:k").is_empty());
+    let revision = table.get(1, "strong:k").1;
+    let mut config = table.crash(1);
+    config.sweep_every = Duration::ZERO;
+    table.boot(config).expect("it starts");
+    for node in [2, 3] {
+        table.add(node);
+        table.advance(Duration::from_secs(6));
+        table.step(node, Input::Order(Orders::of(NodeId(node - 1), Order::Leave)));
+        table.advance(Duration::from_secs(6));
+        assert_eq!(table.members(node), Some(vec![node]));
+        let config = table.crash(node);
+        table.boot(config).expect("it starts");
+        assert_eq!(table.get(node, "strong:k").1, revision);
+    }
+}
+
+#[test]
+fn a_node_with_a_new_disk_does_not_wait_for_a_member_that_was_given_up() {
+    let mut table = Table::new(5);
+    table.fill(20, "v");
+    table.crash(4);
+    table.crash(5);
+    table.add(5);
+    table.advance(Duration::from_secs(12));
+    assert!(!table.nodes[&5].look().is_complete());
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::ForceLeave)));
+    table.advance(Duration::from_secs(20));
+    assert_eq!(table.members(5), Some(vec![1, 2, 3, 5]));
+    assert!(table.nodes[&5].look().is_complete());
+}
