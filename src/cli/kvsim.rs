@@ -17,6 +17,7 @@ mod scenarios;
 mod shrink;
 mod summary;
 mod sweep;
+mod terminal;
 mod typed;
 
 use std::eprintln;

@@ -7,10 +7,14 @@
 //! - [`trial`] reruns a failing simulation with a single event left out or delayed, and finds the events on which the
 //!   failure depends.
 //! - [`diagram`] shows the listed events between clients and nodes as text, and [`drawing`] shows them as SVG.
+//! - [`narrative`] tells the most important of these events in sentences.
+//! - [`explanation`] puts all of this together, as text, as a page, or as JSON.
 
 pub mod causes;
 pub mod diagram;
 pub mod drawing;
+pub mod explanation;
+pub mod narrative;
 pub mod record;
 pub mod trial;
 pub mod watched;

@@ -42,6 +42,7 @@ pub fn kvsim<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Output {
 pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
     command.current_dir(env!("CARGO_MANIFEST_DIR")).args(arguments).env_remove("GITHUB_ACTIONS");
+    command.env_remove("COLUMNS").env_remove("CLICOLOR_FORCE");
     command
 }
 
@@ -95,7 +96,7 @@ const WALL_CLOCK: [(&str, &str); 2] = [
 
 #[test]
 fn a_report_shows_what_happened() {
-    let output = run(Path::new(SMALL), &[]);
+    let output = run(Path::new(SMALL), &["--verbose"]);
     assert_eq!(code(&output), 0);
     insta::with_settings!({ filters => WALL_CLOCK }, { insta::assert_snapshot!(out(&output)) });
 }
@@ -124,6 +125,41 @@ fn the_report_of_a_failed_run_begins_with_what_went_wrong() {
     assert!(page.contains("kvsim shrink ") && page.lines().count() <= 25, "{page}");
     let whole = out(&run(&scenario, &["--verbose"]));
     assert!(whole.starts_with(&page[..places[3]]) && whole.contains("\nCHECKS\n"), "{whole}");
+}
+
+#[test]
+fn a_short_report_fits_on_the_screen_and_has_colours() {
+    let folder = Folder::new("screen");
+    let pauses: String = (10..30)
+        .map(|at| {
+            format!("[[fault]]\npause = {{ at = \"{}ms\", for = \"200ms\", node = \"n1\" }}\n", at * 300)
+        })
+        .collect();
+    folder.scenario("busy.toml", &[("[[fault]]", &(pauses + "[[fault]]"))]);
+    fs::write(folder.0.join("broken.toml"), BROKEN).expect("a file");
+    for (file, beginning, part) in [
+        ("busy.toml", "\x1b[32m\x1b[1mPASS: ", "From 4s to 7s, the network was partitioned"),
+        ("broken.toml", "\x1b[31m\x1b[1mSAFETY: ", "kvsim debug broken.toml --seed 42 --at "),
+    ] {
+        let mut command = command(["run", file, "--seed", "42"]);
+        command.current_dir(&folder.0).env("COLUMNS", "60").env("CLICOLOR_FORCE", "1");
+        let report = out(&command.output().expect("it starts"));
+        assert!(report.starts_with(beginning) && report.contains(part), "{report}");
+        let fits = |line| console::measure_text_width(line) <= 60;
+        assert!(report.lines().count() <= 25 && report.lines().all(fits), "{report}");
+    }
+}
+
+/// With strict quorums, there are times during the partition at which all clients wait and no operation begins.
+#[test]
+fn availability_has_no_gaps_while_clients_wait() {
+    let folder = Folder::new("gaps");
+    let report = out(&run(&folder.scenario("quorum.toml", &[QUORUM]), &[]));
+    let has_gap = |name: &str| {
+        let row = report.lines().find_map(|line| line.strip_prefix(name)).expect("the row");
+        row.rsplit_once(" █ ").expect("a legend").0.trim().contains(' ')
+    };
+    assert!(has_gap("operations") && !has_gap("available"), "{report}");
 }
 
 #[test]
@@ -251,7 +287,7 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let folder = Folder::new("history");
     let target = folder.0.join("out");
     let scenario = folder.scenario("quorum.toml", &[QUORUM]);
-    let output = run(&scenario, &["--out", target.to_str().expect("valid UTF-8")]);
+    let output = run(&scenario, &["--verbose", "--out", target.to_str().expect("valid UTF-8")]);
     assert_eq!(code(&output), 0);
     let report = fs::read_to_string(target.join("report.txt")).expect("the report");
     assert_eq!(report, out(&output));
@@ -369,7 +405,9 @@ fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
         // The drawing shows the partition, the period during which n2 is down, and the calm phase if there is one.
         assert!(bars[0].starts_with("partition 4.0s to ") && bars[1].starts_with("n2 down "), "{bars:?}");
         let calm = bars.iter().filter(|bar| bar.starts_with("calm ")).count();
-        assert!(bars.len() == 2 + calm && (calm == 1 || verdict != "pass"), "{bars:?}");
+        let failures = bars.iter().filter(|bar| bar.starts_with("failure at ")).count();
+        assert_eq!(failures, usize::from(verdict != "pass"), "{bars:?}");
+        assert!(bars.len() == 2 + calm + failures && (calm == 1 || verdict != "pass"), "{bars:?}");
         let strings = ["trace_hash", "state_hash"].map(|field| object[field].as_str().expect("a string"));
         let reasons = object["reasons"].as_array().expect("a list").iter().filter_map(Value::as_str);
         let checks = object["checks"].as_array().expect("a list").iter().filter_map(|c| c["detail"].as_str());

@@ -1,12 +1,14 @@
 //! Tests for `kvsim explain` and `kvsim debug`.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 
 use crate::command::{Folder, SMALL, code, json, kvsim, out};
 
 const FAILURE: &str = "tests/sim/small-failure.toml";
+const PASSES: &str = "\nwith the changes\nPASS: ";
 
 /// Returns the output of the debugger for these commands.
 fn debug(scenario: &str, seed: &str, commands: &str) -> String {
@@ -42,7 +44,7 @@ fn without_a_needed_event_the_run_passes() {
     let delays = late.iter().zip(delays).map(|(event, delay)| (event, format!("delay {delay}ns")));
     for (event, change) in changes.chain(delays) {
         let told = debug(FAILURE, "1", &format!("goto #{}; {change}; verdict", event - 1));
-        assert!(told.contains("pass, at "), "{told}");
+        assert!(told.contains(PASSES), "{told}");
     }
     assert!(debug(FAILURE, "1", "verdict").contains("SAFETY: "));
 
@@ -93,6 +95,8 @@ fn the_debugger_reports_what_it_cannot_do() {
         ("fault crash", "expected a fault such as"),
         ("goto yesterday", "expected #120, 1.5s or end"),
         ("since n1 down n2", "this has not happened yet"),
+        ("diff", "expected one or two moments"),
+        ("why op 0", "numbered from 1"),
         ("undo", "there is no change to undo"),
     ] {
         let output = kvsim(["debug", SMALL, "--seed", "42", "-x", commands]);
@@ -112,5 +116,71 @@ fn a_fault_injected_in_the_debugger_changes_the_run() {
         "42",
         "goto 2s; fault crash = { node = \"n3\", for = \"1s\" }; goto 2500ms; show; verdict",
     );
-    assert!(told.contains("n3   not running") && told.contains("pass, at "), "{told}");
+    assert!(told.contains("n3   not running") && told.contains(PASSES), "{told}");
+}
+
+/// Opens an address in the small failure, and returns the answer to one command as JSON.
+fn answer_at(address: &str, command: &str) -> Value {
+    json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+#[test]
+fn a_verdict_shows_both_ends_even_before_the_change() {
+    let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json"]));
+    let answer = answer_at(&format!("{}; 0", text(&explained["nearest"]["address"])), "verdict");
+    let told = text(&answer["text"]);
+    assert!(told.starts_with("without the changes\nSAFETY: ") && told.contains(PASSES), "{told}");
+}
+
+#[test]
+fn an_address_opens_the_same_moment_and_only_in_the_same_run() {
+    let changes = "100ms; delay 1234567ns; omit; 101ms; fault stop = { node = 'n2', for = \"20ms\" }; 110ms";
+    let there = answer_at(changes, "show");
+    assert!(text(&there["text"]).contains("n2   not running"), "{there}");
+    let line = answer_at(changes, "address");
+    let line = text(&line["text"]).trim().replacen("kvsim", "\"$0\"", 1) + " --json -x show";
+    let opened = Command::new("sh").args(["-c", &line, env!("CARGO_BIN_EXE_kvsim")]).output();
+    assert_eq!(json(&opened.expect("a shell")), there);
+
+    let other = kvsim(["debug", FAILURE, "--seed", "2", "--at", text(&there["address"])]);
+    let complaint = String::from_utf8_lossy(&other.stderr);
+    assert!(code(&other) == 2 && complaint.contains("comes from another run"), "{complaint}");
+}
+
+#[test]
+fn the_debugger_shows_what_changed_between_two_moments() {
+    let answer = answer_at("150ms; fault stop = { node = \"n2\" }; 3", "diff 99ms 160ms");
+    let told = text(&answer["text"]);
+    for change in ["→ not running", "k0 on n1: nothing → ", "→ 3 ok, 0 failed", "write_acknowledged: 0 → 2"]
+    {
+        assert!(told.contains(change), "{change}: {told}");
+    }
+    assert!(!told.contains("\n  n1:") && !told.contains("on n2") && answer["event"] == 3, "{answer}");
+    assert_eq!(answer_at("120ms", "diff 120ms")["text"], "  no differences\n");
+}
+
+#[test]
+fn a_frame_is_in_flight_until_it_arrives() {
+    let frame = "n1 to n2: k0: asks to store 1";
+    let told = debug(FAILURE, "1", &format!("until event {frame}; frames; back; frames n2"));
+    let lists: Vec<&str> = told.split("\n> ").filter(|answer| answer.starts_with("frames")).collect();
+    assert!(!lists[0].contains(frame) && lists[1].contains(frame) && !lists[1].contains("wake"), "{told}");
+}
+
+#[test]
+fn the_debugger_knows_operations_by_their_numbers_in_the_report() {
+    let report = json(&kvsim(["run", FAILURE, "--seed", "1", "--json"]));
+    for place in 0..3 {
+        let line = text(&report["summary"]["context"][place][1]);
+        let [number, _, result] = line.split(": ").collect::<Vec<_>>()[..] else { panic!("{line}") };
+        let answer = answer_at("0", &format!("why {number}"));
+        let told = text(&answer["text"]);
+        assert!(told.starts_with(line) && told.trim_end().ends_with(result), "{line}: {told}");
+        assert_eq!(answer["event"], 0);
+    }
+    assert!(text(&answer_at("0", "why op 4")["error"]).contains("from 1 to 3"));
 }

@@ -14,9 +14,10 @@ use rustyline::validate::Validator;
 use rustyline::{Context, Editor, Helper};
 use serde_json::json;
 
-use super::load;
 use super::typed::Debug;
+use super::{load, terminal};
 use crate::node::fact::Fact;
+use crate::sim::debug::address;
 use crate::sim::debug::command::{COMMANDS, Debugger};
 use crate::sim::debug::session::Session;
 
@@ -31,7 +32,11 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
     })?;
     let loaded = loaded.for_seed(seed)?;
     let session = Session::new(loaded.scenario.clone(), seed);
-    let mut debugger = Debugger { session, text: loaded.text.clone() };
+    let opening = format!("kvsim debug {} --seed {seed}", load::quoted(&loaded.path));
+    let mut debugger = Debugger { session, text: loaded.text.clone(), opening, width: terminal::width() };
+    for command in typed.at.iter().flat_map(|at| address::commands(at)) {
+        debugger.obey(&command).map_err(|error| format!("kvsim: --at: {error}"))?;
+    }
     if typed.execute.is_empty() && io::stdin().is_terminal() {
         return prompt(&mut debugger).map(|()| 0).map_err(|error| format!("kvsim: {error}"));
     }
@@ -50,12 +55,13 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
             let world = debugger.session.world();
             let (text, error) = (answer.as_ref().ok(), answer.as_ref().err());
             let (event, at_ns) = (world.events(), world.now().0);
-            say!(
-                "{}",
-                json!({ "command": command, "event": event, "at_ns": at_ns, "text": text, "error": error })
-            );
+            let object = json!({
+                "command": command, "event": event, "at_ns": at_ns, "address": address::of(&debugger.session),
+                "text": text, "error": error,
+            });
+            say!("{object}");
         } else if let Ok(text) = &answer {
-            say!("> {command}\n{}", text.trim_end_matches('\n'));
+            terminal::show(&format!("> {command}\n{text}"));
         }
         if let Err(error) = answer {
             eprintln!("kvsim: {command}: {error}");
@@ -70,6 +76,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     let mut editor: Editor<Words, DefaultHistory> = Editor::new()?;
     editor.set_helper(Some(Words));
     say!("`help` lists all commands. Ctrl-D quits.");
+    terminal::show(&debugger.place());
     loop {
         let line = match editor.readline(&format!("#{}> ", debugger.session.events())) {
             Ok(line) => line,
@@ -82,7 +89,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
         }
         editor.add_history_entry(&line)?;
         match debugger.obey(&line) {
-            Ok(text) => say!("{}", text.trim_end_matches('\n')),
+            Ok(text) => terminal::show(&text),
             Err(error) => say!("{error}"),
         }
     }

@@ -5,9 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::string::String;
 use std::sync::Arc;
+use std::time::Instant as RealInstant;
 use std::{format, string::ToString};
 
+use super::terminal;
+use crate::sim::debug::address;
 use crate::sim::drive::run::Ended;
+use crate::sim::report::Setting;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::scenario::{Regression, Scenario, swarm};
 
@@ -88,6 +92,12 @@ impl Loaded {
         typed.or(self.regression.as_ref().map(|regression| regression.seed))
     }
 
+    /// Returns the setting for the report on a run that has just ended.
+    pub fn setting(&self, ended: &Ended, began: RealInstant) -> Setting {
+        let wall_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        Setting { replay: replay_line(&self.path, ended), wall_ns, width: terminal::width() }
+    }
+
     /// Returns the scenario for a seed. Only a file with `draw = true` describes a different scenario for each seed.
     pub fn for_seed(&self, seed: u64) -> Result<Cow<'_, Loaded>, String> {
         if !swarm::is_drawn(&self.text) {
@@ -116,9 +126,7 @@ pub(super) fn replay_line(path: &Path, ended: &Ended) -> String {
 
 /// Returns a path for a command line. The path is in quotes if a shell would otherwise misread it.
 pub(super) fn quoted(path: &Path) -> String {
-    let path = path.display().to_string();
-    let is_plain = path.chars().all(|letter| letter.is_alphanumeric() || "/._-+:@%".contains(letter));
-    if is_plain { path } else { format!("'{}'", path.replace('\'', "'\\''")) }
+    address::quoted(&path.display().to_string())
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::record::Record;
 use super::typed::{Effort, Run};
-use super::{load, save, shrink};
+use super::{load, save, shrink, terminal};
 use crate::sim::drive::narrate;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::history;
-use crate::sim::report::{Setting, failure, json, page, text};
+use crate::sim::report::{Setting, json, page, text};
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
@@ -34,9 +34,8 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         None => run::run(scenario, seed, twin, &mut progress),
         Some(lines) => run::run_told(scenario, seed, twin, &mut progress, &mut |world| lines.tell(world)),
     };
-    let wall_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
+    let setting = loaded.setting(&ended, began);
     bar.finish_and_clear();
-    let setting = Setting { replay: load::replay_line(&loaded.path, &ended), wall_ns };
     if let Some(folder) = &typed.out {
         write(folder, &loaded.text, &ended, &setting).map_err(|error| load::complain(folder, &error))?;
     }
@@ -47,9 +46,8 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     if typed.json {
         say!("{}", json::render(&ended, &setting));
     } else {
-        let is_short = ended.verdict != Verdict::Pass && !typed.verbose;
-        let report = if is_short { failure::render } else { text::render }(&ended, &setting);
-        say!("{}", report.trim_end_matches('\n'));
+        let render = if typed.verbose { text::render } else { text::short };
+        terminal::show(&render(&ended, &setting));
     }
     lines.map_or(Ok(()), Lines::end)?;
     let record = Record::new(&loaded, &ended);

@@ -17,6 +17,7 @@ use super::load::{self, Loaded};
 use super::parallel::{jobs, quietly};
 use super::record::Record;
 use super::save;
+use super::terminal;
 use super::typed::{Effort, Shrink};
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::report::{failure, story};
@@ -71,7 +72,7 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
     if json {
         say!("{}", serde_json::to_string_pretty(&shrunk).expect("all keys are strings"));
     } else {
-        say!("{}\n{}", failure::page(&small), text(&shrunk).trim_end_matches('\n'));
+        terminal::show(&format!("{}\n{}", failure::page(&small, terminal::width()), text(&shrunk)));
     }
     Ok(())
 }
@@ -205,7 +206,7 @@ fn text(shrunk: &Shrunk) -> String {
         (format!("kvsim run {saved} --events events.txt"), "also writes every event and message to a file"),
         (format!("kvsim replay {saved}"), "shows whether it still fails"),
     ];
-    format!("{text}  saved as {saved}\n{}", failure::next(&commands))
+    format!("{text}  saved as {saved}\n{}", failure::next(&commands, terminal::width()))
 }
 
 /// Performs up to `count` attempts on `jobs` threads. Returns their results in order, up to and including the first

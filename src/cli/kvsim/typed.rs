@@ -57,7 +57,7 @@ pub struct Run {
     /// The seed for all random decisions [default: the seed of a regression file, otherwise a new seed].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Print the whole report even if the run fails.
+    /// Print the full report, with all options, figures, facts and checks.
     #[arg(long)]
     pub verbose: bool,
     /// Print one JSON object instead of a report.
@@ -110,6 +110,9 @@ pub struct Explain {
     /// Write the diagram as an SVG file.
     #[arg(long, value_name = "FILE")]
     pub svg: Option<PathBuf>,
+    /// Write the explanation and the report as a self-contained HTML page.
+    #[arg(long, value_name = "FILE")]
+    pub html: Option<PathBuf>,
     /// Print one JSON object instead of text.
     #[arg(long)]
     pub json: bool,
@@ -122,6 +125,9 @@ pub struct Debug {
     /// The seed of the run [default: the seed of a regression file].
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
+    /// Start at this moment: the number of an event, a time, `end`, or an address from the `address` command.
+    #[arg(long, value_name = "ADDRESS")]
+    pub at: Option<String>,
     /// Commands to run, separated by semicolons [default: read them from standard input]. Can be given several times.
     #[arg(short = 'x', long, value_name = "COMMANDS")]
     pub execute: Vec<String>,

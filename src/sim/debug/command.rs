@@ -9,10 +9,9 @@ use toml::{Table, Value};
 
 use super::condition::{CONDITIONS, Condition, node};
 use super::session::{Edit, Session};
-use super::{show, why};
+use super::{address, compare, show, why};
 use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant, SPANS};
-use crate::sim::drive::run;
 use crate::sim::explain::words;
 use crate::sim::report::{failure, story};
 use crate::sim::scenario::Scenario;
@@ -20,7 +19,7 @@ use crate::sim::scenario::swarm::draws;
 use crate::sim::world::Change;
 
 /// The syntax of each command, and what it does.
-pub const COMMANDS: [(&str, &str); 21] = [
+pub const COMMANDS: [(&str, &str); 25] = [
     ("next [COUNT]", "process the next event, or several"),
     ("next n3", "go to the next event on a node"),
     ("back [COUNT]", "go back by one event, or by several"),
@@ -32,15 +31,19 @@ pub const COMMANDS: [(&str, &str); 21] = [
     ("show", "show the cluster"),
     ("show n3", "show what a node believes, and what it is waiting for"),
     ("show KEY", "show the data that each node has for a key"),
+    ("frames [n3]", "list the frames in flight, or only those from and to a node"),
+    ("diff MOMENT [MOMENT]", "show what changed between a moment and now, or between two moments"),
+    ("address", "print the command that opens this moment, with all changes"),
     ("pending [COUNT]", "list the next scheduled events"),
     ("why n3 has KEY", "show how a node got its data for a key"),
     ("why n2 down n5", "show why n2 believes that n5 is down"),
-    ("why c4", "show what the last operation of a client caused"),
+    ("why op 17", "show how an operation got its result"),
+    ("why c4", "show how the last operation of a client got its result"),
     ("omit", "leave out the next event"),
     ("delay 10ms", "delay the next event"),
     ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", for = \"1s\" }"),
     ("undo", "undo the last change, and return to the moment at which it was made"),
-    ("verdict", "run to the end with all changes, and show the verdict"),
+    ("verdict", "show how the run ends, both without and with the changes"),
     ("help", "list the commands and the conditions"),
 ];
 
@@ -48,6 +51,10 @@ pub const COMMANDS: [(&str, &str); 21] = [
 pub struct Debugger {
     pub session: Session,
     pub text: String,
+    /// The command line that opens this run.
+    pub opening: String,
+    /// The number of columns that answers may use.
+    pub width: usize,
 }
 
 type Answer = Result<String, String>;
@@ -83,6 +90,16 @@ impl Debugger {
                 Ok(number) => show::node(self.session.world(), number),
                 Err(_) => show::key(self.session.world(), &Bytes::from(what)),
             }),
+            ["frames"] => Ok(show::frames(self.session.world(), None)),
+            ["frames", name] => {
+                Ok(show::frames(self.session.world(), Some(node(self.session.world(), name)?)))
+            }
+            ["diff", from] => self.diff(from, &self.session.events().to_string()),
+            ["diff", from, to] => self.diff(from, to),
+            ["diff", ..] => Err("expected one or two moments, such as: diff #120 1.5s".into()),
+            ["address"] => {
+                Ok(format!("{} --at {}\n", self.opening, address::quoted(&address::of(&self.session))))
+            }
             ["pending"] => Ok(show::pending(self.session.world(), 10)),
             ["pending", count] => {
                 Ok(show::pending(self.session.world(), number(count)?.unsigned_abs() as usize))
@@ -122,6 +139,7 @@ impl Debugger {
     }
 
     fn go_to(&mut self, place: &str) -> Answer {
+        let (place, fingerprint) = place.split_once(':').unwrap_or((place, ""));
         match place.strip_prefix('#').unwrap_or(place).parse() {
             Ok(event) => self.session.go_to(event),
             Err(_) if place == "end" => self.session.go_to_end(),
@@ -130,7 +148,20 @@ impl Debugger {
                 None => return Err(format!("{place} is not a moment: expected #120, 1.5s or end")),
             },
         }
+        if !address::fingerprint(self.session.world()).starts_with(fingerprint) {
+            return Err(format!(
+                "this address comes from another run. Use the same scenario, seed and version of kvsim, or leave out \
+                 :{fingerprint} to open moment {place} of this run"
+            ));
+        }
         Ok(self.place())
+    }
+
+    fn diff(&mut self, from: &str, to: &str) -> Answer {
+        let now = self.session.events();
+        let [old, new] = [from, to].map(|place| self.go_to(place).map(|_| self.session.world().clone()));
+        self.session.go_to(now);
+        Ok(compare::worlds(&old?, &new?))
     }
 
     /// Goes forward until the condition becomes true.
@@ -179,20 +210,27 @@ impl Debugger {
 
     fn why(&mut self, question: &[&str]) -> Answer {
         match *question {
-            [name, "has", key] => {
+            ["op", which] => match usize::try_from(number(which)?) {
+                Ok(which @ 1..) => why::operation(&mut self.session, which - 1, self.width),
+                _ => Err("operations are numbered from 1".into()),
+            },
+            [name, "has", key] | [name, key] => {
                 let node = node(self.session.world(), name)?;
-                Ok(why::data(&mut self.session, node, &Bytes::from(key)))
+                Ok(why::data(&mut self.session, node, &Bytes::from(key), self.width))
             }
             [who, "down", whom] => {
                 let world = self.session.world();
                 let (nodes, condition) =
                     ((node(world, who)?, node(world, whom)?), Condition::parse(world, question)?);
-                Ok(why::down(&mut self.session, nodes, condition))
+                Ok(why::down(&mut self.session, nodes, condition, self.width))
             }
             [client] if client.starts_with('c') => {
-                why::operation(&mut self.session, number(&client[1..])?.unsigned_abs() as u32)
+                let (which, history) = (number(&client[1..])?, self.session.world().history());
+                let last = history.iter().rposition(|operation| i64::from(operation.client) == which);
+                let last = last.ok_or_else(|| format!("{client} has not started an operation yet"))?;
+                why::operation(&mut self.session, last, self.width)
             }
-            _ => Err("expected a question: why n3 has KEY, why n2 down n5, or why c4".into()),
+            _ => Err("expected a question: why n3 has KEY, why n2 down n5, why op 17, or why c4".into()),
         }
     }
 
@@ -221,18 +259,21 @@ impl Debugger {
             let allowed = wrong.allowed.map(|allowed| format!(", allowed: {allowed}")).unwrap_or_default();
             complain(format!("{}{allowed}", wrong.message))
         })?;
-        for fault in scenario.faults {
-            self.session.edit(Edit::Fault(fault));
-        }
-        Ok(format!("changed. `verdict` shows how the run ends now\n{}", self.place()))
+        self.change(Edit::Faults { typed: text.trim().into(), faults: scenario.faults })
     }
 
     fn verdict(&self) -> String {
-        let ended = run::go_on(self.session.simulation().clone());
-        match ended.reasons.is_empty() {
-            true => format!("{}, at {}\n", ended.verdict, ended.world.now()),
-            false => failure::page(&ended),
+        let original = self.session.end_with(&[]);
+        let page = failure::page(&original, self.width);
+        if self.session.edits().is_empty() {
+            return page;
         }
+        let changed = self.session.end_with(self.session.edits());
+        format!(
+            "without the changes\n{page}\nwith the changes\n{}\nat the end, without → with the changes\n{}",
+            failure::page(&changed, self.width),
+            compare::worlds(&original.world, &changed.world)
+        )
     }
 }
 

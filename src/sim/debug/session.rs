@@ -12,7 +12,7 @@ use std::vec::Vec;
 use crate::base::time::Instant;
 use crate::sim::drive::conclude::is_undamaged;
 use crate::sim::drive::heal::{ASK_EVERY, has_recovered};
-use crate::sim::drive::run::TELL_EVERY;
+use crate::sim::drive::run::{self, Ended, TELL_EVERY};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::explain::words;
 use crate::sim::report::story;
@@ -23,14 +23,16 @@ use crate::sim::world::{Change, World};
 /// The initial number of events between two copies. The number doubles whenever there are too many copies.
 const COPY_EVERY: u64 = 2_000;
 const COPIES_MAX: usize = 64;
+/// The number of events between the nearby copy and the moment for which it was made.
+const NEARBY: u64 = 500;
 
 /// A change to the future of a run.
 #[derive(Clone, Debug)]
 pub enum Edit {
     /// Changes the next event.
     Next(Change),
-    /// Injects a fault.
-    Fault(Fault),
+    /// Injects the faults that the user described with the text `typed`.
+    Faults { typed: String, faults: Vec<Fault> },
 }
 
 pub struct Session {
@@ -39,6 +41,8 @@ pub struct Session {
     last: Option<String>,
     copies: BTreeMap<u64, Simulation>,
     copy_every: u64,
+    /// A copy from shortly before the target of the last long move, because the next move is often a small step back.
+    nearby: Option<Simulation>,
     /// The changes to the run, each with the number of events before it. They are applied again when the session moves
     /// past them.
     edits: Vec<(u64, Edit)>,
@@ -48,7 +52,7 @@ impl Session {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Session {
         let now = Simulation::new(scenario, seed);
         let copies = BTreeMap::from([(0, now.clone())]);
-        Session { now, last: None, copies, copy_every: COPY_EVERY, edits: Vec::new() }
+        Session { now, last: None, copies, copy_every: COPY_EVERY, nearby: None, edits: Vec::new() }
     }
 
     pub fn simulation(&self) -> &Simulation {
@@ -92,7 +96,10 @@ impl Session {
             return false;
         }
         let events = self.events();
-        self.edits.iter().filter(|(at, _)| *at == events).for_each(|(_, edit)| apply(&mut self.now, edit));
+        self.edits
+            .iter()
+            .filter(|(at, _)| *at == events)
+            .for_each(|(_, edit)| apply(&mut self.now.world, edit));
         if events.is_multiple_of(self.copy_every) && !self.copies.contains_key(&events) {
             self.copies.insert(events, self.now.clone());
             if self.copies.len() > COPIES_MAX {
@@ -109,7 +116,11 @@ impl Session {
         if self.events() > before {
             self.rewind(before);
         }
-        while self.events() < before && self.step() {}
+        while self.events() < before && self.step() {
+            if self.events() + NEARBY == before {
+                self.nearby = Some(self.now.clone());
+            }
+        }
         self.last = None;
         if self.events() < event {
             let line = self.world().next_event().map(|(at, event)| {
@@ -141,7 +152,8 @@ impl Session {
     /// Goes back to the last copy that is not later than `event`.
     fn rewind(&mut self, event: u64) {
         let copy = self.copies.range(..=event).next_back().expect("the beginning is always kept");
-        self.now = copy.1.clone();
+        let nearby = self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world.events()));
+        self.now = nearby.unwrap_or(copy.1).clone();
     }
 
     /// Returns the moments at which copies were made, up to the current moment, latest first.
@@ -149,13 +161,32 @@ impl Session {
         self.copies.range(..self.events().max(1)).rev().map(|(at, _)| *at).collect()
     }
 
+    /// Returns the changes to the run in order, each with the number of events before it.
+    pub fn edits(&self) -> &[(u64, Edit)] {
+        &self.edits
+    }
+
+    /// Returns how the run ends with these changes. It is repeated from the beginning, because the verdict also depends
+    /// on the copies that are healed along the way.
+    pub fn end_with(&self, edits: &[(u64, Edit)]) -> Ended {
+        let mut edits = edits.iter().peekable();
+        let mut tell = |world: &mut World| {
+            while let Some((_, edit)) = edits.next_if(|(at, _)| *at == world.events()) {
+                apply(world, edit);
+            }
+        };
+        let world = self.world();
+        run::run_told(Arc::new(world.scenario().clone()), world.seed(), false, &mut |_| {}, &mut tell)
+    }
+
     /// Changes what happens after the current moment.
     pub fn edit(&mut self, edit: Edit) {
         let events = self.events();
-        apply(&mut self.now, &edit);
+        apply(&mut self.now.world, &edit);
         self.edits.retain(|(at, _)| *at <= events);
         self.edits.push((events, edit));
         self.copies.retain(|at, _| *at < events);
+        self.nearby = None;
         if events == 0 {
             self.copies.insert(0, self.now.clone());
         }
@@ -166,10 +197,11 @@ impl Session {
     pub fn undo(&mut self) -> bool {
         let Some((at, _)) = self.edits.pop() else { return false };
         self.copies.retain(|copy, _| *copy < at);
+        self.nearby = None;
         if at == 0 {
             let world = self.world();
             self.now = Simulation::new(Arc::new(world.scenario().clone()), world.seed());
-            self.edits.iter().for_each(|(_, edit)| apply(&mut self.now, edit));
+            self.edits.iter().for_each(|(_, edit)| apply(&mut self.now.world, edit));
             self.copies.insert(0, self.now.clone());
         }
         self.rewind(at);
@@ -178,10 +210,10 @@ impl Session {
     }
 }
 
-fn apply(simulation: &mut Simulation, edit: &Edit) {
+fn apply(world: &mut World, edit: &Edit) {
     match edit {
-        Edit::Next(change) => simulation.world.change_next(*change),
-        Edit::Fault(fault) => simulation.world.add_fault(fault.clone()),
+        Edit::Next(change) => world.change_next(*change),
+        Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
 }
 
@@ -228,6 +260,25 @@ mod tests {
         assert_eq!((session.events(), session.last().map(String::from)), (end, last));
         session.go_to_time(Instant::ZERO + Duration::from_secs(99_999));
         assert!(session.events() == end && session.is_over());
+    }
+
+    #[test]
+    fn a_nearby_copy_does_not_outlive_a_change_before_it() {
+        let mut session = session();
+        // The steps do not make a new nearby copy, so going back would use an old one.
+        let revisit = |session: &mut Session| {
+            while session.events() < 2 * NEARBY && session.step() {}
+            let there = session.world().trace_hash();
+            session.go_to(2 * NEARBY);
+            assert_eq!(session.world().trace_hash(), there);
+            assert!(session.nearby.is_some());
+        };
+        revisit(&mut session);
+        session.go_to(100);
+        session.edit(Edit::Next(Change::Omit));
+        revisit(&mut session);
+        session.undo();
+        revisit(&mut session);
     }
 
     #[test]

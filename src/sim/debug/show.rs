@@ -8,34 +8,54 @@ use crate::base::bytes::Bytes;
 use crate::sim::explain::{watched, words};
 use crate::sim::report::story;
 use crate::sim::world::World;
+use crate::sim::world::event::Event;
+use crate::sim::world::host::Host;
 
 /// Describes the cluster: which nodes are running, which faults are active, and what clients are waiting for.
 pub fn cluster(world: &World) -> String {
     let mut text = format!("{}, events so far: {}\n", story::exact(world.now()), world.events());
     for (number, host) in world.hosts().iter().enumerate() {
-        let state = match &host.node {
-            None => "not running".into(),
-            Some(node) => {
-                let down: Vec<String> = node.down().map(|id| id.to_string()).collect();
-                let down = if down.is_empty() {
-                    String::new()
-                } else {
-                    format!(", considers {} down", down.join(" "))
-                };
-                format!("running, hints: {}{down}", node.hints())
-            }
-        };
-        text.push_str(&format!("  n{:<3} {state}\n", number + 1));
+        text.push_str(&format!("  n{:<3} {}\n", number + 1, state(host)));
     }
-    for (fault, effect) in world.faults().iter().zip(world.effects()) {
-        if effect.began.is_some() && effect.ended.is_none() && fault.action.ends() {
-            text.push_str(&format!("  active fault: {} {}\n", fault.action.kind(), fault.action.whom()));
-        }
-    }
+    text.extend(faults(world).map(|fault| format!("  active fault: {fault}\n")));
     for operation in world.open_operations() {
         text.push_str(&format!("  waiting: {operation}\n"));
     }
     text
+}
+
+/// Describes a node in a few words.
+pub fn state(host: &Host) -> String {
+    let Some(node) = &host.node else { return "not running".into() };
+    let down: Vec<String> = node.down().map(|id| id.to_string()).collect();
+    let down = if down.is_empty() { String::new() } else { format!(", considers {} down", down.join(" ")) };
+    format!("running, hints: {}{down}", node.hints())
+}
+
+/// Describes the active faults.
+pub fn faults(world: &World) -> impl Iterator<Item = String> {
+    let faults = world.faults().iter().zip(world.effects());
+    faults
+        .filter(|(fault, effect)| effect.began.is_some() && effect.ended.is_none() && fault.action.ends())
+        .map(|(fault, _)| format!("{} {}", fault.action.kind(), fault.action.whom()))
+}
+
+/// Lists the frames in flight with their times of arrival: all of them, or those from and to one node.
+pub fn frames(world: &World, node: Option<usize>) -> String {
+    let mut text = String::new();
+    for (at, event) in world.pending() {
+        let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { continue };
+        let (from, to) = (from as usize, to as usize);
+        let fate = match (world.network().would_stop(from, to, at), world.hosts()[to].is_up()) {
+            (true, _) => " (the link is cut)",
+            (false, false) => " (the recipient is not running)",
+            (false, true) => "",
+        };
+        if node.is_none_or(|node| node == from || node == to) {
+            text.push_str(&format!("  {:>12}  {}{fate}\n", story::exact(at), words::event(world, event)));
+        }
+    }
+    if text.is_empty() { "no frames are in flight\n".into() } else { text }
 }
 
 /// Describes a node: what it believes about the cluster, and what it is waiting for. Nodes are numbered from 0.
@@ -64,11 +84,16 @@ pub fn key(world: &World, key: &Bytes) -> String {
         };
         text.push_str(&format!("  n{id:<3} {role:<11} has {}{hint}\n", watched::read(host, key)));
     }
-    let last = world.history().iter().rev().filter(|operation| operation.key == *key).take(5);
+    let last =
+        world.history().iter().enumerate().rev().filter(|(_, operation)| operation.key == *key).take(5);
     let mut last: Vec<_> = last.collect();
     last.reverse();
-    for operation in last {
-        text.push_str(&format!("  {:>12}  {}\n", story::exact(operation.start), story::told(operation)));
+    for (index, operation) in last {
+        text.push_str(&format!(
+            "  {:>12}  {}\n",
+            story::exact(operation.start),
+            story::numbered(world, index)
+        ));
     }
     text
 }

@@ -8,9 +8,9 @@ use std::vec::Vec;
 use super::condition::Condition;
 use super::session::Session;
 use crate::base::bytes::Bytes;
-use crate::base::time::Instant;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
+use crate::sim::report::{stats, story};
 
 /// The maximum number of rows in a diagram.
 const ROWS_MAX: usize = 40;
@@ -34,14 +34,14 @@ fn repeat(session: &mut Session, key: Option<Bytes>, tell: &mut dyn FnMut(&Sessi
     recorder
 }
 
-fn draw(rows: Vec<Row>) -> String {
+fn draw(rows: Vec<Row>, width: usize) -> String {
     let rows: Vec<Row> = rows.into_iter().map(|row| Row { concerns_key: true, ..row }).collect();
-    Diagram::new(&rows, &BTreeMap::new(), ROWS_MAX).text()
+    Diagram::new(&rows, &BTreeMap::new(), ROWS_MAX).text(width)
 }
 
 /// Explains the data that a node has for a key: which node or client sent the data, where the sender got the data, and
 /// so on.
-pub fn data(session: &mut Session, node: usize, key: &Bytes) -> String {
+pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> String {
     let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
     let Some(mut place) = rows.iter().rposition(is_change) else {
@@ -59,12 +59,17 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes) -> String {
         place = earlier;
     }
     path.reverse();
-    draw(path)
+    draw(path, width)
 }
 
 /// Explains why one node believes that another is down: the last frame that arrived from the other node, and the
 /// first suspicions that arrived after it. Nodes are numbered from 0.
-pub fn down(session: &mut Session, (node, whom): (usize, usize), mut condition: Condition) -> String {
+pub fn down(
+    session: &mut Session,
+    (node, whom): (usize, usize),
+    mut condition: Condition,
+    width: usize,
+) -> String {
     let mut event = None;
     condition.begin(session.world());
     let recorder = repeat(session, None, &mut |session| {
@@ -85,22 +90,47 @@ pub fn down(session: &mut Session, (node, whom): (usize, usize), mut condition: 
     let mut shown: Vec<Row> =
         rows[last..].iter().filter(|row| accuses(row)).take(SUSPICIONS).cloned().collect();
     shown.insert(0, rows[last].clone());
-    format!("since event #{event}\n{}", draw(shown))
+    format!("since event #{event}\n{}", draw(shown, width))
 }
 
-/// Shows what the last operation of a client caused.
-pub fn operation(session: &mut Session, client: u32) -> Result<String, String> {
-    let last = session.world().history().iter().rev().find(|operation| operation.client == client);
-    let Some(operation) = last else { return Err(format!("c{client} has not started an operation")) };
-    let (key, start, end) = (operation.key.clone(), operation.start, operation.end);
+/// Shows what happened to the key of an operation while its client waited, even if that is still in the future. `index`
+/// is the operation's position in the history.
+pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<String, String> {
+    let now = session.events();
+    let has_ended = |session: &Session| {
+        let world = session.world();
+        world.history().get(index).is_some_and(|one| stats::waited_until(world, one) <= world.now())
+    };
+    while !has_ended(session) && session.step() {}
+    let count = session.world().history().len();
+    let answer = (index < count).then(|| course(session, index, width));
+    session.go_to(now);
+    answer.ok_or_else(|| format!("there is no such operation: expected a number from 1 to {count}"))
+}
+
+fn course(session: &mut Session, index: usize, width: usize) -> String {
+    let world = session.world();
+    let operation = &world.history()[index];
+    let (client, key) = (operation.client, operation.key.clone());
+    let (start, end) = (operation.start, stats::waited_until(world, operation));
+    let mut text = format!("{}, after {}\n", story::numbered(world, index), end.since(start));
+    // The frames of these operations are in the diagram too.
+    for (place, other) in world.history().iter().enumerate() {
+        if place != index
+            && other.key == key
+            && other.start < end
+            && stats::waited_until(world, other) > start
+        {
+            text.push_str(&format!("  at the same time, op {}: {other}\n", place + 1));
+        }
+    }
     let recorder = repeat(session, Some(key), &mut |_| {});
-    let is_during =
-        |row: &Row| row.concerns_key && row.at >= start && row.at <= end.unwrap_or(Instant(u64::MAX));
+    let is_during = |row: &Row| row.concerns_key && (start..=end).contains(&row.at);
     let is_other = |row: &Row| {
         [row.from, row.to]
             .iter()
             .flatten()
             .any(|lane| matches!(lane, Lane::Client(other) if *other != client))
     };
-    Ok(draw(recorder.rows.into_iter().filter(|row| is_during(row) && !is_other(row)).collect()))
+    text + &draw(recorder.rows.into_iter().filter(|row| is_during(row) && !is_other(row)).collect(), width)
 }

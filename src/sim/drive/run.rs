@@ -71,12 +71,6 @@ pub fn run_told<'a>(
     finish(Driver { tell: Some(tell), ..Driver::begin(scenario, seed, twin) }, seed, progress)
 }
 
-/// Runs a simulation from its current state to its end.
-pub fn go_on(simulation: Simulation) -> Ended {
-    let seed = simulation.world.seed();
-    finish(Driver::new(simulation, None), seed, &mut |_| {})
-}
-
 fn finish(mut driver: Driver<'_>, seed: u64, progress: &mut dyn FnMut(&World)) -> Ended {
     // After a panic, the simulation is only read, never stepped again.
     let stop = catch_unwind(AssertUnwindSafe(|| driver.drive(progress)));

@@ -12,10 +12,12 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use super::record::{Kind, Lane, Row};
-use crate::sim::report::story;
+use crate::sim::report::{story, wrap};
 
 /// The distance between two participants, in columns.
 const STEP: usize = 6;
+/// The names of the participants are repeated after this number of rows, so that they are always in sight.
+pub const NAMES_EVERY: usize = 24;
 
 pub struct Diagram<'a> {
     pub lanes: Vec<Lane>,
@@ -50,27 +52,26 @@ impl<'a> Diagram<'a> {
         lane.and_then(|lane| self.lanes.binary_search(&lane).ok())
     }
 
+    /// Returns the mark of a row. A frame that was lost when it was sent has the number of the event that sent it, but
+    /// not the mark of this event.
+    pub fn mark(&self, row: &Row) -> Option<char> {
+        self.marks.get(&row.event).copied().filter(|_| row.kind != Kind::Lost)
+    }
+
     /// Draws the diagram as text, with a line break after each row.
-    pub fn text(&self) -> String {
+    pub fn text(&self, width: usize) -> String {
         let heads: String = self.lanes.iter().map(|lane| format!("{:<STEP$}", lane.to_string())).collect();
-        let mut text = format!("{:24}{heads}", "").trim_end().to_string();
-        if !text.is_empty() {
-            text.push('\n');
-        }
-        for (skipped, row) in &self.rows {
+        let mut text = String::new();
+        for (number, (skipped, row)) in self.rows.iter().enumerate() {
+            if number.is_multiple_of(NAMES_EVERY) && !heads.is_empty() {
+                text.push_str(&format!("{:24}{}\n", "", heads.trim_end()));
+            }
             if *skipped > 0 {
                 text.push_str(&format!("{:24}events left out: {skipped}\n", ""));
             }
-            let mark = self.marks.get(&row.event).unwrap_or(&' ');
-            let event = format!("#{}", row.event);
-            let line = format!(
-                "{mark} {event:>7} {:>12}  {}{}",
-                story::exact(row.at),
-                self.arrow(row),
-                described(row)
-            );
-            text.push_str(line.trim_end());
-            text.push('\n');
+            let (mark, event) = (self.mark(row).unwrap_or(' '), format!("#{}", row.event));
+            let head = format!("{mark} {event:>7} {:>12}  {}", story::exact(row.at), self.arrow(row));
+            text.push_str(&wrap::beside(&head, &described(row), width));
         }
         text
     }
@@ -132,7 +133,7 @@ mod tests {
         ];
         rows[1].changes.push("n2 has 1".into());
         let marks = BTreeMap::from([(2, '*')]);
-        let text = Diagram::new(&rows, &marks, 9).text();
+        let text = Diagram::new(&rows, &marks, 9).text(100);
         let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
         assert_eq!(lines[0].trim(), "c0    n1    n2");
         assert_eq!(lines[1], "       #1    0.001000s  ●────▶│     │     put a = 1");

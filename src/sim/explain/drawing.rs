@@ -8,48 +8,59 @@ use std::string::String;
 
 use minijinja::HtmlEscape;
 
-use super::diagram::{Diagram, described};
+use super::diagram::{Diagram, NAMES_EVERY, described};
 use super::record::{Kind, Row};
 use crate::sim::report::story;
 
 /// Sizes in SVG user units: the width of the time column on the left, the distance between participants, the height of
-/// a row, and the width of the descriptions on the right.
-const LEFT: usize = 150;
-const STEP: usize = 70;
+/// a row, and a generous width of one letter.
+const LEFT: usize = 170;
+const STEP: usize = 56;
 const HEIGHT: usize = 22;
-const RIGHT: usize = 640;
+const LETTER: usize = 8;
 
 const STYLE: &str = "\
 :root { color-scheme: light dark }
-text { font: 12px system-ui, sans-serif; fill: light-dark(#222, #ddd) }
-.line { stroke: light-dark(#ccc, #444) }
-.arrow { stroke: light-dark(#69a, #7ab); fill: light-dark(#69a, #7ab) }
-.lost { stroke: light-dark(#999, #888); fill: light-dark(#999, #888); stroke-dasharray: 4 3 }
-.fault { fill: light-dark(#b50, #f94) }
-.needed .arrow { stroke: light-dark(#c00, #f66); fill: light-dark(#c00, #f66); stroke-width: 2.5 }
-.needed text { font-weight: bold }";
+.diagram text { font: 12px system-ui, sans-serif; fill: light-dark(#222, #ddd) }
+.diagram .line { stroke: light-dark(#ccc, #444) }
+.diagram .arrow { stroke: light-dark(#69a, #7ab); fill: light-dark(#69a, #7ab) }
+.diagram .lost { stroke: light-dark(#999, #888); fill: light-dark(#999, #888); stroke-dasharray: 4 3 }
+.diagram .fault { fill: light-dark(#b50, #f94) }
+.diagram .needed .arrow { stroke: light-dark(#c00, #f66); fill: light-dark(#c00, #f66); stroke-width: 2.5 }
+.diagram .needed text { font-weight: bold }
+.diagram g { scroll-margin-top: 40vh }
+.diagram rect { fill: #fb0; opacity: 0 }
+.diagram g:hover rect, .diagram g:target rect { opacity: .2 }";
 
-/// Draws the diagram as an SVG file. `title` describes the whole diagram.
-pub fn svg(diagram: &Diagram, title: &str) -> String {
-    let width = LEFT + diagram.lanes.len() * STEP + RIGHT;
-    let height = (diagram.rows.len() + 3) * HEIGHT;
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width} {height}\" role=\"img\">\n\
-         <title>{}</title>\n<style>\n{STYLE}\n</style>\n",
+/// Draws the diagram as an `svg` element, which can be a file or a part of a page. `title` describes the whole diagram.
+/// The first row of event 7 gets the ID `{prefix}-7`, so that a page can link to it.
+pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
+    let (mut body, mut y, mut last) = (String::new(), 0, None);
+    for rows in diagram.rows.chunks(NAMES_EVERY) {
+        y += HEIGHT;
+        let (top, end) = (y + 8, y + rows.len() * HEIGHT + 8);
+        for (place, lane) in diagram.lanes.iter().enumerate() {
+            let x = x(place);
+            body.push_str(&format!(
+                "<text x=\"{x}\" y=\"{y}\" text-anchor=\"middle\">{lane}</text>\n\
+                 <line class=\"line\" x1=\"{x}\" y1=\"{top}\" x2=\"{x}\" y2=\"{end}\"/>\n"
+            ));
+        }
+        for (skipped, row) in rows {
+            y += HEIGHT;
+            let class = if diagram.mark(row).is_some() { "needed" } else { "row" };
+            let is_first = last.replace(row.event) != Some(row.event);
+            let id = if is_first { format!(" id=\"{prefix}-{}\"", row.event) } else { String::new() };
+            body.push_str(&format!("<g class=\"{class}\"{id}>{}</g>\n", of_row(diagram, row, y, *skipped)));
+        }
+    }
+    let letters = diagram.rows.iter().map(|(_, row)| described(row).chars().count()).max().unwrap_or(0);
+    let (width, height) = (x(diagram.lanes.len()) + letters * LETTER, y + HEIGHT);
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" class=\"diagram\" width=\"{width}\" height=\"{height}\" \
+         viewBox=\"0 0 {width} {height}\" role=\"img\">\n<title>{}</title>\n<style>\n{STYLE}\n</style>\n{body}</svg>\n",
         HtmlEscape(title)
-    );
-    for (place, lane) in diagram.lanes.iter().enumerate() {
-        let (x, end) = (x(place), height - HEIGHT);
-        svg.push_str(&format!("<text x=\"{x}\" y=\"{HEIGHT}\" text-anchor=\"middle\">{lane}</text>\n"));
-        svg.push_str(&format!(
-            "<line class=\"line\" x1=\"{x}\" y1=\"{}\" x2=\"{x}\" y2=\"{end}\"/>\n",
-            HEIGHT + 6
-        ));
-    }
-    for (number, (skipped, row)) in diagram.rows.iter().enumerate() {
-        svg.push_str(&of_row(diagram, row, (number + 2) * HEIGHT, *skipped));
-    }
-    svg + "</svg>\n"
+    )
 }
 
 fn x(place: usize) -> usize {
@@ -57,17 +68,15 @@ fn x(place: usize) -> usize {
 }
 
 fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
-    let class = if diagram.marks.contains_key(&row.event) { "needed" } else { "row" };
     let skipped = if skipped > 0 { format!(" (events left out before: {skipped})") } else { String::new() };
     let what = described(row);
+    let (event, at, mark) = (row.event, story::exact(row.at), diagram.mark(row).unwrap_or(' '));
     let mut svg = format!(
-        "<g class=\"{class}\"><title>#{} at {}: {}{skipped}</title>\n<text x=\"8\" y=\"{}\">#{} {}</text>\n",
-        row.event,
-        story::exact(row.at),
+        "<title>#{event} at {at}: {}{skipped}</title>\n<rect y=\"{}\" width=\"100%\" height=\"{HEIGHT}\"/>\n\
+         <text x=\"8\" y=\"{}\">#{event} {at} {mark}</text>\n",
         HtmlEscape(&what),
+        y - HEIGHT / 2,
         y + 4,
-        row.event,
-        story::exact(row.at)
     );
     let style = match row.kind {
         Kind::Lost => "lost",
@@ -92,5 +101,5 @@ fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
         _ => {}
     }
     let right = LEFT + diagram.lanes.len() * STEP + 10;
-    svg + &format!("<text x=\"{right}\" y=\"{}\">{}</text></g>\n", y + 4, HtmlEscape(&what))
+    svg + &format!("<text x=\"{right}\" y=\"{}\">{}</text>", y + 4, HtmlEscape(&what))
 }

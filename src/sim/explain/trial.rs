@@ -11,9 +11,10 @@ use serde::{Serialize, Serializer};
 
 use crate::base::bytes::Bytes;
 use crate::base::time::Duration;
-use crate::sim::drive::run;
+use crate::sim::drive::run::{self, Ended};
 use crate::sim::explain::record::{Kind, Recorder, Row};
 use crate::sim::scenario::Scenario;
+use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::shrinker::Seen;
 use crate::sim::world::{Change, World};
@@ -62,27 +63,54 @@ fn nanoseconds<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S
 /// use several threads.
 pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<bool> + 'a;
 
+/// A run that passes, and that differs from the failing run by one change.
+pub struct Nearest {
+    pub event: u64,
+    pub change: Change,
+    pub ended: Ended,
+    pub rows: Vec<Row>,
+}
+
 impl Trial {
-    /// Returns whether the run fails in the same way even if this event is changed.
-    pub fn fails_despite(&self, event: u64, change: Change) -> bool {
-        let mut changed = false;
+    /// Runs the simulation with at most one event changed. `watch` is called once before each event.
+    fn run(&self, mut change: Option<(u64, Change)>, watch: &mut dyn FnMut(&World)) -> Ended {
+        let mut watched = None;
         let mut tell = |world: &mut World| {
-            if !changed && world.events() + 1 == event {
-                changed = true;
+            if let Some((_, change)) = change.take_if(|(event, _)| world.events() + 1 == *event) {
                 world.change_next(change);
             }
+            // After a change, the driver may announce the same moment again.
+            if watched.replace(world.events()) != Some(world.events()) {
+                watch(world);
+            }
         };
-        let ended = run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, &mut tell);
-        Seen::of(&ended, &self.failure).is_some()
+        run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, &mut tell)
     }
 
-    /// Runs the simulation again without changes, and lists what happened.
-    pub fn rows(&self, key: Option<Bytes>) -> Vec<Row> {
+    /// Returns whether the run fails in the same way even if this event is changed.
+    pub fn fails_despite(&self, event: u64, change: Change) -> bool {
+        Seen::of(&self.run(Some((event, change)), &mut |_| {}), &self.failure).is_some()
+    }
+
+    /// Runs the simulation again with at most one event changed, and lists what happened.
+    pub fn record(&self, key: Option<Bytes>, change: Option<(u64, Change)>) -> (Ended, Vec<Row>) {
         let mut recorder = Recorder::new(key);
-        let mut tell = |world: &mut World| recorder.note(world);
-        let ended = run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, &mut tell);
+        let ended = self.run(change, &mut |world| recorder.note(world));
         recorder.note(&ended.world);
-        recorder.rows
+        (ended, recorder.rows)
+    }
+
+    /// Finds the run that passes and has the longest beginning in common with the failing run. Early changes often
+    /// help only because they alter all later latencies, which says little about the cause.
+    pub fn nearest(&self, needed: &Needed, key: Option<&Bytes>) -> Option<Nearest> {
+        let omitted = needed.frames.iter().map(|event| (*event, Change::Omit));
+        let delayed = needed.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
+        let mut changes: Vec<(u64, Change)> = omitted.chain(delayed).collect();
+        changes.sort_by_key(|(event, _)| *event);
+        changes.into_iter().rev().find_map(|(event, change)| {
+            let (ended, rows) = self.record(key.cloned(), Some((event, change)));
+            (ended.verdict == Verdict::Pass).then_some(Nearest { event, change, ended, rows })
+        })
     }
 
     /// Finds the events on which the failure depends, starting from the first request or fault. `most` is the maximum

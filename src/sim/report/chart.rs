@@ -54,7 +54,8 @@ impl Chart<'_> {
         pen.pointed(panels, height - GAP);
         let svg = format!("{}{}{}", self.grid(height), self.shades(height - GAP), pen.svg);
         format!(
-            "<svg viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" aria-label=\"The run over time\">\n{svg}</svg>"
+            "<svg class=\"chart\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" \
+             aria-label=\"The run over time\">\n{svg}</svg>"
         )
     }
 
@@ -72,14 +73,14 @@ impl Chart<'_> {
     /// Returns the class name for a kind of fault. Kinds are numbered in the order in which they first occur.
     fn class(&self, kind: &str) -> String {
         let mut kinds: Vec<&str> = Vec::new();
-        for span in self.spans.iter().filter(|span| span.kind != "calm") {
+        for span in self.spans.iter().filter(|span| !["calm", "failure"].contains(&span.kind)) {
             if !kinds.contains(&span.kind) {
                 kinds.push(span.kind);
             }
         }
         match kinds.iter().position(|known| *known == kind) {
             Some(number) => format!("fault{}", number % COLOURS),
-            None => "calm".into(),
+            None => kind.into(),
         }
     }
 
@@ -218,9 +219,9 @@ impl Pen<'_> {
         let bottom = self.panel("availability", HEIGHT, &legend);
         let top = bottom - HEIGHT;
         let level = |slice: &Slice| {
-            let failed = 10_000 - slice.classes.availability()?;
+            let failed = 10_000 - slice.awaited.availability()?;
             let depth = failed as f64 / 10_000.0 * HEIGHT;
-            Some(top + if slice.classes.ok == slice.classes.total() { 0.0 } else { depth.max(SEEN) })
+            Some(top + if slice.awaited.ok == slice.awaited.total() { 0.0 } else { depth.max(SEEN) })
         };
         self.area("ok", |slice| Some((bottom, level(slice)?)));
         self.area("failed", |slice| Some((level(slice)?, top)));
@@ -352,6 +353,7 @@ mod tests {
             from: Instant(number * 1_000_000_000),
             to: Instant((number + 1) * 1_000_000_000),
             classes: Classes { ok, rejected: 1, unknown: 0 },
+            awaited: Classes { ok, rejected: 1, unknown: 0 },
             reads: (ok > 0).then_some(latency),
             writes: None,
         }

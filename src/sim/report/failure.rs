@@ -6,73 +6,137 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use super::{Setting, story};
+use serde::Serialize;
+
+use super::{Setting, story, wrap};
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{Check, Finding};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
-use crate::sim::world::operation::Operation;
 
-/// The width of the page, in columns.
-const WIDTH: usize = 100;
-/// The maximum number of operations to show, and also the maximum number of faults.
+/// The maximum number of lines in a short report.
+pub const LINES_MAX: usize = 25;
+/// The maximum number of operations to show.
 const SHOWN: usize = 6;
+const FAULTS_SHOWN: usize = 3;
 /// The page of the manual whose tables state the promise that each check verifies.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
-/// Renders the page, followed by commands for further investigation, with a trailing newline.
-pub fn render(ended: &Ended, setting: &Setting) -> String {
-    let replay = &setting.replay;
-    let mut commands = Vec::new();
-    if matches!(ended.verdict, Verdict::Safety | Verdict::Liveness) {
-        commands.push((
-            replay.replacen("kvsim run", "kvsim explain", 1),
-            "shows which events led to the failure",
-        ));
-        commands.push((
-            replay.replacen("kvsim run", "kvsim shrink", 1),
-            "finds the smallest run that fails like this",
-        ));
-    }
-    commands.push((format!("{replay} --verbose"), "also prints all figures, facts and checks"));
-    commands.push((format!("{replay} --events events.txt"), "also writes every event and message to a file"));
-    format!("{}{}", page(ended), next(&commands))
+/// A command line, and its effect.
+pub type Suggestion = (String, &'static str);
+
+/// What went wrong in a run. The text, the HTML page and the JSON object all show this.
+#[derive(Default, Serialize)]
+pub struct Summary {
+    pub promised: String,
+    pub seen: String,
+    /// The key, the nodes and the time, as far as they are known.
+    pub place: String,
+    /// The operations and faults concerned, each with its time.
+    pub context: Vec<(String, String)>,
+    pub also_failed: Vec<&'static str>,
 }
 
-/// Renders the page without the commands, with a trailing newline.
-pub fn page(ended: &Ended) -> String {
-    let world = &ended.world;
-    let name = ended.verdict.name().to_uppercase();
-    let mut text = format!("{name}: scenario {}, seed {}\n", world.scenario().name, ended.seed);
-    let failed: Vec<&Check> = ended.checks.iter().filter(|check| !check.ok).collect();
-    let main = failed.iter().find_map(|check| Some((*check, check.findings.first()?)));
-    match main {
-        None => text.push_str(&paragraph("seen", &ended.reasons.join("; "))),
-        Some((check, finding)) => {
-            let name = if finding.check.is_empty() { check.name } else { finding.check };
-            text.push_str(&paragraph("promised", &promise(name)));
-            let more = if check.count > 1 {
-                format!(" (and {} more like this)", check.count - 1)
-            } else {
-                String::new()
-            };
-            text.push_str(&paragraph("seen", &format!("{name}: {}{more}", finding.text)));
-            text.push_str(&context(world, finding));
+impl Summary {
+    /// Returns `None` if the run passed.
+    pub fn of(ended: &Ended) -> Option<Summary> {
+        let failed = ended.checks.iter().filter(|check| !check.ok);
+        let also_failed = failed.skip(1).map(|check| check.name).collect();
+        let Some((check, finding)) = main_finding(ended) else {
+            let summary = Summary { seen: ended.reasons.join("; "), also_failed, ..Summary::default() };
+            return (ended.verdict != Verdict::Pass).then_some(summary);
+        };
+        let name = if finding.check.is_empty() { check.name } else { finding.check };
+        let mut seen = format!("{name}: {}", finding.text);
+        if check.count > 1 {
+            seen.push_str(&format!(" (and {} more like this)", check.count - 1));
         }
+        let mut place = Vec::new();
+        place.extend(finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii())));
+        place.extend(finding.nodes.iter().map(ToString::to_string));
+        place.extend(finding.at.map(|at| format!("at {}", story::exact(at))));
+        let context = context(&ended.world, finding);
+        Some(Summary { promised: promise(name), seen, place: place.join(", "), context, also_failed })
     }
-    let others: Vec<&str> = failed.iter().skip(1).map(|check| check.name).collect();
-    if !others.is_empty() {
-        text.push_str(&paragraph("also failed", &others.join(", ")));
+
+    /// Formats the summary in at most `most` lines, by shortening its longest parts.
+    fn text(&self, width: usize, most: usize) -> String {
+        let part = |title, body: &str| match body {
+            "" => String::new(),
+            _ => format!("\n{}", wrap::paragraph(title, body, width)),
+        };
+        let context =
+            self.context.iter().map(|(at, told)| wrap::beside(&format!("  {at:>12}  "), told, width));
+        let parts = [
+            part("promised", &self.promised),
+            part("seen", &self.seen),
+            part("where", &self.place) + &context.collect::<String>(),
+            part("also failed", &self.also_failed.join(", ")),
+        ];
+        let lengths = parts.iter().map(|part| part.lines().count());
+        let fits = |each: &usize| lengths.clone().map(|length| length.min(*each)).sum::<usize>() <= most;
+        let each = (2..=lengths.clone().sum()).rev().find(fits).unwrap_or(2);
+        parts.iter().map(|part| wrap::first_lines(part, each)).collect()
     }
-    text
 }
 
-/// Formats a list of commands, each with its effect.
-pub fn next(commands: &[(String, &str)]) -> String {
-    let width = commands.iter().map(|(command, _)| command.len()).max().unwrap_or_default();
-    let lines = commands.iter().map(|(command, what)| format!("  {command:width$}  # {what}\n"));
-    format!("\nnext\n{}", lines.collect::<String>())
+fn main_finding(ended: &Ended) -> Option<(&Check, &Finding)> {
+    ended.checks.iter().filter(|check| !check.ok).find_map(|check| Some((check, check.findings.first()?)))
+}
+
+/// Returns the time of a safety or liveness failure. This is the end of the run if the finding has no time, or if it
+/// comes from a healed copy that ran for longer.
+pub fn moment(ended: &Ended) -> Option<Instant> {
+    let end = ended.world.now();
+    let at = main_finding(ended).and_then(|(_, finding)| finding.at).map_or(end, |at| at.min(end));
+    matches!(ended.verdict, Verdict::Safety | Verdict::Liveness).then_some(at)
+}
+
+/// Returns the commands for further investigation.
+pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
+    let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
+    let mut commands = Vec::new();
+    if let Some(at) = moment(ended) {
+        // A run without checks ended in a panic. The debugger cannot go beyond the event before it.
+        let at = match ended.checks.is_empty() {
+            true => ended.world.events().saturating_sub(1).to_string(),
+            false => format!("{}ns", at.0),
+        };
+        commands.push((with("kvsim explain"), "shows what led to it"));
+        commands.push((with("kvsim shrink"), "finds the smallest such run"));
+        commands.push((format!("{} --at {at}", with("kvsim debug")), "opens this moment"));
+    }
+    commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
+    commands
+}
+
+/// Renders the short report on a failed run, with a trailing newline.
+pub fn render(ended: &Ended, setting: &Setting) -> String {
+    let next = next(&suggestions(ended, setting), setting.width);
+    let summary = Summary::of(ended).unwrap_or_default();
+    headline(ended) + &summary.text(setting.width, LINES_MAX - 1 - next.lines().count()) + &next
+}
+
+/// Renders the verdict and the whole summary, with a trailing newline.
+pub fn page(ended: &Ended, width: usize) -> String {
+    headline(ended) + &Summary::of(ended).unwrap_or_default().text(width, usize::MAX)
+}
+
+pub fn headline(ended: &Ended) -> String {
+    let verdict = ended.verdict.name().to_uppercase();
+    format!("{verdict}: scenario {}, seed {}\n", ended.world.scenario().name, ended.seed)
+}
+
+/// Formats a list of commands, each with its effect if there is room for it. A command is never wrapped, so that it can
+/// be copied.
+pub fn next(commands: &[Suggestion], width: usize) -> String {
+    let longest = commands.iter().map(|(command, _)| command.len()).max().unwrap_or_default();
+    let line = |(command, what): &Suggestion| {
+        let forms = [format!("  {command:longest$}  # {what}"), format!("  {command}  # {what}")];
+        forms.into_iter().find(|line| line.len() <= width).unwrap_or_else(|| format!("  {command}")) + "\n"
+    };
+    format!("\nnext\n{}", commands.iter().map(line).collect::<String>())
 }
 
 /// Returns the promise that a check verifies, as the manual states it.
@@ -86,26 +150,18 @@ fn promise(check: &str) -> String {
 }
 
 /// Lists the operations that a finding is about, and the faults that were active during these operations.
-fn context(world: &World, finding: &Finding) -> String {
-    let operations = concerned(world, finding);
-    let from = operations.iter().map(|operation| operation.start).min().or(finding.at).unwrap_or_default();
+fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
+    let line = |index: usize| (world.history()[index].start, story::numbered(world, index));
+    let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();
+    let from = operations.iter().map(|(start, _)| *start).min().or(finding.at).unwrap_or_default();
     let to = finding.at.unwrap_or(world.now());
     let faults =
         story::faults(world).zip(ends(world)).filter(|((began, _), end)| *began <= to && *end >= from);
     let mut lines: Vec<story::Line> = faults.map(|(line, _)| line).collect();
-    lines.drain(..lines.len().saturating_sub(SHOWN));
-    lines.extend(operations.iter().map(|operation| (operation.start, story::told(operation))));
+    lines.drain(..lines.len().saturating_sub(FAULTS_SHOWN));
+    lines.extend(operations);
     lines.sort_by_key(|(at, _)| *at);
-    let lines = lines.iter().map(|(at, told)| format!("  {:>12}  {told}\n", story::exact(*at)));
-    let lines: String = lines.collect();
-    let mut place = Vec::new();
-    place.extend(finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii())));
-    place.extend(finding.nodes.iter().map(ToString::to_string));
-    place.extend(finding.at.map(|at| format!("at {}", story::exact(at))));
-    match (place.is_empty(), lines.is_empty()) {
-        (true, true) => String::new(),
-        _ => format!("{}{lines}", paragraph("where", &place.join(", "))),
-    }
+    lines.into_iter().map(|(at, told)| (story::exact(at), told)).collect()
 }
 
 /// Returns the end times of the faults that had an effect.
@@ -114,39 +170,22 @@ fn ends(world: &World) -> impl Iterator<Item = Instant> {
     effective.map(|effect| effect.ended.unwrap_or(world.now()))
 }
 
-/// Returns the operations that the finding names. If it names fewer than two, adds the last operations on the same key,
-/// because some of them may explain the finding.
-fn concerned<'a>(world: &'a World, finding: &Finding) -> Vec<&'a Operation> {
-    let named: BTreeSet<(u32, Instant)> =
-        finding.operations.iter().map(|one| (one.client, one.start)).collect();
-    let is_named = |operation: &&Operation| named.contains(&(operation.client, operation.start));
+/// Returns the indices of the operations that the finding names. If it names fewer than two, adds the last operations
+/// on the same key, because some of them may explain the finding.
+fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let history = world.history();
-    let mut concerned: Vec<&Operation> = history.iter().filter(is_named).take(SHOWN).collect();
+    let named = finding.operations.iter().filter_map(|one| {
+        history.iter().position(|operation| (operation.client, operation.start) == (one.client, one.start))
+    });
+    let mut concerned: BTreeSet<usize> = named.take(SHOWN).collect();
     if let Some(key) = finding.key.as_ref().filter(|_| concerned.len() < 2) {
         let until = finding.at.unwrap_or(Instant(u64::MAX));
-        let others =
-            history.iter().rev().filter(|operation| operation.key == *key && operation.start <= until);
-        let others = others.filter(|operation| !is_named(operation));
-        let missing = SHOWN - concerned.len();
-        concerned.extend(others.take(missing));
-        concerned.sort_by_key(|operation| operation.start);
+        let is_other = |index: &usize| {
+            history[*index].key == *key && history[*index].start <= until && !concerned.contains(index)
+        };
+        let others: Vec<usize> =
+            (0..history.len()).rev().filter(is_other).take(SHOWN - concerned.len()).collect();
+        concerned.extend(others);
     }
     concerned
-}
-
-/// Formats a paragraph with its title in a separate column.
-fn paragraph(title: &str, body: &str) -> String {
-    const INDENT: usize = 12;
-    let mut lines = std::vec![String::new()];
-    for word in body.split_whitespace() {
-        let line = lines.last_mut().expect("there is a first line");
-        if !line.is_empty() && line.chars().count() + 1 + word.chars().count() > WIDTH - INDENT {
-            lines.push(word.into());
-        } else {
-            let space = if line.is_empty() { "" } else { " " };
-            line.push_str(&format!("{space}{word}"));
-        }
-    }
-    let indent = format!("\n{:INDENT$}", "");
-    format!("\n{title:INDENT$}{}\n", lines.join(&indent))
 }

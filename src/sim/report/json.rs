@@ -8,6 +8,7 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::Setting;
+use super::failure::Summary;
 use super::stats::{self, Classes};
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::{self, Finding};
@@ -22,6 +23,8 @@ struct Object<'a> {
     seed: u64,
     verdict: &'static str,
     reasons: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<Summary>,
     trace_hash: String,
     state_hash: String,
     events: u64,
@@ -217,6 +220,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
         seed: ended.seed,
         verdict: ended.verdict.name(),
         reasons: &ended.reasons,
+        summary: Summary::of(ended),
         trace_hash: hash(world.trace_hash()),
         state_hash: hash(ended.state_hash),
         events: world.events(),

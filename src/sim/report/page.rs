@@ -8,6 +8,7 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::{Environment, UndefinedBehavior, Value, context};
 
 use super::chart::Chart;
+use super::failure::{self, Suggestion, Summary};
 use super::series::slices;
 use super::stats::{self, OfKind};
 use super::{Setting, json, options, text, timeline};
@@ -24,9 +25,14 @@ type Named = (String, String);
 
 /// Renders the page, with a trailing newline.
 pub fn render(ended: &Ended, setting: &Setting) -> String {
+    render_with(ended, setting, Value::from(()), &failure::suggestions(ended, setting))
+}
+
+/// Renders the page with the sections that explain a failure, and with these commands for further investigation.
+pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &[Suggestion]) -> String {
     let world = &ended.world;
-    let slices = slices(world.history(), world.now(), SLICES);
-    let spans = timeline::spans(world);
+    let slices = slices(world.history(), world.now(), SLICES, |one| stats::waited_until(world, one));
+    let spans = timeline::spans(ended);
     let chart = Chart { end: world.now(), spans: &spans, slices: &slices };
     let (reached, missed): (Vec<_>, Vec<_>) = world.facts().partition(|(_, count)| *count > 0);
     let kinds = stats::by_kind(world);
@@ -36,6 +42,15 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
         verdict => ended.verdict.name(),
         passed => ended.verdict == Verdict::Pass,
         reasons => ended.reasons.clone(),
+        summary => Summary::of(ended).map(|of| context! {
+            parts => std::vec![
+                ("promised", of.promised), ("seen", of.seen), ("where", of.place),
+                ("also failed", of.also_failed.join(", ")),
+            ],
+            context => of.context,
+        }),
+        explanation => explanation,
+        next => next.to_vec(),
         figures => figures(world, setting),
         slice => slices[0].span().to_string(),
         chart => chart.draw(),

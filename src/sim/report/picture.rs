@@ -5,13 +5,12 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use super::stats::Classes;
-use super::timeline;
+use super::stats::{self, Classes};
+use super::{series, timeline};
 use crate::base::time::{Duration, Instant};
+use crate::sim::drive::run::Ended;
 use crate::sim::world::World;
 
-/// The width of the chart, in columns.
-const WIDTH: usize = 60;
 /// The width of the labels, in columns.
 const LABEL: usize = 14;
 /// The characters that represent levels, from the lowest to the highest.
@@ -19,23 +18,24 @@ const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 
 struct Canvas {
     end: Instant,
+    columns: usize,
 }
 
 impl Canvas {
     /// Returns the column for a point in time.
     fn column(&self, at: Instant) -> usize {
-        let column = u128::from(at.0) * WIDTH as u128 / u128::from(self.end.0.max(1));
-        (column as usize).min(WIDTH - 1)
+        let column = u128::from(at.0) * self.columns as u128 / u128::from(self.end.0.max(1));
+        (column as usize).min(self.columns - 1)
     }
 
     /// Returns a row in which the columns between these two times are filled.
     fn bar(&self, from: Instant, to: Instant) -> String {
         let (from, to) = (self.column(from), self.column(to));
-        (0..WIDTH).map(|column| if (from..=to).contains(&column) { '█' } else { '·' }).collect()
+        (0..self.columns).map(|column| if (from..=to).contains(&column) { '█' } else { '·' }).collect()
     }
 
     fn axis(&self) -> String {
-        let step = WIDTH / 4;
+        let step = self.columns / 4;
         let mark = |part: usize| {
             let at = Duration(self.end.0 / 4 * part as u64);
             let at = Duration(at.0 - at.0 % 100_000_000);
@@ -50,11 +50,12 @@ fn row(label: &str, drawing: &str, note: &str) -> String {
     format!("{}\n", line.trim_end())
 }
 
-/// Draws the chart, with a line break after each row.
-pub fn draw(world: &World) -> String {
-    let canvas = Canvas { end: world.now() };
+/// Draws the chart, with a line break after each row. `columns` is the length of the time axis.
+pub fn draw(ended: &Ended, columns: usize) -> String {
+    let world = &ended.world;
+    let canvas = Canvas { end: world.now(), columns };
     let mut picture = row("", &canvas.axis(), "");
-    for span in timeline::spans(world).iter().filter(|span| !span.drawn) {
+    for span in timeline::spans(ended).iter().filter(|span| !span.drawn) {
         picture.push_str(&row(&span.label, &canvas.bar(span.from, span.to), &span.note));
     }
     picture.push_str(&of_drawn(world, &canvas));
@@ -68,7 +69,7 @@ fn of_drawn(world: &World, canvas: &Canvas) -> String {
     let faults = world.faults().iter().zip(world.effects());
     for (fault, effect) in faults.filter(|(fault, _)| fault.drawn && fault.aim.is_none()) {
         let Some(began) = effect.began else { continue };
-        let empty = || (std::vec!['·'; WIDTH], [0; 3]);
+        let empty = || (std::vec!['·'; canvas.columns], [0; 3]);
         let (bar, counts) = kinds.entry(fault.action.kind().name()).or_insert_with(empty);
         let ended = if fault.action.ends() { effect.ended.unwrap_or(canvas.end) } else { began };
         if effect.effective {
@@ -86,10 +87,10 @@ fn of_drawn(world: &World, canvas: &Canvas) -> String {
     drawn.collect()
 }
 
-/// Draws two rows: the share of successful operations, and the total number of operations. Each operation belongs to
-/// the column of its start time.
+/// Draws two rows: the share of successful operations among those for which clients waited, and the number of
+/// operations that began.
 fn clients(world: &World, canvas: &Canvas) -> String {
-    let mut columns: Vec<Vec<_>> = (0..WIDTH).map(|_| Vec::new()).collect();
+    let mut columns: Vec<Vec<_>> = (0..canvas.columns).map(|_| Vec::new()).collect();
     for operation in world.history() {
         columns[canvas.column(operation.start)].push(operation);
     }
@@ -99,16 +100,20 @@ fn clients(world: &World, canvas: &Canvas) -> String {
         let top = LEVELS.len() as u64 - 1;
         LEVELS[(part * top).div_ceil(whole.max(1)).min(top) as usize]
     };
-    let drawn = |of: &dyn Fn(&Classes) -> char| -> String {
+    let awaited = series::awaited(world.history(), canvas.columns, |operation| {
+        canvas.column(operation.start)..=canvas.column(stats::waited_until(world, operation))
+    });
+    let drawn = |classes: &[Classes], of: &dyn Fn(&Classes) -> char| -> String {
         classes.iter().map(|classes| if classes.total() == 0 { ' ' } else { of(classes) }).collect()
     };
     // A column has a full block only if all its operations succeeded, so even a single failure is visible.
-    let available = drawn(&|classes| match classes.availability() {
+    let available = drawn(&awaited, &|classes| match classes.availability() {
         Some(10_000) => '█',
         _ => level(classes.ok, classes.total()).min('▇'),
     });
-    let busy = drawn(&|classes| level(classes.total(), most));
-    let per_second = u128::from(most) * WIDTH as u128 * 1_000_000_000 / u128::from(canvas.end.0.max(1));
+    let busy = drawn(&classes, &|classes| level(classes.total(), most));
+    let per_second =
+        u128::from(most) * canvas.columns as u128 * 1_000_000_000 / u128::from(canvas.end.0.max(1));
     row("available", &available, "█ all succeeded, ▇ or lower: some failed")
         + &row("operations", &busy, &format!("█ {per_second}/s"))
 }
@@ -119,9 +124,9 @@ mod tests {
 
     #[test]
     fn the_length_of_a_bar_is_proportional_to_its_duration() {
-        let canvas = Canvas { end: Instant(60) };
+        let canvas = Canvas { end: Instant(60), columns: 60 };
         let bar = canvas.bar(Instant(10), Instant(19));
-        assert_eq!(bar.chars().count(), WIDTH);
+        assert_eq!(bar.chars().count(), canvas.columns);
         assert_eq!(bar.chars().filter(|&mark| mark == '█').count(), 10);
         assert_eq!(bar.chars().position(|mark| mark == '█'), Some(10));
         assert!(canvas.bar(Instant(60), Instant(99)).ends_with("·█"));

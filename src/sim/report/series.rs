@@ -1,5 +1,6 @@
 //! The history of a run, divided into time slices of equal length.
 
+use core::ops::RangeInclusive;
 use std::vec::Vec;
 
 use super::stats::{self, Classes};
@@ -14,6 +15,8 @@ pub struct Slice {
     /// The first moment after the slice.
     pub to: Instant,
     pub classes: Classes,
+    /// The operations for which clients waited during the slice, including those that began earlier.
+    pub awaited: Classes,
     /// Latencies of successful gets.
     pub reads: Option<Percentiles>,
     /// Latencies of successful puts and deletes.
@@ -32,27 +35,49 @@ impl Slice {
 }
 
 /// Divides a run that ended at `end` into at most `count` time slices whose length is a round number. The last slice
-/// may be shorter, and includes operations that began exactly at `end`.
-pub fn slices(history: &[Operation], end: Instant, count: u64) -> Vec<Slice> {
+/// may be shorter, and includes operations that began exactly at `end`. `until` returns the time at which a client
+/// stopped waiting for an operation.
+pub fn slices(
+    history: &[Operation],
+    end: Instant,
+    count: u64,
+    until: impl Fn(&Operation) -> Instant,
+) -> Vec<Slice> {
     assert!(count > 0, "at least one slice is needed");
     let width = round_up(end.0.div_ceil(count));
     let slices = end.0.div_ceil(width).max(1);
     let mut held: Vec<Vec<&Operation>> = (0..slices).map(|_| Vec::new()).collect();
+    let place = |at: Instant| (at.0 / width).min(slices - 1) as usize;
     for operation in history {
-        let slice = (operation.start.0 / width).min(slices - 1);
-        held[slice as usize].push(operation);
+        held[place(operation.start)].push(operation);
     }
+    let awaited = awaited(history, held.len(), |one| place(one.start)..=place(until(one)));
     let slice = |(number, held): (u64, Vec<&Operation>)| {
         let of = |writes| stats::latency(held.iter().copied().filter(|held| held.is_write() == writes));
         Slice {
             from: Instant(number * width),
             to: Instant(((number + 1) * width).min(end.0)),
             classes: Classes::of(held.iter().copied()),
+            awaited: awaited[number as usize],
             reads: of(false),
             writes: of(true),
         }
     };
     (0..).zip(held).map(slice).collect()
+}
+
+/// Counts each operation in all slices during which its client waited. A waiting client sends no other requests, so a
+/// chart that counted only new operations would have gaps exactly where the service was worst.
+pub fn awaited(
+    history: &[Operation],
+    slices: usize,
+    during: impl Fn(&Operation) -> RangeInclusive<usize>,
+) -> Vec<Classes> {
+    let mut awaited = std::vec![Classes::default(); slices];
+    for operation in history {
+        awaited[during(operation)].iter_mut().for_each(|classes| classes.count(operation));
+    }
+    awaited
 }
 
 /// Returns the round numbers: 1, 2, 5, 10, 20, 50, ...
@@ -84,18 +109,20 @@ mod tests {
             sample.read();
         }
         // The operations begin at 0, 10, 20, ... 190.
-        let slices = slices(&sample.history, Instant(190), 4);
+        let slices = slices(&sample.history, Instant(190), 4, |one| one.start + Duration(25));
         let spans: Vec<(u64, u64)> = slices.iter().map(|slice| (slice.from.0, slice.to.0)).collect();
         assert_eq!(spans, [(0, 50), (50, 100), (100, 150), (150, 190)]);
         let totals: Vec<u64> = slices.iter().map(|slice| slice.classes.total()).collect();
         assert_eq!(totals, [5, 5, 5, 5]);
+        let awaited: Vec<u64> = slices.iter().map(|slice| slice.awaited.total()).collect();
+        assert_eq!(awaited, [5, 7, 7, 7]);
         assert_eq!(slices[0].reads.map(|latency| latency.p50), Some(5));
         assert_eq!(slices[3].per_second(5), 125_000_000);
     }
 
     #[test]
     fn a_run_of_zero_length_has_one_empty_slice() {
-        let slices = slices(&[], Instant::ZERO, 100);
+        let slices = slices(&[], Instant::ZERO, 100, |one| one.start);
         assert_eq!(slices.len(), 1);
         assert_eq!((slices[0].classes.total(), slices[0].reads), (0, None));
     }

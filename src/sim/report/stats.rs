@@ -23,14 +23,16 @@ pub struct Classes {
 impl Classes {
     pub fn of<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Classes {
         let mut classes = Classes::default();
-        for operation in operations {
-            match operation.class() {
-                Class::Ok => classes.ok += 1,
-                Class::Rejected => classes.rejected += 1,
-                Class::Unknown => classes.unknown += 1,
-            }
-        }
+        operations.into_iter().for_each(|operation| classes.count(operation));
         classes
+    }
+
+    pub fn count(&mut self, operation: &Operation) {
+        match operation.class() {
+            Class::Ok => self.ok += 1,
+            Class::Rejected => self.rejected += 1,
+            Class::Unknown => self.unknown += 1,
+        }
     }
 
     pub fn total(&self) -> u64 {
@@ -42,6 +44,12 @@ impl Classes {
     pub fn availability(&self) -> Option<u64> {
         (self.ok * 10_000).checked_div(self.total())
     }
+}
+
+/// Returns the time at which the client received the response to an operation, or gave up waiting for it.
+pub fn waited_until(world: &World, operation: &Operation) -> Instant {
+    let group = world.clients[operation.client as usize].group;
+    operation.end.unwrap_or(operation.start + world.scenario().clients[group].timeout)
 }
 
 /// The second in which the fewest successful operations began.

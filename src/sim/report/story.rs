@@ -45,6 +45,12 @@ pub fn told(operation: &Operation) -> String {
     format!("c{client} {request}{comma} through n{node}: {}", result(&operation.result))
 }
 
+/// Describes the operation with this index in the history. Operations are numbered from 1, like the lines of
+/// `history.jsonl`.
+pub fn numbered(world: &World, index: usize) -> String {
+    format!("op {}: {}", index + 1, told(&world.history()[index]))
+}
+
 /// Describes what a client asks for, such as `put k1 = 7`.
 pub fn request(operation: &Operation) -> String {
     let Operation { kind, key, value, .. } = operation;

@@ -7,13 +7,71 @@ use std::vec::Vec;
 use comfy_table::{CellAlignment, Table, presets};
 
 use super::stats::{self, Classes, OfKind};
-use super::{Setting, failure, json, options, picture};
+use super::{Setting, failure, json, options, picture, wrap};
 use crate::base::time::Duration;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Check;
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
+use crate::sim::world::fault::Action;
+
+/// The greatest length of the time axis, and the room that the labels and notes beside it need, in columns.
+const AXIS: usize = 60;
+const BESIDE_AXIS: usize = 68;
+
+/// Renders a report that fits on one screen, with a trailing newline.
+pub fn short(ended: &Ended, setting: &Setting) -> String {
+    if ended.verdict != Verdict::Pass {
+        return failure::render(ended, setting);
+    }
+    let (world, width) = (&ended.world, setting.width);
+    let mut head = failure::headline(ended) + "\n";
+    if let Some(story) = partition(world) {
+        head.push_str(&(wrap::beside("", &story, width) + "\n"));
+    }
+    let names: Vec<&str> = ended.checks.iter().map(|check| check.name).collect();
+    let checks =
+        wrap::paragraph("checks", &format!("all {} passed: {}", names.len(), names.join(", ")), width);
+    let tail = format!(
+        "\n{}{}{}{}",
+        wrap::paragraph("reads", &outcomes(world, false), width),
+        wrap::paragraph("writes", &outcomes(world, true), width),
+        wrap::first_lines(&checks, 1),
+        failure::next(&failure::suggestions(ended, setting), width)
+    );
+    let picture = picture::draw(ended, width.saturating_sub(BESIDE_AXIS).clamp(AXIS / 2, AXIS) / 4 * 4);
+    let mut rows: Vec<String> = picture.lines().map(|row| wrap::cut(row, width) + "\n").collect();
+    // The axis and the last two rows, which show the operations, are always kept.
+    let room = failure::LINES_MAX.saturating_sub(head.lines().count() + tail.lines().count()).max(4);
+    if rows.len() > room {
+        let surplus = room - 3..rows.len() - 2;
+        rows.splice(surplus.clone(), [format!("({} more rows)\n", surplus.len())]);
+    }
+    head + &rows.concat() + &tail
+}
+
+/// Tells the story of the first partition that the scenario specifies.
+fn partition(world: &World) -> Option<String> {
+    let (from, to) = stats::partition(world)?;
+    let sides =
+        world.faults().iter().zip(world.effects()).find_map(|(fault, effect)| match &fault.action {
+            Action::Partition { sides, .. } if effect.began == Some(from) => Some(sides),
+            _ => None,
+        })?;
+    Some(format!("From {from} to {to}, the network was partitioned ({sides}). {}", service(world)?))
+}
+
+/// Summarises either the reads or the writes.
+fn outcomes(world: &World, writes: bool) -> String {
+    let all = || world.history().iter().filter(|operation| operation.is_write() == writes);
+    let Classes { ok, rejected, unknown } = Classes::of(all());
+    let stale = if writes { None } else { stats::staleness(world) };
+    let stale = stale.map(|of| format!(" ({} stale)", of.stale)).unwrap_or_default();
+    let latency =
+        stats::latency(all()).map(|of| format!("; p50 {}, p99 {}", Duration(of.p50), Duration(of.p99)));
+    format!("{ok} ok{stale}, {rejected} rejected, {unknown} unknown{}", latency.unwrap_or_default())
+}
 
 /// Renders the whole report, with a trailing newline. If the run failed, the report begins with the page that shows
 /// what went wrong.
@@ -21,7 +79,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
     let world = &ended.world;
     let mut text = match ended.verdict {
         Verdict::Pass => format!("scenario {}, seed {}\n", world.scenario().name, ended.seed),
-        _ => failure::page(ended),
+        _ => failure::page(ended, setting.width),
     };
     if let Some(service) = service(world) {
         text.push_str(&format!("\n{service}\n"));
@@ -31,7 +89,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
         body.lines().for_each(|line| text.push_str(&format!("  {line}\n")));
     };
     section("OPTIONS", &options::options(world));
-    section("TIMELINE", &picture::draw(world));
+    section("TIMELINE", &picture::draw(ended, AXIS));
     section("OPERATIONS", &operations(world));
     section("FAULTS", &faults(world));
     section("FACTS", &facts(world));

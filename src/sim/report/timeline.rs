@@ -4,7 +4,9 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use super::{failure, story};
 use crate::base::time::Instant;
+use crate::sim::drive::run::Ended;
 use crate::sim::world::World;
 use crate::sim::world::disk::Unsynced;
 use crate::sim::world::fault::{Action, Effect};
@@ -12,7 +14,7 @@ use crate::sim::world::fault::{Action, Effect};
 /// A fault or the calm phase at the end of the run, with its beginning and its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The kind of the fault, or `calm`.
+    /// The kind of the fault, `calm` or `failure`.
     pub kind: &'static str,
     /// The label of the span's row. Spans with the same label may share a row.
     pub label: String,
@@ -25,8 +27,17 @@ pub struct Span {
     pub drawn: bool,
 }
 
-/// Returns the spans of all faults, followed by the span of the calm phase.
-pub fn spans(world: &World) -> Vec<Span> {
+/// Returns the spans of all faults and of the calm phase, followed by the moment of the failure if there is one.
+pub fn spans(ended: &Ended) -> Vec<Span> {
+    let mut spans = periods(&ended.world);
+    spans.extend(failure::moment(ended).map(|at| {
+        let note = format!("at {}", story::exact(at));
+        Span { kind: "failure", label: "failure".into(), from: at, to: at, note, drawn: false }
+    }));
+    spans
+}
+
+fn periods(world: &World) -> Vec<Span> {
     let scenario = world.scenario();
     let end = world.now();
     let mut spans = Vec::new();

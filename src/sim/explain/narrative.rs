@@ -1,0 +1,82 @@
+//! Tells the most important events of a [`Diagram`] in a few sentences.
+
+use std::format;
+use std::string::{String, ToString};
+use std::vec::Vec;
+
+use serde::Serialize;
+
+use super::diagram::Diagram;
+use super::record::{Kind, Row};
+
+const SENTENCES_MAX: usize = 12;
+
+#[derive(Serialize)]
+pub struct Sentence {
+    pub event: u64,
+    pub text: String,
+}
+
+/// Returns one sentence for each of the most important rows, in the order of the diagram.
+pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
+    let rows = diagram.rows.iter().enumerate();
+    let mut rows: Vec<_> =
+        rows.filter_map(|(place, (_, row))| Some((weight(diagram, row)?, place, *row))).collect();
+    // Of two rows with the same weight, the one that is closer to the failure is kept.
+    rows.sort_by_key(|(weight, place, _)| (*weight, *place));
+    rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
+    rows.sort_by_key(|(_, place, _)| *place);
+    rows.into_iter().map(|(.., row)| Sentence { event: row.event, text: sentence(row) }).collect()
+}
+
+/// Returns the importance of a row, or `None` if it is routine.
+fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
+    let is_marked = diagram.mark(row).is_some();
+    match row.kind {
+        Kind::Fault => Some(4),
+        _ if is_marked && !row.changed.is_empty() => Some(3),
+        Kind::Request | Kind::Response => Some(3),
+        // Data that changes without a message has usually been lost.
+        Kind::Change if !row.changed.is_empty() => Some(3),
+        _ if is_marked || !row.changed.is_empty() => Some(2),
+        Kind::Frame | Kind::Lost if row.carries_data || !row.changes.is_empty() => Some(1),
+        _ => None,
+    }
+}
+
+fn sentence(row: &Row) -> String {
+    let [from, to] = [row.from, row.to].map(|lane| lane.map(|lane| lane.to_string()).unwrap_or_default());
+    let (what, changes) = (&row.what, row.changes.join(", and "));
+    let event = match (row.kind, what.strip_prefix("asks ")) {
+        (Kind::Request, _) => format!("{from} asks {to} to {what}"),
+        (Kind::Response, _) => format!("{from} answers {to}: {what}"),
+        (Kind::Frame, Some(wish)) => format!("{from} asks {to} {wish}"),
+        (Kind::Frame, None) => format!("{to} hears from {from} ({what})"),
+        (Kind::Lost, _) => format!("A frame from {from} to {to} is lost ({what})"),
+        (Kind::Fault, _) if to.is_empty() => format!("In the cluster: {what}"),
+        (Kind::Fault, _) => format!("On {to}: {what}"),
+        (Kind::Change, _) => return format!("Now {changes}."),
+    };
+    if changes.is_empty() { format!("{event}.") } else { format!("{event}; now {changes}.") }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::base::time::Instant;
+
+    #[test]
+    fn a_long_story_keeps_faults_and_necessary_events_and_its_end() {
+        let row = |event| Row {
+            carries_data: true,
+            ..Row::new(event, Instant(event), Kind::Frame, "has 1".into())
+        };
+        let mut rows: Vec<Row> = (0..200).map(row).collect();
+        rows[3].kind = Kind::Fault;
+        let story = tell(&Diagram::new(&rows, &BTreeMap::from([(7, '*')]), 200));
+        let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
+        assert_eq!(events, [3, 7].into_iter().chain(190..200).collect::<Vec<u64>>());
+    }
+}
