@@ -148,12 +148,30 @@ impl Hasher for StableHasher {
 
 /// Fills `bytes` with pseudorandom data, which no file system can compress. `seed` determines the data.
 pub fn fill_with_noise(seed: u64, bytes: &mut [u8]) {
-    blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof().fill(bytes);
+    // A cryptographic generator would account for half of the work in a short simulation. This is a linear congruential
+    // generator with the multiplier of PCG64. Its low bits are regular, so they are mixed with the high bits.
+    let mut state = u128::from(mix(1, seed));
+    let mut next = || {
+        state = state.wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645).wrapping_add(1);
+        (state ^ (state >> 64)).to_le_bytes()
+    };
+    let (blocks, rest) = bytes.as_chunks_mut();
+    for block in blocks {
+        *block = next();
+    }
+    rest.copy_from_slice(&next()[..rest.len()]);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn noise_cannot_be_compressed() {
+        let mut bytes = [0; 30_000];
+        (0..).zip(bytes.chunks_mut(1_007)).for_each(|(seed, piece)| fill_with_noise(seed, piece));
+        assert!(lz4_flex::block::compress(&bytes).len() >= bytes.len());
+    }
 
     #[test]
     fn a_checksum_is_bound_to_its_context() {
