@@ -138,7 +138,7 @@ fn a_verdict_shows_both_ends_even_before_the_change() {
 
 #[test]
 fn an_address_opens_the_same_moment_and_only_in_the_same_run() {
-    let changes = "100ms; delay 1234567ns; omit; 101ms; fault stop = { node = 'n2', for = \"20ms\" }; 110ms";
+    let changes = "100ms; delay 1234567ns; omit; 101ms; fault crash = { node = 'n2', on = 'now', for = \"20ms\" }; 110ms";
     let there = answer_at(changes, "show");
     assert!(text(&there["text"]).contains("n2   not running"), "{there}");
     let line = answer_at(changes, "address");
@@ -153,7 +153,7 @@ fn an_address_opens_the_same_moment_and_only_in_the_same_run() {
 
 #[test]
 fn the_debugger_shows_what_changed_between_two_moments() {
-    let answer = answer_at("150ms; fault stop = { node = \"n2\" }; 3", "diff 99ms 160ms");
+    let answer = answer_at("150ms; fault crash = { node = 'n2', on = 'now' }; 3", "diff 99ms 160ms");
     let told = text(&answer["text"]);
     for change in ["→ not running", "k0 on n1: nothing → ", "→ 3 ok, 0 failed", "write_acknowledged: 0 → 2"]
     {

@@ -41,7 +41,7 @@ pub const COMMANDS: [(&str, &str); 25] = [
     ("why c4", "show how the last operation of a client got its result"),
     ("omit", "leave out the next event"),
     ("delay 10ms", "delay the next event"),
-    ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", for = \"1s\" }"),
+    ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", on = \"now\" }"),
     ("undo", "undo the last change, and return to the moment at which it was made"),
     ("verdict", "show how the run ends, both without and with the changes"),
     ("help", "list the commands and the conditions"),
