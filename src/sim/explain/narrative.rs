@@ -1,5 +1,6 @@
 //! Tells the most important events of a [`Diagram`] in a few sentences.
 
+use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -22,6 +23,9 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     let rows = diagram.rows.iter().enumerate();
     let mut rows: Vec<_> =
         rows.filter_map(|(place, (_, row))| Some((weight(diagram, row)?, place, *row))).collect();
+    // A lost frame is often sent and lost again. Only the first loss is told.
+    let mut lost = BTreeSet::new();
+    rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
     // Of two rows with the same weight, the one that is closer to the failure is kept.
     rows.sort_by_key(|(weight, place, _)| (*weight, *place));
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
@@ -39,7 +43,8 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         // Data that changes without a message has usually been lost.
         Kind::Change if !row.changed.is_empty() => Some(3),
         _ if is_marked || !row.changed.is_empty() => Some(2),
-        Kind::Frame | Kind::Lost if row.carries_data || !row.changes.is_empty() => Some(1),
+        Kind::Lost if row.carries_data => Some(2),
+        Kind::Frame if row.carries_data || !row.changes.is_empty() => Some(1),
         _ => None,
     }
 }
@@ -75,8 +80,9 @@ mod tests {
         };
         let mut rows: Vec<Row> = (0..200).map(row).collect();
         rows[3].kind = Kind::Fault;
+        (rows[4].kind, rows[5].kind) = (Kind::Lost, Kind::Lost);
         let story = tell(&Diagram::new(&rows, &BTreeMap::from([(7, '*')]), 200));
         let events: Vec<u64> = story.iter().map(|sentence| sentence.event).collect();
-        assert_eq!(events, [3, 7].into_iter().chain(190..200).collect::<Vec<u64>>());
+        assert_eq!(events, [3, 4, 7].into_iter().chain(191..200).collect::<Vec<u64>>());
     }
 }
