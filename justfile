@@ -67,7 +67,7 @@ bench-sim part="" number="":
 bench-ops part="" number="":
     cargo bench --bench operations -- {{part}} {{number}}
 
-# Measure restarts, transfers or clean stops with real processes (`restart`, `join` or `stop`).
+# Measure restarts, transfers, repairs or clean stops with real processes (`restart`, `join`, `repair` or `stop`).
 bench-lifecycle part number="":
     cargo build --release --bin kvnode
     benches/lifecycle.py {{part}} {{number}}

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Measures restarts, transfers and clean stops with real processes.
+"""Measures restarts, transfers, repairs and clean stops with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS]       the duration and the traffic of a join, and its effect on clients
+    benches/lifecycle.py repair [KEYS]     the time and the traffic until a replica has the writes that it missed
     benches/lifecycle.py stop [STOPS]      the requests that fail while other nodes stop and start
 
-The environment variable KVNODE names the program (default: target/release/kvnode). `join` needs `ss`, from iproute2.
+The environment variable KVNODE names the program (default: target/release/kvnode).
+The script needs `ss`, from iproute2.
 """
 import json
 import os
@@ -132,6 +134,27 @@ def join(keys=300_000):
               p99(during) if has_clients and during else "no clients", flush=True)
 
 
+def info(number, name):
+    found = re.search(rf"\b{name}:(\d+)".encode(), ask(number, "INFO everything") or b"")
+    return int(found[1]) if found else 0
+
+
+def repair(keys=1_000_000):
+    os.environ["KVNODE_LIMITS_HINTS_BYTES_MAX"] = "0"  # leaves all the work to Merkle repair
+    form(3)
+    result(bench("--keys", keys, "--pipeline", 4, "--duration", "100ms"))
+    for missed in [0, 1, 100, 10_000]:
+        until(lambda: status(2).get("repair_age_seconds") in (0, 1, 2, 3))
+        end(2, "terminate")
+        if missed:
+            result(bench("--keys", missed, "--mix", "get", "--duration", "100ms"))
+        time.sleep(3)
+        start(2)
+        seconds = until(lambda: status(2).get("repair_age_seconds") is not None)
+        print(f"{missed} of {keys} keys differ: equal after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired,",
+              f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received", flush=True)
+
+
 def stop(stops=20):
     form(5)
     clients = bench("--mix", "set", "--keys", 1000, "--connections", 8, "--duration", f"{3 * stops + 2}s")
@@ -143,7 +166,7 @@ def stop(stops=20):
     print(f"{total['operations']} writes during {stops} stops, errors: {total['errors']}")
 
 
-parts = {"restart": restart, "join": join, "stop": stop}
+parts = {"restart": restart, "join": join, "repair": repair, "stop": stop}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

@@ -63,6 +63,8 @@ pub struct Standing {
     /// Whether the node has left the cluster and still has its data. It must not join again with this data, because the
     /// cluster may have forgotten that some of the keys were deleted in the meantime.
     pub has_old_data: bool,
+    /// Whether the node may have forgotten its vote on the next layout, although it still has its disk.
+    pub has_lost_vote: bool,
     pub sweep: SweepProgress,
     pub load: Load,
     /// The size of the node's tables and log, in units of 1,024 bytes.

@@ -133,9 +133,9 @@ pub fn propose(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
-    if let Some(history) = cluster.take_forced(shared.identity.node) {
-        env.out.facts.push(Fact::LayoutForced);
+    if let Some(history) = cluster.forced(shared.identity.node) {
         adopt(&history, shared, cluster, at, env)?;
+        env.out.facts.extend((cluster.layout() == history.id()).then_some(Fact::LayoutForced));
     }
     cluster.weigh_load(shared.identity.node, &shared.config, env);
     let is_silent = |node, life| shared.responses.is_silent(node, life, env.now.mono);

@@ -73,7 +73,7 @@ impl<'a> Look<'a> {
 
     /// Returns whether this node may still have to hand over writes, because its cluster gave way to another cluster.
     pub fn hands_over(self) -> bool {
-        self.cluster.surplus() != Some(Surplus::Known)
+        self.cluster.surplus().is_none_or(|surplus| surplus == Surplus::Unknown)
     }
 
     /// Returns whether this node keeps a hint for a key.

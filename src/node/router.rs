@@ -130,6 +130,7 @@ impl Node {
             Message::Decision(decision) => self.follow(env, |shared, cluster, at, env| {
                 layouts::on_decision(from, *decision, shared, cluster, at, env)
             }),
+            _ if from != self.shared.identity.node && self.cluster.disowns(from) => {}
             message => {
                 let life = self.shared.identity.generation;
                 let is_stale = matches!(message, Message::Forward { life: meant, .. } if meant != life);

@@ -175,7 +175,7 @@ impl Look<'_> {
     pub fn after_orders(self, orders: &Orders) -> Option<Result<Layout, LayoutError>> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         if !orders.gone.is_empty() {
-            let forced = force::without(&orders.gone, me, self.placement()?.history(), view)?;
+            let forced = force::without(&orders.gone, me, self.placement()?, view)?;
             return Some(Ok(forced.newest().clone()));
         }
         plan::next(me, self.placement()?, orders, false, view, &|_, _| true)

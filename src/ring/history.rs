@@ -11,7 +11,10 @@ use crate::base::id::NodeId;
 use crate::ring::layout::{Layout, LayoutId};
 
 /// The maximum number of layouts that can be in force at the same time.
-pub const LIVE_MAX: usize = 4;
+pub const LIVE_MAX: usize = 6;
+/// The maximum number of layouts in force unless one of them was forced. It leaves room for a forced layout, and for
+/// the loss of a further node afterwards.
+const UNFORCED_MAX: usize = LIVE_MAX - 2;
 /// The version of a forced layout is a multiple of this number, and skips at least this many versions.
 const ERA: u32 = 1000;
 
@@ -67,28 +70,38 @@ impl History {
     /// be in force.
     pub fn followed_by(&self, next: Layout) -> Option<History> {
         assert!(next.id().is_next_of(self.newest().id()), "layouts are decided one at a time");
-        (self.0.len() < LIVE_MAX).then(|| History(self.0.iter().cloned().chain([next]).collect()))
+        (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
     /// Returns the history that results when the member `by` forces `next` without a majority. The new version depends
-    /// on the member, so that one layout prevails if operators force layouts on both sides of a partition.
+    /// on the member, so that two sides of a partition are unlikely to force the same version.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
-        let rank = self.newest().nodes().position(|node| node == by)? as u32;
-        next.version = (self.newest().version / ERA + 2 + rank).checked_mul(ERA)?;
-        let mut layouts = self.0.clone();
-        if layouts.len() == LIVE_MAX {
-            // Every write also needed a quorum under the oldest layout, which stays in force.
-            layouts.remove(1);
-        }
-        layouts.push(next);
-        Some(History(layouts))
+        let eras = 2 + (by.0 % u64::from(ERA)) as u32;
+        next.version = (self.newest().version / ERA + eras).checked_mul(ERA)?;
+        (self.0.len() < LIVE_MAX).then(|| History(self.0.iter().cloned().chain([next]).collect()))
+    }
+
+    /// Returns whether data is still moving because of a forced layout.
+    fn is_forced(&self) -> bool {
+        let (newest, oldest) = self.versions();
+        newest - oldest >= ERA
+    }
+
+    /// Returns the number of layouts on which the members can decide before older layouts have to be retired.
+    pub fn room(&self) -> usize {
+        if self.is_forced() { LIVE_MAX } else { UNFORCED_MAX }.saturating_sub(self.0.len())
+    }
+
+    /// Returns whether the data of a replica under an older layout must not be used. A node that was given up by force
+    /// may have continued with the majority, so its clocks can claim to cover writes that it has never seen.
+    pub fn disowns(&self, node: NodeId) -> bool {
+        self.is_forced() && self.newest().is_lost(node)
     }
 
     /// Returns whether a forced layout has skipped this version.
     fn skips(&self, version: u32) -> bool {
-        let mut steps =
-            self.0.iter().zip(self.0.iter().skip(1)).map(|(one, next)| (one.version, next.version));
-        steps.any(|(one, next)| next - one >= ERA && one < version && version < next)
+        let (newest, oldest) = self.versions();
+        (oldest..newest).contains(&version) && self.0.iter().all(|layout| layout.version != version)
     }
 
     /// Returns the history that remains once all layouts except the newest have been retired.
@@ -142,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_history_is_bounded_and_ascending() {
-        assert!(history(3..=6).is_valid() && !history(3..=7).is_valid());
+        assert!(history(3..=8).is_valid() && !history(3..=9).is_valid());
         assert!(!History(Vec::new()).is_valid());
         assert!(!History([layout(3, 3), layout(3, 3)].into()).is_valid());
         assert_eq!(history(1..=4).followed_by(layout(5, 3)), None);
@@ -163,11 +176,10 @@ mod tests {
 
     #[test]
     fn only_versions_before_a_forced_layout_retire_its_predecessors() {
-        let by = layout(1, 3).nodes().next().expect("a member");
-        let forced = history(1..=4).forced(layout(5, 3), by).expect("a member can force a layout");
-        assert!(forced.is_valid());
+        let forced = history(1..=4).forced(layout(5, 3), NodeId(1)).expect("there is room");
+        assert!(forced.is_valid() && forced.room() == 1);
         let versions = |own| history(own).merged(&forced).expect("news").versions();
-        assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [(2000, 1), (2000, 3), (2000, 1)]);
+        assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [(3000, 1), (3000, 2), (3000, 1)]);
     }
 
     #[test]

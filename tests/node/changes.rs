@@ -2,7 +2,9 @@
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
+use kvsim::member::gossip::Join;
 use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
@@ -51,6 +53,7 @@ fn a_forced_layout_prevails_over_the_later_layouts_of_a_majority_that_returns() 
     table.step(1, Input::Order(Orders::of(NodeId(4), Order::ForceLeave)));
     order(&mut table, 1, 5, Order::ForceLeave);
     assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    keys.iter().for_each(|key| drop(table.put(1, key, "of the majority")));
     table.slow_disks.insert(5);
     force(&mut table, 4, &[1, 2, 3]);
     table.advance(Duration::from_secs(2));
@@ -127,4 +130,23 @@ fn no_write_is_forwarded_to_a_node_that_is_about_to_stop() {
     table.boot(config).expect("it starts");
     table.advance(Duration::from_secs(3));
     assert!(is_forwarded_to(&mut table));
+}
+
+#[test]
+fn a_spare_deletes_its_data_only_after_it_has_handed_the_data_over() {
+    for is_given_up in [false, true] {
+        let mut table = Table::new(4);
+        table.fill(20, "v");
+        let config = table.crash(4);
+        table.boot(Config { join: Join::Spare, ..config }).expect("it starts");
+        if is_given_up {
+            table.partition(&[4]);
+        }
+        table.advance(A_WHILE);
+        order(&mut table, 1, 4, Order::Leave);
+        table.heal();
+        table.advance(A_WHILE);
+        assert_eq!(table.members(4), Some(vec![1, 2, 3]));
+        assert_eq!(table.nodes[&4].look().slots().count() > 0, is_given_up);
+    }
 }

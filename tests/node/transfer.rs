@@ -93,3 +93,13 @@ fn a_node_with_a_new_disk_does_not_wait_for_a_member_that_was_given_up() {
     assert_eq!(table.members(5), Some(vec![1, 2, 3, 5]));
     assert!(table.nodes[&5].look().is_complete());
 }
+
+/// Equal roots do not prove that the remaining replica can still read its copy.
+#[test]
+fn the_remaining_replica_merges_all_other_copies_before_they_are_deleted() {
+    let mut table = Table::new(3);
+    table.fill(30, "v");
+    table.step(1, Input::Order(Orders { n: Some(1), ..Orders::default() }));
+    table.advance(Duration::from_secs(6));
+    assert_eq!(transferred(&table), 2 * 30);
+}

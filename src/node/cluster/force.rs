@@ -12,14 +12,17 @@ use alloc::vec::Vec;
 use crate::base::id::NodeId;
 use crate::member::view::ClusterView;
 use crate::ring::history::History;
+use crate::ring::placement::Placement;
 
 /// Returns the nodes without which `me` can force a layout, sorted. The list is empty if the members that are up can
 /// decide on a layout in the usual way.
 pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId> {
     let (layout, is_up) = (history.newest(), |node| node == me || view.usable(node));
-    // A member with a new disk has forgotten its votes, so it does not count towards a majority.
+    // A member that has forgotten its votes does not count towards a majority.
     let voters = view.members().into_iter().filter(|(card, _)| {
-        is_up(card.node) && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
+        is_up(card.node)
+            && !view.standing(card.node).has_lost_vote
+            && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
     });
     if 2 * voters.count() > layout.members().len() || layout.nodes().all(is_up) {
         return Vec::new();
@@ -28,12 +31,13 @@ pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId>
 }
 
 /// Returns the layouts without the nodes that are `gone`; `None` unless exactly these nodes are [`missing`].
-pub fn without(gone: &[NodeId], me: NodeId, history: &History, view: &ClusterView) -> Option<History> {
-    if gone.is_empty() || gone != missing(me, history, view) {
+pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &ClusterView) -> Option<History> {
+    let history = placement.history();
+    if gone.is_empty() || history.newest().member(me).is_none() || gone != missing(me, history, view) {
         return None;
     }
     let layout = history.newest();
     let members = layout.members().iter().filter(|member| !gone.contains(&member.node)).cloned().collect();
     let next = layout.next(layout.n, members, [layout.lost(), gone].concat()).ok()?;
-    history.forced(next, me)
+    history.forced(next, me).filter(|forced| Placement::during(forced, Some(placement)).is_some())
 }

@@ -172,7 +172,7 @@ impl Cluster {
     pub fn publish(&mut self, standing: Standing, config: &Config) -> bool {
         let before = self.view.own_standing();
         let join = if self.has_left() && config.join == Join::Auto { Join::Manual } else { config.join };
-        self.view.publish(Standing { join, ..standing });
+        self.view.publish(Standing { join, has_lost_vote: self.notes.has_lost_vote, ..standing });
         (standing.whole, join) != (before.whole, before.join)
     }
 
@@ -350,7 +350,7 @@ impl Cluster {
             return Ok(Adopted::Nothing);
         };
         let is_member = |layout: &Layout| layout.member(identity.node).is_some();
-        let mut notes = self.notes.after(history, is_member);
+        let mut notes = self.notes.after(history, identity.node);
         let is_other = self.layout().version > 0 && self.layout().founding != placement.id().founding;
         if is_other {
             notes.surplus = Surplus::Unknown;
@@ -425,10 +425,18 @@ impl Cluster {
     }
 
     /// Returns the layouts that an operator has forced, if there is such an order and it is still justified.
-    pub fn take_forced(&mut self, me: NodeId) -> Option<History> {
+    pub fn forced(&mut self, me: NodeId) -> Option<History> {
         let is_current = !self.layout_heard.is_newer_than(self.layout());
-        let gone = core::mem::take(&mut self.orders.gone);
-        force::without(&gone, me, self.placement.as_ref().filter(|_| is_current)?.history(), &self.view)
+        let forced = force::without(&self.orders.gone, me, self.placement.as_ref()?, &self.view);
+        if forced.is_none() {
+            self.orders.gone.clear();
+        }
+        forced.filter(|_| is_current)
+    }
+
+    /// See [`History::disowns`].
+    pub fn disowns(&self, node: NodeId) -> bool {
+        self.placement.as_ref().is_some_and(|placement| placement.history().disowns(node))
     }
 
     /// Measures the load, and decides how many members the cluster should have.

@@ -3,6 +3,7 @@
 //! an older layout, and a node that forgot a vote could vote for two different layouts.
 
 use crate::base::codec::{Decode, Encode};
+use crate::base::id::NodeId;
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::node::repair::surplus::Surplus;
@@ -49,18 +50,27 @@ impl Notes {
         FILE.replace(self, disk)
     }
 
-    /// Returns the notes that the node has to store when it adopts `history`.
-    pub fn after(&self, history: History, is_member: impl Fn(&Layout) -> bool) -> Notes {
+    /// Returns the notes that the node `me` has to store when it adopts `history`.
+    pub fn after(&self, history: History, me: NodeId) -> Notes {
+        let is_member = |layout: &Layout| layout.member(me).is_some();
         let before = self.history.as_ref().map(History::newest);
         let is_next = before.is_none_or(|before| before.id() != history.id());
         let was_member = before.is_some_and(|before| {
             is_member(before) && before.founding == history.newest().founding && !is_member(history.newest())
         });
+        // A node that hands its data over learns of its removal while an older layout is still in force.
+        let is_given_up =
+            history.newest().is_lost(me) || was_member && !history.layouts().iter().any(is_member);
+        let surplus = match self.surplus {
+            Surplus::Known if is_given_up => Surplus::GivenUp,
+            Surplus::GivenUp if is_member(history.newest()) => Surplus::Known,
+            surplus => surplus,
+        };
         Notes {
             vote: if is_next { Vote::default() } else { self.vote.clone() },
             has_lost_vote: self.has_lost_vote && (before.is_none() || !is_next),
             has_left: (self.has_left || was_member) && !is_member(history.newest()),
-            surplus: self.surplus,
+            surplus,
             history: Some(history),
         }
     }

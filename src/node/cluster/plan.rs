@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 use crate::base::id::{Generation, NodeId};
 use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
-use crate::ring::history::{History, LIVE_MAX};
+use crate::ring::history::History;
 use crate::ring::layout::{Layout, LayoutError, Member};
 use crate::ring::placement::Placement;
 
@@ -42,7 +42,7 @@ pub struct Orders {
     pub nodes: BTreeMap<NodeId, Order>,
     /// The new number of replicas of each key.
     pub n: Option<u8>,
-    /// The nodes to remove [without a majority](super::force), sorted. This order is tried only once.
+    /// The nodes to remove [without a majority](super::force), sorted. The order lapses if one of them returns.
     pub gone: Vec<NodeId>,
 }
 
@@ -100,13 +100,13 @@ pub fn next(
 ) -> Option<Result<Layout, LayoutError>> {
     let (history, current) = (placement.history(), placement.layout());
     let usable = |node| node == me || view.usable(node);
-    let has_room = history.layouts().len() < LIVE_MAX;
+    let has_room = history.room() > 0;
     let mut n = orders.n.unwrap_or(current.n);
     let mut orders = ready(&orders.nodes, placement, usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
-    // The last of the `LIVE_MAX` layouts is reserved for changes that give up the data of a node. Otherwise, a change
+    // The last place in the history is reserved for changes that give up the data of a node. Otherwise, a change
     // could wait forever for a node that will never return.
-    if !has_room || lost.is_empty() && history.layouts().len() + 1 == LIVE_MAX {
+    if !has_room || lost.is_empty() && history.room() == 1 {
         (n, orders, lost) = (current.n, BTreeMap::new(), Vec::new());
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());

@@ -209,7 +209,7 @@ impl RebuildTask {
         let is_dispensable =
             |node: NodeId| is_lost(node) || (placement.keeps(node, slot) && !ctx.usable(node));
         let is_enough = |set: &[NodeId]| {
-            let sent = set.iter().filter(|&&node| has_sent(node)).count();
+            let sent = set.iter().filter(|&&node| has_sent(node) && !is_lost(node)).count();
             // If a majority of the replicas in a set is lost, the data of the remaining replicas is enough.
             let left = set.iter().filter(|&&node| !is_lost(node)).count();
             sent >= (set.len() / 2 + 1).min(left)

@@ -22,6 +22,8 @@ pub enum Surplus {
     #[default]
     Known,
     Unknown,
+    /// The cluster has removed this node without fetching its data.
+    GivenUp,
 }
 
 /// The progress of the removal through the slots. After a restart, the removal begins again with the first slot.
@@ -45,10 +47,8 @@ impl SurplusRemoval {
         // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it
         // can join again.
         let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
-        if is_former && ctx.config.join != Join::Spare
-            || ctx.identity.loss().is_some()
-            || replica.store.is_counting()
-        {
+        let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
+        if keeps_all || ctx.identity.loss().is_some() || replica.store.is_counting() {
             return false;
         }
         let mut left = ctx.config.limits.surplus_removed;

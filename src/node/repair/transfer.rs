@@ -47,6 +47,9 @@ pub struct Transfer {
     /// `None` once the copy has ended.
     copy: Option<Pass>,
     comparison: Pass,
+    /// Whether the node fetches slots that it already has, because they will have fewer replicas. It then offers no
+    /// roots: merging every key reveals damage on its disk before the other copies are deleted.
+    rereads: bool,
     /// The pause after a page, as a multiple of the time that the page took.
     rest: u64,
     /// Whether clients have slowed down in this gossip round, here or on a source.
@@ -101,7 +104,11 @@ impl Transfer {
         let me = ctx.me();
         for (turn, run) in placement.runs().filter(|run| placement.owns(me, Slot(run.start))).enumerate() {
             let first = Slot(run.start);
-            let others = placement.replicas(first).iter().copied().filter(|&node| node != me);
+            let others = placement
+                .replicas(first)
+                .iter()
+                .copied()
+                .filter(|&node| node != me && !placement.history().disowns(node));
             let able: PerReplica<NodeId> =
                 others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first)).collect();
             let chosen = able.get(turn % able.len().max(1));
@@ -110,9 +117,11 @@ impl Transfer {
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
             }
         }
+        let rereads = placement.fetched_by(me).any(|slot| !placement.gains(me, slot));
         Transfer {
+            rereads,
             layout: placement.id().number(),
-            copy: Some(Pass::new(one, ctx)),
+            copy: (!rereads).then(|| Pass::new(one, ctx)),
             comparison: Pass::new(all, ctx),
             rest: 0,
             is_strained: false,
@@ -144,7 +153,7 @@ impl Transfer {
 
     /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
     pub fn ask(&mut self, held: Option<&Forest>, ctx: &mut Context) {
-        let now = ctx.now.mono;
+        let (now, held) = (ctx.now.mono, held.filter(|_| !self.rereads));
         let is_stalled = now.since(self.advanced) > ctx.config.suspect_after;
         self.copy.take_if(|copy| is_stalled || !copy.refetch.open().any(|node| ctx.usable(node)));
         let Pass { id, sources, refetch } = self.copy.as_mut().unwrap_or(&mut self.comparison);

@@ -17,6 +17,11 @@ use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part};
 use crate::storage::{Engine, ReadError};
 
+/// The number of unwanted entries in a row after which a scan jumps to the next wanted slot.
+const JUMP_AFTER: usize = 16;
+/// The maximum number of jumps for one page. Each jump has to search every level of tables again.
+const JUMPS_MAX: usize = 32;
+
 /// Lists up to `max` keys of a Merkle leaf in key order, each with the fingerprint of its siblings.
 pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> Result<Listing, ReadError> {
     let (mut from, to) = keyspace::slot_range(span.slot);
@@ -81,19 +86,22 @@ fn fill(
     disk: &mut dyn Disk,
 ) -> Result<(), StoreError> {
     let (mut start, to) = (Some(content.part.from.clone()), keyspace::place(&content.part.to));
-    let (mut seen, mut bytes, mut is_damaged) = (0, 0, false);
+    let (mut seen, mut bytes, mut jumps, mut is_damaged) = (0, 0, 0, false);
     while let Some(from) = start.take().filter(|from| *from < content.part.to) {
-        let from = keyspace::place(&from);
+        let (from, mut passed) = (keyspace::place(&from), 0);
         let scanned = store.scan_with(Engine::scan_beside, from, &to, disk, |_, engine_key, value| {
             let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
-            if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries {
+            if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries || jumps >= JUMPS_MAX {
                 content.next = Some((slot, Bytes::new(key)));
                 return false;
             }
-            if !shared(slot) {
-                start =
-                    (slot.0..SLOTS).map(Slot).find(|&next| shared(next)).map(|next| (next, Bytes::default()));
-                return false;
+            passed = if shared(slot) { 0 } else { passed + 1 };
+            if passed == JUMP_AFTER {
+                let next = (slot.0..SLOTS).map(Slot).find(|&next| shared(next));
+                (start, jumps) = (next.map(|next| (next, Bytes::default())), jumps + 1);
+            }
+            if passed > 0 {
+                return passed < JUMP_AFTER;
             }
             match keyspace::decode_value(value) {
                 Ok(siblings) => content.entries.push((Bytes::new(key), Arc::new(siblings))),

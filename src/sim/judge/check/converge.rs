@@ -21,8 +21,11 @@ pub fn check(replicas: usize, probe: &Probe) -> Check {
         match key.replicas.first() {
             _ if key.replicas.len() > 1 => {
                 let text = || {
-                    let views: Vec<String> =
-                        key.replicas.iter().map(|nodes| Names(nodes).to_string()).collect();
+                    let views: Vec<String> = key
+                        .replicas
+                        .iter()
+                        .map(|nodes| if nodes.is_empty() { "none".into() } else { Names(nodes).to_string() })
+                        .collect();
                     format!("{shown}: the nodes disagree about its replicas: {}", views.join(" or "))
                 };
                 findings.add(|| Finding::new("replicas-differ", text()).key(name));
