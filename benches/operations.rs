@@ -428,7 +428,7 @@ impl Served {
                 client: local(client),
                 peer: local(*peer),
                 http: None,
-                secrets: Default::default(),
+                trust: Default::default(),
                 users: Default::default(),
                 entrance: Default::default(),
                 redis: Default::default(),

@@ -29,7 +29,7 @@ use crate::base::name::Name;
 use crate::file::{self, Problem};
 use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
-use crate::real::peers::secret::Secrets;
+use crate::real::peers::trust::Trust;
 use crate::real::redis::server::{Settings, Transactions};
 use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
@@ -56,8 +56,8 @@ pub struct NodeConfig {
     pub peer: SocketAddr,
     /// The address on which the node answers HTTP requests from operators.
     pub http: Option<SocketAddr>,
-    /// The secrets that this node accepts from its peers.
-    pub secrets: Secrets,
+    /// What the node requires of its peers.
+    pub trust: Trust,
     /// The users that clients can log in as.
     pub users: Users,
     /// What the node requires of client connections.
@@ -100,6 +100,7 @@ struct File {
     #[serde(default)]
     users: BTreeMap<Spanned<String>, access::Entry>,
     tls: Option<tls::Table>,
+    peer_tls: Option<tls::PeerTable>,
     #[serde(default)]
     replication: Replication,
     #[serde(default)]
@@ -199,7 +200,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
         client,
         peer,
         http: file.http.as_ref().map(socket).transpose()?,
-        secrets: access::secrets(&file.secret, &file.second_secret)?,
+        trust: trust(&file)?,
         users: access::users(&file.password, &file.users)?,
         entrance: tls::entrance(&file.tls, !is_insecure)?,
         redis,
@@ -208,6 +209,13 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
         guard(&config, &file, overrides)?;
     }
     Ok(config)
+}
+
+fn trust(file: &File) -> Result<Trust, Problem> {
+    Ok(Trust {
+        secrets: access::secrets(&file.secret, &file.second_secret)?,
+        certificates: file.peer_tls.as_ref().map(tls::certificates).transpose()?,
+    })
 }
 
 /// Returns the seeds. A node without seeds is its own seed, and founds a cluster.
@@ -229,7 +237,7 @@ fn seeds(file: &File, overrides: &Overrides, own: &Address) -> Result<Vec<Addres
 fn guard(config: &NodeConfig, file: &File, overrides: &Overrides) -> Result<(), Problem> {
     let is_guarded = !config.users.is_empty() || config.entrance.demands_certificate();
     let (is_shown, place) = (overrides.peer.is_none(), file.peer.as_ref().map(Spanned::span));
-    access::guard("secret", !config.secrets.all().is_empty(), config.peer, place.filter(|_| is_shown))?;
+    access::guard("secret", config.trust.proofs() > 0, config.peer, place.filter(|_| is_shown))?;
     let (is_shown, place) = (overrides.client.is_none(), file.client.as_ref().map(Spanned::span));
     access::guard("password", is_guarded, config.client, place.filter(|_| is_shown))?;
     if let (Some(http), Some(field)) = (config.http, &file.http) {

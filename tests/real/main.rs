@@ -17,6 +17,7 @@
 //! - `top`: what `kvnode top` shows.
 //! - `strangers`: nodes without the right secret, and clients without a password.
 //! - `tls`: clients and tools that use TLS, client certificates, and certificate renewal.
+//! - `peer_tls`: nodes that authenticate each other with certificates.
 
 mod admin;
 mod backup;
@@ -30,6 +31,7 @@ mod large;
 mod locks;
 mod lost_disk;
 mod members;
+mod peer_tls;
 mod redis;
 mod refusals;
 mod strangers;

@@ -14,13 +14,13 @@ use crate::kit::{Client, Node, PATIENCE, Scratch, Value, eventually, free_ports,
 type Secure = StreamOwned<ClientConnection, TcpStream>;
 
 /// A certificate authority. All its files are in one directory.
-struct Authority {
+pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
 }
 
 impl Authority {
-    fn new(scratch: &Scratch, name: &str) -> Authority {
+    pub fn new(scratch: &Scratch, name: &str) -> Authority {
         let folder = scratch.0.join(name);
         fs::create_dir(&folder).expect("a new directory");
         let mut params = CertificateParams::new([]).expect("no names");
@@ -33,22 +33,26 @@ impl Authority {
     }
 
     /// Creates the certificate `{name}.crt` for this machine, and its key `{name}.key`.
-    fn sign(&self, name: &str) {
+    pub fn sign(&self, name: &str) {
         let names = ["localhost".to_owned(), "127.0.0.1".to_owned(), outside().to_string()];
+        self.issue(name, &CertificateParams::new(names).expect("valid names"));
+    }
+
+    /// Creates the certificate `{name}.crt` with the content `params`, and its key `{name}.key`.
+    pub fn issue(&self, name: &str, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(names).expect("valid names");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
         fs::write(self.folder.join(format!("{name}.crt")), certificate.pem()).expect("a new file");
         fs::write(self.folder.join(format!("{name}.key")), key.serialize_pem()).expect("a new file");
     }
 
-    fn path(&self, name: &str) -> String {
+    pub fn path(&self, name: &str) -> String {
         self.folder.join(name).to_str().expect("valid UTF-8").to_owned()
     }
 
     /// Connects to a port, and trusts only certificates that this authority has signed. Presents the certificate
     /// `identity`, if any.
-    fn connect(&self, address: SocketAddr, identity: Option<&str>) -> io::Result<Secure> {
+    pub fn connect(&self, address: SocketAddr, identity: Option<&str>) -> io::Result<Secure> {
         let read = |purpose, name: &str| Pem::read(purpose, Path::new(&self.path(name))).expect("a file");
         let identity = identity.map(|name| {
             (read(Purpose::Certificate, &format!("{name}.crt")), read(Purpose::Key, &format!("{name}.key")))
@@ -98,11 +102,11 @@ fn node(scratch: &Scratch, authority: &Authority, more: &str) -> (Node, SocketAd
     (node, SocketAddr::new(outside(), ports[0]))
 }
 
-fn log(node: &Node) -> String {
+pub fn log(node: &Node) -> String {
     fs::read_to_string(node.folder.join("log")).expect("a log")
 }
 
-fn run(args: &[&str]) -> Output {
+pub fn run(args: &[&str]) -> Output {
     kvnode(args).stdout(Stdio::piped()).output().expect("kvnode starts")
 }
 

@@ -157,7 +157,7 @@ mod tests {
         let path = env::temp_dir().join(format!("kvnode-secret-{}", std::process::id()));
         fs::write(&path, format!("{}\n", two.text())).expect("the file can be written");
         let text = format!("secret = '{}'\nsecond_secret = 'file:{}'", one.text(), path.display());
-        let accepted = config(&text).expect("both secrets are valid").secrets;
+        let accepted = config(&text).expect("both secrets are valid").trust.secrets;
         fs::remove_file(&path).expect("the file exists");
         assert_eq!(accepted.all(), [one, two]);
         let missing = config(&text).expect_err("the file is gone");

@@ -17,7 +17,18 @@ const PREFIX: &str = "KVNODE_";
 const OTHERS: [&str; 2] = ["KVNODE_LOG", "KVNODE_USER"];
 
 /// Settings whose values are always strings, even if they look like numbers.
-const TEXTS: [&str; 6] = ["cluster", "data", "zone", "tls.certificate", "tls.key", "tls.clients_ca"];
+const TEXTS: [&str; 10] = [
+    "cluster",
+    "data",
+    "zone",
+    "tls.certificate",
+    "tls.key",
+    "tls.clients_ca",
+    "peer_tls.certificate",
+    "peer_tls.key",
+    "peer_tls.ca",
+    "peer_tls.name",
+];
 /// Settings whose values must not be quoted in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
 const OTHER_SETTINGS: [&str; 36] = [

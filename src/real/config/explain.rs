@@ -11,6 +11,7 @@ use crate::file::{self, Problem};
 use crate::node::consistency::Options;
 use crate::real::config::{CLUSTER, NodeConfig, Overrides, read};
 use crate::real::redis::server::Transactions;
+use crate::real::tls::mutual;
 
 /// The settings that contain confidential values, which are never shown.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
@@ -81,14 +82,18 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("join", if node.joins_itself { "auto" } else { "manual" }.to_owned()),
         ("founders", node.founders.to_string()),
         ("strong", node.strong.all().collect::<Vec<_>>().join(", ")),
-        ("secret", hidden(!config.secrets.all().is_empty())),
-        ("second_secret", hidden(config.secrets.all().len() > 1)),
+        ("secret", hidden(!config.trust.secrets.all().is_empty())),
+        ("second_secret", hidden(config.trust.secrets.all().len() > 1)),
         ("password", hidden(table.contains_key("password"))),
         ("users", config.users.names().join(", ")),
         ("insecure", find(table, "insecure").and_then(Value::as_bool).unwrap_or(false).to_string()),
         ("tls.certificate", text("tls.certificate", "none")),
         ("tls.key", text("tls.key", "none")),
         ("tls.clients_ca", text("tls.clients_ca", "none")),
+        ("peer_tls.certificate", text("peer_tls.certificate", "none")),
+        ("peer_tls.key", text("peer_tls.key", "none")),
+        ("peer_tls.ca", text("peer_tls.ca", "none")),
+        ("peer_tls.name", text("peer_tls.name", mutual::NAME)),
         ("replication.n", node.n.to_string()),
     ];
     let knobs = Options { timeout: None, ..node.consistency.into() };

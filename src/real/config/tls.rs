@@ -1,13 +1,15 @@
-//! Reads the settings in `[tls]`.
+//! Reads the settings in `[tls]` and `[peer_tls]`.
 
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use tokio_rustls::rustls::pki_types::DnsName;
 
 use crate::file::Problem;
-use crate::real::config::field::{Field, name};
+use crate::real::config::field::{Field, name, refuse};
 use crate::real::tls::entrance::Entrance;
-use crate::real::tls::pem::{Files, Purpose};
+use crate::real::tls::mutual::{Certificates, NAME};
+use crate::real::tls::pem::{Files, PemError, Purpose};
 
 /// The settings in `[tls]`. Each of them is the path of a PEM file.
 #[derive(Debug, Deserialize)]
@@ -18,20 +20,49 @@ pub struct Table {
     clients_ca: Option<Field>,
 }
 
+/// The settings in `[peer_tls]`: the paths of three PEM files, and the name that marks the certificate of a peer.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PeerTable {
+    certificate: Field,
+    key: Field,
+    ca: Field,
+    name: Option<Field>,
+}
+
 /// Reads the files, and returns the resulting rules for connections from clients.
 pub fn entrance(table: &Option<Table>, is_strict: bool) -> Result<Entrance, Problem> {
     let Some(Table { certificate, key, clients_ca }) = table else { return Ok(Entrance::default()) };
+    load(certificate, key, clients_ca.as_ref(), |files| Entrance::with_tls(files, is_strict))
+}
+
+/// Reads the files for connections between nodes.
+pub fn certificates(table: &PeerTable) -> Result<Certificates, Problem> {
+    let marker = match &table.name {
+        Some(field) => DnsName::try_from(name(field)?).or_else(|_| refuse(field, "a DNS name"))?,
+        None => DnsName::try_from(NAME).expect("the default is a DNS name"),
+    };
+    load(&table.certificate, &table.key, Some(&table.ca), |files| Certificates::new(files, marker.into()))
+}
+
+/// Passes the paths in the fields to `read`. An error points to the field that names the unsuitable file.
+fn load<T>(
+    certificate: &Field,
+    key: &Field,
+    authorities: Option<&Field>,
+    read: impl FnOnce(Files) -> Result<T, PemError>,
+) -> Result<T, Problem> {
     let path = |field: &Field| name(field).map(PathBuf::from);
     let files = Files {
         certificate: path(certificate)?,
         key: path(key)?,
-        clients_ca: clients_ca.as_ref().map(path).transpose()?,
+        authorities: authorities.map(path).transpose()?,
     };
-    Entrance::with_tls(files, is_strict).map_err(|error| {
+    read(files).map_err(|error| {
         let field = match error.purpose {
             Purpose::Certificate => Some(certificate),
             Purpose::Key => Some(key),
-            Purpose::Authorities => clients_ca.as_ref(),
+            Purpose::Authorities => authorities,
         };
         Problem { span: field.map(Field::span), message: error.message, allowed: Some(error.expected.into()) }
     })

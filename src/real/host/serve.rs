@@ -146,7 +146,7 @@ fn start(config: &NodeConfig, mut disk: RealDisk) -> Result<Started, ServeError>
     let owner = Owner {
         links: Links::new(
             config.node.cluster,
-            config.secrets.clone(),
+            config.trust.clone(),
             config.node.value_max,
             Handle::current(),
         ),
@@ -178,8 +178,8 @@ async fn serve(
     let (stop_peers, peers_stopped) = watch::channel(false);
     let (stop_clients, clients_stopped) = watch::channel(false);
     let inbox = started.inbox.clone();
-    let (cluster, secrets) = (config.node.cluster, config.secrets.clone());
-    let server = Peers::new(cluster, secrets, config.node.value_max, inbox.clone());
+    let (cluster, trust) = (config.node.cluster, config.trust.clone());
+    let server = Peers::new(cluster, trust, config.node.value_max, inbox.clone());
     tokio::spawn(accept(ports.peers, server, peers_stopped));
     let server = Server::new(inbox.clone(), config.node.clone().into(), config.redis);
     let port = ports.clients.address().map_or(config.client.port(), |address| address.port());

@@ -43,11 +43,16 @@ pub enum Refusal {
     OneSecret,
     /// The two nodes have different secrets.
     Secrets,
+    /// One node requires a certificate, and the other has none.
+    OneCertificate,
+    /// The certificate of the node that connects is valid, but was not issued for a peer.
+    Name,
 }
 
 impl Refusal {
     /// All reasons that a node sends to the other end, in the order of their numbers on the wire, which start at 1.
-    const SENT: [Refusal; 3] = [Refusal::Version, Refusal::OneSecret, Refusal::Secrets];
+    const SENT: [Refusal; 5] =
+        [Refusal::Version, Refusal::OneSecret, Refusal::Secrets, Refusal::OneCertificate, Refusal::Name];
 }
 
 impl fmt::Display for Refusal {
@@ -60,6 +65,13 @@ impl fmt::Display for Refusal {
             }
             Refusal::Secrets => {
                 "the secrets differ: set the same `secret` in the configurations of both nodes"
+            }
+            Refusal::OneCertificate => {
+                "only one of the two nodes has a certificate for peers: set `[peer_tls]` on all nodes"
+            }
+            Refusal::Name => {
+                "the connecting node's certificate lacks the name that marks a peer: set the same `peer_tls.name` on \
+                 all nodes"
             }
         })
     }
@@ -147,6 +159,15 @@ pub async fn answer(
     Ok(keys)
 }
 
+/// Waits for the greeting of the node that opened the connection, and refuses it. The result is always an error.
+pub async fn turn_away(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    refusal: Refusal,
+) -> io::Result<Keys> {
+    let _hello: [u8; 5] = read(stream).await?;
+    refuse(stream, refusal).await
+}
+
 async fn refuse(stream: &mut (impl AsyncWrite + Unpin), refusal: Refusal) -> io::Result<Keys> {
     let number = Refusal::SENT.iter().position(|&sent| sent == refusal).map_or(0, |at| at + 1);
     // The other end may have closed the connection already.
@@ -185,7 +206,7 @@ mod tests {
     /// Lets two nodes greet each other, and returns the result for each node.
     async fn meet(opening: &Secrets, accepting: &Secrets) -> (io::Result<Keys>, io::Result<Keys>) {
         let (mut one, mut other) = duplex(1 << 10);
-        tokio::join!(greet(&mut one, opening.after(0)), answer(&mut other, accepting))
+        tokio::join!(greet(&mut one, opening.all().first()), answer(&mut other, accepting))
     }
 
     #[tokio::test]
@@ -217,7 +238,7 @@ mod tests {
         let secrets = Secrets::from(secrets(1));
         let ((mut one, mut tapped), (mut wire, mut other)) = (duplex(1 << 10), duplex(1 << 10));
         let speaking = async {
-            let mut keys = greet(&mut one, secrets.after(0)).await?;
+            let mut keys = greet(&mut one, secrets.all().first()).await?;
             keys.send(&mut one, b"frame").await
         };
         let recording = async {

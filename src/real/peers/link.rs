@@ -23,10 +23,10 @@ use crate::base::limits::{MEMBERS_MAX, frame_max};
 use crate::node::message::Message;
 use crate::node::outbox::Target;
 use crate::node::wire::{self, Sender};
-use crate::real::host::socket::{SILENCE, Stream, connect};
-use crate::real::peers::greeting::greet;
+use crate::real::host::socket::{SILENCE, connect};
 use crate::real::peers::record::Keys;
-use crate::real::peers::secret::{Secret, Secrets};
+use crate::real::peers::trust::Trust;
+use crate::real::tls::transport::Transport;
 
 /// Once the frames queued for one peer take up this many times the length of the longest frame, further frames are
 /// dropped.
@@ -45,7 +45,7 @@ const FAILURES: usize = 4;
 #[derive(Debug)]
 pub struct Links {
     cluster: ClusterId,
-    secrets: Secrets,
+    trust: Trust,
     /// Once this many bytes are queued for one peer, further frames are dropped.
     queue_max: usize,
     runtime: Handle,
@@ -100,10 +100,10 @@ impl Queue {
 impl Links {
     /// Creates an empty set of links, whose connections will run on `runtime`. A value can be up to `value_max` bytes
     /// long.
-    pub fn new(cluster: ClusterId, secrets: Secrets, value_max: u32, runtime: Handle) -> Links {
+    pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, runtime: Handle) -> Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         let queue_max = QUEUED_MAX * frame_max(value_max as usize);
-        Links { cluster, secrets, queue_max, runtime, nodes, links, fresh: Vec::new() }
+        Links { cluster, trust, queue_max, runtime, nodes, links, fresh: Vec::new() }
     }
 
     /// Sets the address of `node`, and closes the link to the previous address if no other node uses that address.
@@ -142,7 +142,7 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let link = Link::new(&self.runtime, address.clone(), self.secrets.clone());
+            let link = Link::new(&self.runtime, address.clone(), self.trust.clone());
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
@@ -167,21 +167,21 @@ impl Links {
 }
 
 impl Link {
-    fn new(runtime: &Handle, address: Address, secrets: Secrets) -> Link {
+    fn new(runtime: &Handle, address: Address, trust: Trust) -> Link {
         let queue = Arc::new(Queue::default());
-        let task = runtime.spawn(drive(address, secrets, queue.clone())).abort_handle();
+        let task = runtime.spawn(drive(address, trust, queue.clone())).abort_handle();
         Link { queue, task }
     }
 }
 
 /// Connects to `address` as soon as there are frames to send, and sends the frames.
-async fn drive(address: Address, secrets: Secrets, queue: Arc<Queue>) {
-    // `refusals` determines which secret is tried next. `in_a_row` and `failures` count only the refusals and the other
+async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
+    // `refusals` determines which proof is tried next. `in_a_row` and `failures` count only the refusals and the other
     // failures since the last success, and determine when a warning is logged.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     loop {
         let frames = queue.take(Vec::new()).await;
-        match open(&address, secrets.after(refusals)).await {
+        match open(&address, &trust, refusals).await {
             Ok((stream, keys)) => {
                 debug!("connected to {address}");
                 (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
@@ -196,11 +196,11 @@ async fn drive(address: Address, secrets: Secrets, queue: Arc<Queue>) {
                 refusals += usize::from(is_refusal);
                 in_a_row += usize::from(is_refusal);
                 failures += usize::from(!is_refusal);
-                // If the peer refuses every secret, only an operator can solve the problem, so one warning is logged. A
+                // If the peer refuses every proof, only an operator can solve the problem, so one warning is logged. A
                 // node that has just started may not be listening yet, so other failures are logged only if they
                 // persist.
                 let is_lasting = !is_refusal && failures == FAILURES;
-                match is_lasting || is_refusal && in_a_row == secrets.all().len().max(1) {
+                match is_lasting || is_refusal && in_a_row == trust.proofs().max(1) {
                     true => warn!("cannot connect to {address}: {error}; trying again until it works"),
                     false => debug!("cannot connect to {address}: {error}"),
                 }
@@ -212,16 +212,15 @@ async fn drive(address: Address, secrets: Secrets, queue: Arc<Queue>) {
     }
 }
 
-async fn open(address: &Address, secret: Option<&Secret>) -> io::Result<(Stream, Keys)> {
-    let mut stream = connect(&address.0, CONNECT).await?;
-    let keys = tokio::time::timeout(CONNECT, greet(&mut stream, secret)).await??;
-    Ok((stream, keys))
+async fn open(address: &Address, trust: &Trust, refusals: usize) -> io::Result<(Transport, Keys)> {
+    let stream = connect(&address.0, CONNECT).await?;
+    tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await?
 }
 
 /// Writes `frames` and all later frames until the connection ends. After the greeting, the peer never sends anything on
 /// this connection, so a completed read means that the peer has closed the connection.
-async fn carry(mut stream: Stream, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
-    let (mut read, mut write) = stream.split();
+async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
+    let (mut read, mut write) = tokio::io::split(stream);
     let mut closed = [0u8; 1];
     loop {
         tokio::select! {
@@ -239,8 +238,10 @@ async fn carry(mut stream: Stream, mut keys: Keys, mut frames: Vec<u8>, queue: &
 mod tests {
     use super::*;
     use crate::base::id::Generation;
+    use crate::real::host::socket::Stream;
     use crate::real::peers::greeting::answer;
     use crate::real::peers::record::Incoming;
+    use crate::real::peers::secret::{Secret, Secrets};
     use std::net::SocketAddr;
     use std::string::ToString;
     use tokio::net::TcpListener;
@@ -264,7 +265,7 @@ mod tests {
     #[tokio::test]
     async fn a_full_queue_drops_frames() {
         let secrets = Secrets::default();
-        let mut links = Links::new(CLUSTER, secrets.clone(), VALUE_MAX, Handle::current());
+        let mut links = Links::new(CLUSTER, secrets.clone().into(), VALUE_MAX, Handle::current());
         let to = Target::Address(Address("127.0.0.1:1".into()));
         assert!(
             !links.send(SENDER, &Target::Node(NodeId(9)), &Message::LayoutWanted),
@@ -297,7 +298,7 @@ mod tests {
         let first = TcpListener::bind(local).await.expect("a port is free");
         let address = first.local_addr().expect("the listener has an address");
         drop(first);
-        let mut links = Links::new(CLUSTER, secrets.clone(), VALUE_MAX, Handle::current());
+        let mut links = Links::new(CLUSTER, secrets.clone().into(), VALUE_MAX, Handle::current());
         let to = Target::Node(NodeId(3));
         links.learn(NodeId(3), &Address(address.to_string().into()));
         links.send(SENDER, &to, &Message::LayoutWanted);

@@ -2,10 +2,11 @@
 //! ([`link`]), and receives frames on connections that its peers open ([`peer`]).
 //!
 //! If the cluster has a [`secret`], the two ends of a connection first prove that they know it ([`greeting`]), and then
-//! encrypt all frames ([`record`]).
+//! encrypt all frames ([`record`]). Alternatively, they use TLS with certificates ([`trust`]).
 
 pub mod greeting;
 pub mod link;
 pub mod peer;
 pub mod record;
 pub mod secret;
+pub mod trust;

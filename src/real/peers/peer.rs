@@ -1,8 +1,8 @@
 //! Receives frames from peers, on connections that the peers opened ([`link`](crate::real::peers::link) is the
 //! sending side).
 //!
-//! A connection begins with a [`greeting`], in which the other end proves that it belongs to the cluster. However, if
-//! the cluster has no secret, anyone who can reach the port can send frames. A frame can be checked only once it is
+//! At the start of a connection, the other end proves that it belongs to the cluster ([`Trust`]). However, if the
+//! cluster requires no proof, anyone who can reach the port can send frames. A frame can be checked only once it is
 //! complete, so its announced length cannot be trusted before that. For this reason, a connection uses memory only for
 //! bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Further bytes of the same frame do
 //! not extend this time.
@@ -28,9 +28,8 @@ use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
-use crate::real::peers::greeting;
 use crate::real::peers::record::Incoming;
-use crate::real::peers::secret::Secrets;
+use crate::real::peers::trust::Trust;
 
 /// The maximum time from the first byte of a frame to its last byte, and from the start of a connection to its first
 /// complete frame. The sender abandons a write after the same time.
@@ -42,7 +41,7 @@ const SPARE_MAX: usize = 128 << 10;
 #[derive(Clone, Debug)]
 pub struct Peers {
     cluster: ClusterId,
-    secrets: Secrets,
+    trust: Trust,
     /// The maximum length of a frame, in bytes.
     frame_max: usize,
     inbox: Inbox,
@@ -53,16 +52,19 @@ impl Serve for Peers {
         MEMBERS_MAX
     }
 
-    async fn serve(self, mut stream: Stream, proof: Proof, mut stop: watch::Receiver<bool>) {
+    async fn serve(self, stream: Stream, proof: Proof, mut stop: watch::Receiver<bool>) {
         let (from, mut pinned) = (stream.peer_addr().ok(), None);
         let serving = async {
-            let keys = greeting::answer(&mut stream, &self.secrets).await?;
+            let (stream, keys) = self.trust.accept(stream).await?;
             proof.accept();
             self.receive(Incoming::new(stream, keys), FRAME_TIMEOUT, &mut pinned).await
         };
         tokio::select! {
             received = serving => {
-                if let Err(error) = received {
+                // A peer that stops does not announce it, which TLS reports as an unexpected end.
+                if let Err(error) = received
+                    && error.kind() != io::ErrorKind::UnexpectedEof
+                {
                     info!(?from, "closed a peer connection: {error}");
                 }
             }
@@ -107,12 +109,12 @@ impl fmt::Display for Refused {
 }
 
 impl Peers {
-    /// Creates the server of a node that allows values of up to `value_max` bytes. Peers with a secret may have a
-    /// higher limit, so they may send longer frames. Without a secret, anyone could send such frames, so the node's own
+    /// Creates the server of a node that allows values of up to `value_max` bytes. Authenticated peers may have a
+    /// higher limit, so they may send longer frames. Without a proof, anyone could send such frames, so the node's own
     /// limit applies.
-    pub fn new(cluster: ClusterId, secrets: Secrets, value_max: u32, inbox: Inbox) -> Peers {
-        let frame_max = if secrets.all().is_empty() { frame_max(value_max as usize) } else { FRAME_MAX };
-        Peers { cluster, secrets, frame_max, inbox }
+    pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
+        let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
+        Peers { cluster, trust, frame_max, inbox }
     }
 
     /// Receives frames until the peer closes the connection, sends an invalid frame, or takes longer than `patience` to
@@ -183,7 +185,7 @@ mod tests {
     use crate::node::message::Message;
     use crate::node::wire::Sender;
     use crate::real::host::inbox::{self, Event, Outlet};
-    use crate::real::peers::secret::Secret;
+    use crate::real::peers::secret::{Secret, Secrets};
     use crate::ring::layout::LayoutId;
     use tokio::io::{AsyncWriteExt, DuplexStream};
 
@@ -202,7 +204,7 @@ mod tests {
 
     fn peers() -> (Peers, Outlet) {
         let (inbox, outlet) = inbox::new();
-        (Peers::new(CLUSTER, Secrets::default(), 1 << 10, inbox), outlet)
+        (Peers::new(CLUSTER, Trust::default(), 1 << 10, inbox), outlet)
     }
 
     /// Returns a connection after its greeting, in a cluster without a secret.
@@ -280,7 +282,7 @@ mod tests {
         ] {
             let (inbox, _outlet) = inbox::new();
             let mut input = (length as u32).to_le_bytes().to_vec();
-            let taken = Peers::new(CLUSTER, secrets, value_max, inbox).take(&mut input, &mut None);
+            let taken = Peers::new(CLUSTER, secrets.into(), value_max, inbox).take(&mut input, &mut None);
             assert_eq!(taken, if fits { Ok(false) } else { Err(WireError::Length.into()) }, "{length}");
         }
     }

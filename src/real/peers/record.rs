@@ -7,8 +7,8 @@
 //!      2      …  the encrypted bytes, and a tag of 16 bytes
 //! ```
 //!
-//! A record can be decrypted only at its original position in its own connection. If the cluster has no secret, frames
-//! are sent unencrypted and without records.
+//! A record can be decrypted only at its original position in its own connection. On a connection without a secret,
+//! frames are sent without records, either through TLS or unencrypted.
 
 use std::boxed::Box;
 use std::io;
@@ -27,7 +27,7 @@ const TEXT_MAX: usize = u16::MAX as usize - TAG;
 /// The buffer space that is reserved for each read, in bytes.
 const READ: usize = 64 << 10;
 
-/// The keys of a connection. Without keys, the connection is not encrypted.
+/// The keys of a connection. Without keys, bytes are passed on unchanged.
 #[derive(Debug, Default)]
 pub struct Keys {
     noise: Option<Box<TransportState>>,
@@ -44,7 +44,11 @@ impl From<TransportState> for Keys {
 impl Keys {
     /// Sends `text`. If this call fails or is cancelled, the connection must be closed.
     pub async fn send(&mut self, stream: &mut (impl AsyncWrite + Unpin), text: &[u8]) -> io::Result<()> {
-        let Some(noise) = &mut self.noise else { return stream.write_all(text).await };
+        let Some(noise) = &mut self.noise else {
+            stream.write_all(text).await?;
+            // With TLS, some accepted bytes may not have been sent yet.
+            return stream.flush().await;
+        };
         for part in text.chunks(TEXT_MAX) {
             stream.write_all(seal(noise, part, &mut self.record)?).await?;
         }
@@ -128,7 +132,7 @@ mod tests {
         let secrets = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
         let (mut one, mut other) = tokio::io::duplex(1 << 20);
         let (sender, receiver) =
-            tokio::join!(greet(&mut one, secrets.after(0)), answer(&mut other, &secrets));
+            tokio::join!(greet(&mut one, secrets.all().first()), answer(&mut other, &secrets));
         let (mut sender, mut records) = (sender.expect("both ends have the same secret"), Vec::new());
         for text in texts {
             sender.send(&mut records, text).await.expect("a buffer accepts everything");

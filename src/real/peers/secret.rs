@@ -43,20 +43,13 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The secrets that a node accepts from its peers. There are two of them while the secret is being changed. If there is
-/// no secret, connections are neither authenticated nor encrypted.
+/// The secrets that a node accepts from its peers. There are two of them while the secret is being changed.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets(Arc<[Secret]>);
 
 impl Secrets {
     pub fn all(&self) -> &[Secret] {
         &self.0
-    }
-
-    /// Returns the secret to use after the peer has refused `refusals` connection attempts. The peer may not know the
-    /// first secret yet, so the node tries the other secret after each refusal.
-    pub fn after(&self, refusals: usize) -> Option<&Secret> {
-        self.0.get(refusals % self.0.len().max(1))
     }
 }
 

@@ -1,26 +1,16 @@
 //! [`Entrance`]: what a node requires of connections to its client port and its HTTP port.
 
-use std::boxed::Box;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
-use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
-use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::server::Acceptor;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::real::host::socket::Stream;
 use crate::real::tls::pem::{Credentials, Files, PemError};
-use crate::real::tls::transport::Transport;
-
-/// The first byte of every TLS handshake. No Redis command and no HTTP request begins with it.
-const HANDSHAKE: u8 = 0x16;
-/// The minimum time between two checks for changes to the files.
-const RELOAD_EVERY: Duration = Duration::from_secs(5);
+use crate::real::tls::renewal::{Renewed, Settings};
+use crate::real::tls::transport::{Transport, begins_handshake};
 
 /// The rules for new connections. By default, a node refuses TLS, and accepts everything else.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +18,7 @@ pub struct Entrance(Arc<Rules>);
 
 #[derive(Debug, Default)]
 struct Rules {
-    tls: Option<Arc<Mutex<Loaded>>>,
+    tls: Option<Renewed<Arc<ServerConfig>>>,
     /// Whether clients on other machines must use TLS and, if `clients_ca` is set, present a certificate.
     is_strict: bool,
     demands_certificate: bool,
@@ -39,8 +29,8 @@ struct Rules {
 impl Entrance {
     /// Returns the rules for a node that supports TLS. If `is_strict` is false, TLS and certificates are optional.
     pub fn with_tls(files: Files, is_strict: bool) -> Result<Entrance, PemError> {
-        let demands_certificate = files.clients_ca.is_some();
-        let tls = Some(Arc::new(Mutex::new(Loaded::new(files)?)));
+        let demands_certificate = files.authorities.is_some();
+        let tls = Some(Renewed::new(files, Credentials::for_clients)?);
         Ok(Entrance(Arc::new(Rules { tls, is_strict, demands_certificate, ..Rules::default() })))
     }
 
@@ -55,9 +45,7 @@ impl Entrance {
 
     /// Waits for the first byte from a client. If this byte begins a TLS handshake, completes the handshake.
     pub async fn enter(&self, stream: Stream) -> io::Result<Transport> {
-        let mut first = [0];
-        stream.peek(&mut first).await?;
-        if first != [HANDSHAKE] {
+        if !begins_handshake(&stream).await? {
             return Ok(Transport::Plain(stream));
         }
         let Some(tls) = &self.0.tls else {
@@ -67,13 +55,7 @@ impl Entrance {
             }
             return Err(io::ErrorKind::Unsupported.into());
         };
-        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        // Another thread reads the files and signs the handshake, because a signature with an RSA key takes about a
-        // millisecond. The lock admits one handshake at a time, so that a flood of handshakes keeps at most one core
-        // busy.
-        let mut loaded = tls.clone().lock_owned().await;
-        let handshake = spawn_blocking(move || hello.into_stream(loaded.settings())).await?;
-        Ok(Transport::Tls(Box::new(handshake.await?.into())))
+        tls.accept(stream).await
     }
 
     /// Returns the reason why the node refuses requests on this connection, or `None` if it accepts them. A node always
@@ -84,55 +66,22 @@ impl Entrance {
         }
         match transport {
             Transport::Plain(_) => Some("this node accepts connections from other machines only with TLS"),
-            Transport::Tls(stream) => {
-                let is_missing =
-                    self.demands_certificate() && stream.get_ref().1.peer_certificates().is_none();
+            Transport::Tls(_) => {
+                let is_missing = self.demands_certificate() && transport.certificate().is_none();
                 is_missing.then_some("this node accepts only clients that present a certificate")
             }
         }
     }
 }
 
-/// The TLS settings in use, and the files from which they were read.
-#[derive(Debug)]
-struct Loaded {
-    files: Files,
-    /// The time at which the files were last read.
-    seen: Instant,
-    /// The content of the files at that time. If this content cannot be used, `settings` is still based on earlier
-    /// content.
-    content: Result<Credentials, PemError>,
-    settings: Arc<ServerConfig>,
-}
+impl Settings for Arc<ServerConfig> {
+    const OTHERS: &str = "clients";
 
-impl Loaded {
-    fn new(files: Files) -> Result<Loaded, PemError> {
-        let content = files.read()?;
-        Ok(Loaded { files, seen: Instant::now(), settings: content.settings()?, content: Ok(content) })
+    fn renew(&self, content: &Credentials) -> Result<Self, PemError> {
+        content.for_clients()
     }
 
-    /// Returns the settings for a new connection. Reads the files again unless they were read recently.
-    fn settings(&mut self) -> Arc<ServerConfig> {
-        if self.seen.elapsed() >= RELOAD_EVERY {
-            self.seen = Instant::now();
-            self.reload();
-        }
-        self.settings.clone()
-    }
-
-    /// Replaces the settings if the files have changed. If the new files cannot be used, logs a warning once.
-    fn reload(&mut self) {
-        let content = self.files.read();
-        if content == self.content {
-            return;
-        }
-        self.content = content;
-        match self.content.as_ref().map_err(Clone::clone).and_then(Credentials::settings) {
-            Ok(settings) => {
-                self.settings = settings;
-                info!("new clients receive the new certificate in {}", self.files.certificate.display());
-            }
-            Err(error) => warn!("clients still receive the previous certificate: {error}"),
-        }
+    fn accepting(&self) -> Arc<ServerConfig> {
+        self.clone()
     }
 }

@@ -7,13 +7,18 @@ use std::sync::Arc;
 use std::vec::Vec;
 use std::{fmt, fs};
 
-use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
+use tokio_rustls::rustls::client::{
+    Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use tokio_rustls::rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::{
+    ClientCertVerifierBuilder, ParsedCertificate, WantsServerCert, WebPkiClientVerifier,
+};
+use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, Error, InconsistentKeys, RootCertStore, ServerConfig,
+    CertificateError, ClientConfig, ConfigBuilder, Error, InconsistentKeys, RootCertStore, ServerConfig,
 };
 use tracing::warn;
 
@@ -94,6 +99,11 @@ impl Pem {
         Ok(roots.into())
     }
 
+    /// Prepares to verify the certificates of those who connect, against the authorities in this file.
+    fn verifier(&self) -> Result<ClientCertVerifierBuilder, PemError> {
+        Ok(WebPkiClientVerifier::builder_with_provider(self.authorities()?, provider()))
+    }
+
     /// Returns the error for this key, which cannot be used with `certificate`.
     fn unsuitable(&self, certificate: &Pem, error: &Error) -> PemError {
         let certificate = certificate.path.display();
@@ -125,7 +135,7 @@ const VERSIONS: &str = "the provider supports the default versions of TLS";
 pub struct Files {
     pub certificate: PathBuf,
     pub key: PathBuf,
-    pub clients_ca: Option<PathBuf>,
+    pub authorities: Option<PathBuf>,
 }
 
 impl Files {
@@ -133,7 +143,7 @@ impl Files {
         Ok(Credentials {
             certificate: Pem::read(Purpose::Certificate, &self.certificate)?,
             key: Pem::read(Purpose::Key, &self.key)?,
-            clients_ca: match &self.clients_ca {
+            authorities: match &self.authorities {
                 Some(path) => Some(Pem::read(Purpose::Authorities, path)?),
                 None => None,
             },
@@ -147,37 +157,68 @@ pub struct Credentials {
     /// The certificate, followed by any intermediate certificates.
     certificate: Pem,
     key: Pem,
-    /// The authorities that sign the certificates of clients.
-    clients_ca: Option<Pem>,
+    /// The authorities that sign the certificates of clients, or of peers.
+    authorities: Option<Pem>,
 }
 
 impl Credentials {
-    /// Returns the settings for connections from clients. Logs a warning if the certificate is not currently valid.
+    /// Returns the settings for connections from clients.
     ///
     /// A handshake succeeds even if the client has no certificate, so that the client can receive a readable error.
-    pub fn settings(&self) -> Result<Arc<ServerConfig>, PemError> {
-        let chain = self.certificate.certificates()?;
+    pub fn for_clients(&self) -> Result<Arc<ServerConfig>, PemError> {
         let builder = ServerConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().expect(VERSIONS);
-        let builder = match &self.clients_ca {
+        let builder = match &self.authorities {
             Some(file) => {
-                let verifier = WebPkiClientVerifier::builder_with_provider(file.authorities()?, provider());
-                let verifier = verifier.allow_unauthenticated().build();
+                let verifier = file.verifier()?.allow_unauthenticated().build();
                 builder.with_client_cert_verifier(verifier.expect("there is at least one authority"))
             }
             None => builder.with_no_client_auth(),
         };
-        let outdated = outdated(&chain[0], UnixTime::now());
-        let settings = builder.with_single_cert(chain, self.key.key()?);
-        let settings = settings.map_err(|error| self.key.unsuitable(&self.certificate, &error))?;
-        if let Some(outdated) = outdated {
-            warn!(
-                "the certificate in {} {outdated}: clients will refuse it",
-                self.certificate.path.display()
-            );
-        }
-        Ok(settings.into())
+        self.present(builder).map(Arc::new)
     }
+
+    /// Returns the settings for connections from peers and to peers. The node's own certificate must contain `name`.
+    pub fn for_peers(&self, name: &ServerName) -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), PemError> {
+        let authorities = self.authorities.as_ref().expect("the configuration requires `peer_tls.ca`");
+        let verifier = authorities.verifier()?.build().expect("there is at least one authority");
+        let builder = ServerConfig::builder_with_provider(provider());
+        let builder = builder.with_protocol_versions(&[&TLS13]).expect(VERSIONS);
+        let mut accepting = self.present(builder.with_client_cert_verifier(verifier))?;
+        if !has_name(&self.certificate.certificates()?[0], name) {
+            return Err(self.certificate.error(
+                format_args!("this certificate lacks the name DNS:{}, which marks a peer", name.to_str()),
+                "a certificate with this name in its subjectAltName, or another `peer_tls.name`",
+            ));
+        }
+        let mut opening = client_settings(authorities, Some((self.certificate.clone(), self.key.clone())))?;
+        // A resumed connection is not verified again, so it would work with a certificate that has expired since.
+        accepting.send_tls13_tickets = 0;
+        Arc::make_mut(&mut opening).resumption = Resumption::disabled();
+        Ok((accepting.into(), opening))
+    }
+
+    fn present(
+        &self,
+        builder: ConfigBuilder<ServerConfig, WantsServerCert>,
+    ) -> Result<ServerConfig, PemError> {
+        let settings = builder.with_single_cert(self.certificate.certificates()?, self.key.key()?);
+        settings.map_err(|error| self.key.unsuitable(&self.certificate, &error))
+    }
+
+    /// Logs a warning if the certificate is not currently valid. `others` says who receives the certificate.
+    pub fn warn_if_outdated(&self, others: &str) {
+        let chain = self.certificate.certificates().ok();
+        if let Some(outdated) = chain.and_then(|chain| outdated(&chain[0], UnixTime::now())) {
+            let path = self.certificate.path.display();
+            warn!("the certificate in {path} {outdated}: {others} will refuse it");
+        }
+    }
+}
+
+/// Returns whether `certificate` was issued for `name`.
+pub fn has_name(certificate: &CertificateDer<'_>, name: &ServerName) -> bool {
+    ParsedCertificate::try_from(certificate).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
 }
 
 /// Returns the settings for connections to nodes whose certificates were signed by the authorities in `ca`. `identity`

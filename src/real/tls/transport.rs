@@ -1,4 +1,4 @@
-//! [`Transport`]: a connection between a client and a node, with or without TLS.
+//! [`Transport`]: a connection to a node, with or without TLS.
 
 use std::boxed::Box;
 use std::future::poll_fn;
@@ -9,8 +9,19 @@ use std::vec::Vec;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::real::host::socket::Stream;
+
+/// The first byte of every TLS handshake. No Redis command, HTTP request or greeting of a peer begins with it.
+const HANDSHAKE: u8 = 0x16;
+
+/// Waits for the first byte of a connection, and returns whether it begins a TLS handshake. The byte remains unread.
+pub async fn begins_handshake(stream: &Stream) -> io::Result<bool> {
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    Ok(first == [HANDSHAKE])
+}
 
 #[derive(Debug)]
 pub enum Transport {
@@ -28,6 +39,14 @@ pub enum Exchanged {
 }
 
 impl Transport {
+    /// Returns the certificate that the other end has presented. The handshake has verified its signature.
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        match self {
+            Transport::Plain(_) => None,
+            Transport::Tls(stream) => stream.get_ref().1.peer_certificates()?.first(),
+        }
+    }
+
     /// Returns whether the other end is on the same machine and connected through a loopback address.
     pub fn is_local(&self) -> bool {
         let stream = match self {

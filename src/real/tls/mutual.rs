@@ -1,0 +1,121 @@
+//! [`Certificates`]: mutual TLS between nodes.
+//!
+//! A signature by the right authority is not enough, because the same authority may sign the certificates of clients.
+//! The certificate of a peer must also contain a name that is reserved for the nodes of the cluster. Host names are not
+//! checked: all members are trusted alike, and a member's address may change.
+
+use std::boxed::Box;
+use std::format;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{AlertDescription, CertificateError, ClientConfig, Error, ServerConfig};
+
+use crate::real::host::socket::Stream;
+use crate::real::tls::pem::{Credentials, Files, PemError, has_name};
+use crate::real::tls::renewal::{Renewed, Settings};
+use crate::real::tls::transport::Transport;
+
+/// The default name in the certificates of peers. It has only one label, so no wildcard matches it, and no public
+/// authority signs it.
+pub const NAME: &str = "kvnode-peer";
+
+/// The certificate that a node presents to its peers, and what the node requires of their certificates.
+#[derive(Clone, Debug)]
+pub struct Certificates {
+    name: ServerName<'static>,
+    settings: Renewed<Mutual>,
+}
+
+#[derive(Clone, Debug)]
+struct Mutual {
+    name: ServerName<'static>,
+    accepting: Arc<ServerConfig>,
+    opening: Arc<ClientConfig>,
+}
+
+impl Mutual {
+    fn new(content: &Credentials, name: &ServerName<'static>) -> Result<Mutual, PemError> {
+        let (accepting, opening) = content.for_peers(name)?;
+        Ok(Mutual { name: name.clone(), accepting, opening })
+    }
+}
+
+impl Settings for Mutual {
+    const OTHERS: &str = "peers";
+
+    fn renew(&self, content: &Credentials) -> Result<Mutual, PemError> {
+        Mutual::new(content, &self.name)
+    }
+
+    fn accepting(&self) -> Arc<ServerConfig> {
+        self.accepting.clone()
+    }
+}
+
+impl Certificates {
+    /// Reads the files, which must include the authorities.
+    pub fn new(files: Files, name: ServerName<'static>) -> Result<Certificates, PemError> {
+        let settings = Renewed::new(files, |content| Mutual::new(content, &name))?;
+        Ok(Certificates { name, settings })
+    }
+
+    /// Performs the handshake on a connection that this node has opened. If the other node refuses this node's
+    /// certificate, the handshake still succeeds, and the first read fails.
+    pub async fn open(&self, stream: Stream) -> io::Result<Transport> {
+        let connector = TlsConnector::from(self.settings.with(|mutual| mutual.opening.clone()).await?);
+        match connector.connect(self.name.clone(), stream).await {
+            Ok(stream) => Ok(Transport::Tls(Box::new(stream.into()))),
+            Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
+                let text = "the other node did not answer the TLS handshake: set `[peer_tls]` on all nodes";
+                Err(io::Error::new(ErrorKind::PermissionDenied, text))
+            }
+            Err(error) => Err(explained(error)),
+        }
+    }
+
+    /// Performs the handshake on a connection that this node has accepted. Also returns whether the other end is a
+    /// peer, so that the caller can tell anyone else why they are refused.
+    pub async fn accept(&self, stream: Stream) -> io::Result<(Transport, bool)> {
+        let transport = self.settings.accept(stream).await.map_err(explained)?;
+        let is_peer = transport.certificate().is_some_and(|certificate| has_name(certificate, &self.name));
+        Ok((transport, is_peer))
+    }
+}
+
+/// Turns an error of TLS into a refusal that says whose certificate is wrong, and what to do about it. Returns any
+/// other error unchanged.
+pub fn explained(error: io::Error) -> io::Error {
+    const TIME: &str = "has expired or is not valid yet: renew it, and check the clocks of both nodes";
+    const AUTHORITY: &str = "is from an unknown authority: add that authority to `peer_tls.ca` on all nodes";
+    const USAGE: &str = "has a restricted extendedKeyUsage: issue it for both serverAuth and clientAuth";
+    const NAMELESS: &str = "lacks the name that marks a peer: set the same `peer_tls.name` on all nodes";
+    const OTHER: &str = "is not accepted: compare the files in `[peer_tls]` on both nodes";
+
+    let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else { return error };
+    let text = match cause {
+        Error::InvalidCertificate(why) => {
+            let problem = match why {
+                CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => TIME,
+                CertificateError::UnknownIssuer | CertificateError::BadSignature => AUTHORITY,
+                CertificateError::InvalidPurposeContext { .. } => USAGE,
+                CertificateError::NotValidForNameContext { .. } => NAMELESS,
+                _ => OTHER,
+            };
+            format!("the other node's certificate {problem} ({why})")
+        }
+        Error::AlertReceived(alert) => {
+            let problem = match alert {
+                AlertDescription::CertificateExpired => TIME,
+                AlertDescription::UnknownCA | AlertDescription::DecryptError => AUTHORITY,
+                AlertDescription::UnsupportedCertificate => USAGE,
+                _ => OTHER,
+            };
+            format!("this node's certificate {problem} ({alert:?})")
+        }
+        other => format!("TLS failed, so the other end may not be a kvnode with `[peer_tls]` ({other})"),
+    };
+    io::Error::new(ErrorKind::PermissionDenied, text)
+}

@@ -1,0 +1,114 @@
+//! [`Renewed`]: TLS settings that follow the changes to their files.
+
+use std::boxed::Box;
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::server::Acceptor;
+use tracing::{info, warn};
+
+use crate::real::host::socket::Stream;
+use crate::real::tls::pem::{Credentials, Files, PemError};
+use crate::real::tls::transport::Transport;
+
+/// The minimum time between two checks for changes to the files.
+const RELOAD_EVERY: Duration = Duration::from_secs(1);
+
+/// The TLS settings of a port.
+pub trait Settings: Sized + Send + 'static {
+    /// What the log calls those who connect to the port.
+    const OTHERS: &str;
+
+    /// Returns the settings that replace these settings after the files have changed.
+    fn renew(&self, content: &Credentials) -> Result<Self, PemError>;
+
+    /// Returns the settings for connections that this node accepts.
+    fn accepting(&self) -> Arc<ServerConfig>;
+}
+
+/// A handle to the current settings. Clones share the same state.
+#[derive(Clone, Debug)]
+pub struct Renewed<S>(Arc<Mutex<Loaded<S>>>);
+
+impl<S: Settings> Renewed<S> {
+    /// Reads the files, from whose content `derive` produces the first settings.
+    pub fn new(
+        files: Files,
+        derive: impl FnOnce(&Credentials) -> Result<S, PemError>,
+    ) -> Result<Renewed<S>, PemError> {
+        let content = files.read()?;
+        let settings = derive(&content)?;
+        content.warn_if_outdated(S::OTHERS);
+        let loaded = Loaded { files, seen: Instant::now(), settings, content: Ok(content) };
+        Ok(Renewed(Arc::new(Mutex::new(loaded))))
+    }
+
+    /// Passes the current settings to `work`.
+    ///
+    /// Another thread reads the files and does the work, because a signature with an RSA key takes about a millisecond.
+    /// The lock admits one caller at a time, so that a flood of handshakes keeps at most one core busy.
+    pub async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let mut loaded = self.0.clone().lock_owned().await;
+        Ok(spawn_blocking(move || work(loaded.settings())).await?)
+    }
+
+    /// Completes the handshake that the other end has begun.
+    pub async fn accept(&self, stream: Stream) -> io::Result<Transport> {
+        let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let handshake = self.with(|settings| hello.into_stream(settings.accepting())).await?;
+        Ok(Transport::Tls(Box::new(handshake.await?.into())))
+    }
+}
+
+/// The TLS settings in use, and the files from which they were read.
+#[derive(Debug)]
+struct Loaded<S> {
+    files: Files,
+    /// The time at which the files were last read.
+    seen: Instant,
+    /// The content of the files at that time. If this content cannot be used, `settings` is still based on earlier
+    /// content.
+    content: Result<Credentials, PemError>,
+    settings: S,
+}
+
+impl<S: Settings> Loaded<S> {
+    /// Returns the settings for a new connection. Reads the files again unless they were read recently.
+    fn settings(&mut self) -> &S {
+        if self.seen.elapsed() >= RELOAD_EVERY {
+            self.seen = Instant::now();
+            self.reload();
+        }
+        &self.settings
+    }
+
+    /// Replaces the settings if the files have changed. If the new files cannot be used, logs a warning once.
+    fn reload(&mut self) {
+        let content = self.files.read();
+        if content == self.content {
+            return;
+        }
+        self.content = content;
+        let content = self.content.as_ref().map_err(Clone::clone);
+        match content.and_then(|content| Ok((self.settings.renew(content)?, content))) {
+            Ok((settings, content)) => {
+                self.settings = settings;
+                info!(
+                    "new {} receive the new certificate in {}",
+                    S::OTHERS,
+                    self.files.certificate.display()
+                );
+                content.warn_if_outdated(S::OTHERS);
+            }
+            Err(error) => warn!("{} still receive the previous certificate: {error}", S::OTHERS),
+        }
+    }
+}

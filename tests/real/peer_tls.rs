@@ -1,0 +1,120 @@
+use std::fs;
+use std::io::{Read, Write};
+
+use rcgen::{CertificateParams, date_time_ymd};
+
+use crate::kit::{Node, Scratch, Value, eventually, free_ports};
+use crate::tls::{Authority, log, run};
+
+/// Returns the content of a certificate for a peer.
+fn peer() -> CertificateParams {
+    CertificateParams::new(["kvnode-peer", "localhost", "127.0.0.1"].map(String::from)).expect("valid names")
+}
+
+/// Returns the settings of a node that presents the certificate `name` from `signer`, and trusts `trusted`.
+fn settings(signer: &Authority, name: &str, trusted: &Authority) -> String {
+    let [certificate, key] = ["crt", "key"].map(|ending| signer.path(&format!("{name}.{ending}")));
+    let ca = trusted.path("ca.crt");
+    format!("peer_tls.certificate = '{certificate}'\npeer_tls.key = '{key}'\npeer_tls.ca = '{ca}'\n")
+}
+
+/// Starts a node that joins `seed`, or founds a cluster.
+fn start(scratch: &Scratch, seed: Option<&Node>, more: &str) -> Node {
+    let ports = free_ports(2);
+    let seeds = [seed.map_or(ports[1], |seed| seed.peer.port())];
+    let mut node = Node::new(scratch.0.join(ports[0].to_string()), ports[0], ports[1], &seeds, more);
+    node.start();
+    node.connect();
+    node
+}
+
+fn await_warning(node: &Node, text: &str) {
+    let is_logged = || log(node).lines().any(|line| line.contains("WARN") && line.contains(text));
+    eventually(text, || is_logged().then_some(()));
+}
+
+#[test]
+fn only_nodes_with_the_certificate_of_a_peer_can_join() {
+    let scratch = Scratch::new();
+    let [own, foreign] = ["own", "foreign"].map(|name| Authority::new(&scratch, name));
+    [&own, &foreign].iter().for_each(|authority| authority.issue("node", &peer()));
+    own.sign("client");
+    own.issue("other", &CertificateParams::new(["other".to_owned()]).expect("a valid name"));
+    let first = start(&scratch, None, &settings(&own, "node", &own));
+    let second = start(&scratch, Some(&first), &settings(&own, "node", &own));
+    second.await_members(2);
+    let value = "v".repeat(100_000);
+    assert_eq!(first.connect().insist(&["SET", "k", &value]), Value::from("OK"));
+    assert!(second.connect().insist(&["GET", "k"]) == Value::from(&*value));
+
+    for (more, why) in [
+        (settings(&foreign, "node", &own), "this node's certificate is from an unknown authority"),
+        (settings(&own, "node", &foreign), "the other node's certificate is from an unknown authority"),
+        (
+            settings(&own, "client", &own) + "peer_tls.name = 'localhost'",
+            "the connecting node's certificate lacks",
+        ),
+        (settings(&own, "other", &own) + "peer_tls.name = 'other'", "the other node's certificate lacks"),
+        (String::new(), "only one of the two nodes has a certificate"),
+    ] {
+        let stranger = start(&scratch, Some(&first), &more);
+        await_warning(&stranger, why);
+        assert_eq!(stranger.info("layout"), 0);
+    }
+    let mut anonymous = own.connect(first.peer, None).expect("a handshake");
+    let answer = anonymous.write_all(b"kvp\x01\x00").and_then(|()| anonymous.read_exact(&mut [0; 2]));
+    assert!(answer.is_err(), "without a certificate, the greeting is not answered");
+    assert_eq!(first.info("members_up"), 2);
+}
+
+/// The new certificate is from a new authority, so both nodes must read their files again.
+#[test]
+fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {
+    let scratch = Scratch::new();
+    let [old, new] = ["old", "new"].map(|name| Authority::new(&scratch, name));
+    let mut expired = peer();
+    expired.not_after = date_time_ymd(2001, 1, 1);
+    old.issue("first", &peer());
+    old.issue("second", &expired);
+    let first = start(&scratch, None, &settings(&old, "first", &old));
+    let second = start(&scratch, Some(&first), &settings(&old, "second", &old));
+    await_warning(&second, "this node's certificate has expired");
+    assert_eq!(second.info("layout"), 0);
+
+    let both = [&old, &new].map(|authority| fs::read(authority.path("ca.crt")).expect("a file"));
+    fs::write(old.path("ca.crt"), both.concat()).expect("the file is writable");
+    new.issue("second", &peer());
+    for file in ["second.crt", "second.key"] {
+        fs::copy(new.path(file), old.path(file)).expect("the file is writable");
+    }
+    second.await_members(2);
+}
+
+/// These are the pairs that meet while a running cluster switches from a secret to certificates.
+#[test]
+fn a_node_with_a_secret_and_a_certificate_accepts_either() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.issue("node", &peer());
+    let (certificate, secret) = (settings(&authority, "node", &authority), format!("secret = '{:064}'", 1));
+    for one in [&secret, &certificate] {
+        let both = start(&scratch, None, &format!("{certificate}{secret}"));
+        start(&scratch, Some(&both), one).await_members(2);
+    }
+}
+
+#[test]
+fn only_the_certificate_of_a_peer_protects_the_peer_port() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.issue("node", &peer());
+    authority.sign("client");
+    let config = scratch.0.join("node.toml");
+    for (name, code, said) in [("node", 0, ""), ("client", 2, "lacks the name DNS:kvnode-peer")] {
+        let text = format!("peer = '10.0.0.5:1'\n{}", settings(&authority, name, &authority));
+        fs::write(&config, text).expect("the file is writable");
+        let output = run(&["config", "check", "--config", config.to_str().expect("valid UTF-8")]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains(said), "{output:?}");
+    }
+}
