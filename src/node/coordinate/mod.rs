@@ -44,6 +44,9 @@ use crate::ring::token::slot_of;
 /// The maximum number of times that a request is forwarded. Without this limit, nodes with different layouts could
 /// forward a request in a loop forever.
 const HOPS_MAX: u8 = 2;
+/// The number of the oldest reads, and of the oldest writes, among which a full coordinator looks for one to end. The
+/// limit keeps a rejection cheap.
+const ROOM_SEARCH: usize = 256;
 
 /// The requests that this node coordinates or has forwarded.
 #[derive(Clone, Debug, Default, Hash)]
@@ -82,6 +85,7 @@ impl Coordinator {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         let consistency = request.options.resolve(&ctx.config.consistency);
+        self.make_room(replica, ctx);
         self.admit(&request, &consistency, ctx)?;
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let slot = slot_of(&request.key);
@@ -139,6 +143,21 @@ impl Coordinator {
         match home {
             Some(_) => self.forwards.begin(asker, hops, route, request, consistency, home, ctx),
             None => self.registers.begin(asker, request, &consistency, replica, ctx),
+        }
+    }
+
+    /// If the coordinator is full, lets an operation whose client already has its reply time out early.
+    ///
+    /// Such an operation only waits for its last replicas. If one of them is dead but not yet known to be down, these
+    /// operations pile up as fast as clients are served, and would otherwise shut out requests that can succeed. Reads
+    /// end first, because a write that ends early leaves hints.
+    fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        if self.len() >= ctx.config.limits.ops_max
+            && let Some((op, deadline)) =
+                self.reads.oldest_answered(ROOM_SEARCH).or_else(|| self.writes.oldest_answered(ROOM_SEARCH))
+        {
+            ctx.end_op(op, deadline);
+            self.expire(op, replica, ctx);
         }
     }
 
@@ -435,6 +454,32 @@ mod tests {
         }
         let refused = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
         assert_eq!(outcomes(&mut bench), [Outcome::Rejected(refused)]);
+    }
+
+    #[test]
+    fn a_full_coordinator_ends_operations_that_it_has_answered() {
+        let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
+        bench.shared.config.limits.ops_max = 1;
+        let key = bench.key(true);
+        begin(&mut coordinator, &mut bench, &key, Command::Get { context: None });
+        let asked = bench.sent();
+        let (op, alive, dead) = (op_of(&asked[0].1), asked[0].0, asked[1].0);
+        bench.act(|replica, ctx| coordinator.on_fetched(op, alive, Held::Digest(None), replica, ctx));
+        assert_eq!((outcomes(&mut bench).len(), coordinator.len()), (1, 1));
+
+        begin(&mut coordinator, &mut bench, &key, put());
+        assert_eq!(outcomes(&mut bench), [], "the read must make room");
+        let op = op_of(&bench.sent()[0].1);
+        begin(&mut coordinator, &mut bench, &key, put());
+        assert_eq!(outcomes(&mut bench), [Outcome::Rejected(Rejection::Overloaded)], "a client is waiting");
+        for node in [alive, bench.shared.identity.node] {
+            bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));
+        }
+        begin(&mut coordinator, &mut bench, &key, put());
+        assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { .. }]));
+        let is_hint = |sent: &Message| matches!(sent, Message::Hint { target, .. } if *target == dead);
+        assert!(bench.sent().iter().any(|(_, sent)| is_hint(sent)), "the write must leave a hint");
+        assert!(!bench.shared.timers.has_op_before(OpId(op.0 + 1)), "the deadlines must be cancelled");
     }
 
     #[test]

@@ -302,6 +302,11 @@ impl Reads {
         }
     }
 
+    /// Returns the first of the `among` oldest reads whose client has its reply, and the deadline of that read.
+    pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
+        self.open.iter().take(among).find_map(|(&op, read)| read.replied.then_some((op, read.deadline)))
+    }
+
     /// Ends a read that has timed out, and repairs the replicas that replied in time but lack data.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };

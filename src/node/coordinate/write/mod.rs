@@ -27,7 +27,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
-use crate::base::time::Duration;
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -497,6 +497,11 @@ impl Writes {
                 self.on_stored(again, ctx.me(), Some(Ack::InMemory), None, replica, ctx);
             }
         }
+    }
+
+    /// Returns the first of the `among` oldest writes whose client has its reply, and the deadline of that write.
+    pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
+        self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
     }
 
     /// Ends a write that has timed out, and keeps a hint for each replica that has not acknowledged the write.
