@@ -7,6 +7,7 @@
 //! - [`Digest`]: BLAKE3 truncated to 128 bits, for Merkle leaves, where a collision would hide a difference between
 //!   replicas.
 
+use alloc::boxed::Box;
 use core::hash::{Hash, Hasher};
 
 use arrayvec::ArrayVec;
@@ -27,19 +28,22 @@ const GATHERED: usize = 256;
 pub struct Digest {
     gathered: ArrayVec<u8, GATHERED>,
     /// The hasher, which has processed all input that precedes the buffered bytes; `None` while the whole input fits in
-    /// the buffer.
-    before: Option<blake3::Hasher>,
+    /// the buffer. It is boxed, because it takes up 2 KB and is rarely needed.
+    before: Option<Box<blake3::Hasher>>,
 }
 
 impl Digest {
+    #[inline]
     pub fn update(&mut self, bytes: &[u8]) {
-        for piece in bytes.chunks(GATHERED) {
-            if self.gathered.try_extend_from_slice(piece).is_err() {
-                self.before.get_or_insert_default().update(&self.gathered);
-                self.gathered.clear();
-                self.gathered.extend(piece.iter().copied());
-            }
+        if self.gathered.try_extend_from_slice(bytes).is_err() {
+            self.spill(bytes);
         }
+    }
+
+    #[cold]
+    fn spill(&mut self, bytes: &[u8]) {
+        self.before.get_or_insert_default().update(&self.gathered).update(bytes);
+        self.gathered.clear();
     }
 
     pub fn finish(self) -> u128 {

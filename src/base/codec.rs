@@ -39,6 +39,8 @@ impl core::fmt::Display for Malformed {
 struct Sink<F>(F);
 
 impl<F: FnMut(&[u8])> bincode::enc::write::Writer for Sink<F> {
+    // Most pieces have a small, fixed length. Inlining turns their copies into single instructions.
+    #[inline(always)]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         (self.0)(bytes);
         Ok(())

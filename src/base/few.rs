@@ -14,6 +14,14 @@ impl<T, const K: usize> Few<T, K> {
         Few(SmallVec::new_const())
     }
 
+    /// Returns a list of `len` copies of `entry`.
+    pub fn filled(entry: T, len: usize) -> Few<T, K>
+    where
+        T: Clone,
+    {
+        Few(SmallVec::from_elem(entry, len))
+    }
+
     pub fn with_capacity(capacity: usize) -> Few<T, K> {
         Few(SmallVec::with_capacity(capacity))
     }

@@ -61,8 +61,7 @@ fn seal_as(version: u8, cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes 
     codec::encode_with(clock, |bytes| body.extend_from_slice(bytes));
     let sum = checksum(binding(cluster, key), &body);
     body.extend_from_slice(&sum.to_le_bytes());
-    let mut token: Few<u8, 224> = [version].into();
-    token.resize(1 + body.len().div_ceil(3) * 4, 0);
+    let mut token: Few<u8, 224> = Few::filled(version, 1 + body.len().div_ceil(3) * 4);
     let length = URL_SAFE_NO_PAD.encode_slice(&body[1..], &mut token[1..]).expect("there is enough room");
     Bytes::new(&token[..=length])
 }

@@ -163,6 +163,9 @@ impl Replicas {
 
     /// Returns the condition that replicas in `count` distinct zones must respond, or `None` if `count` is 0.
     pub fn distinct_zones(&self, count: u8) -> Result<Option<Need>, Impossible> {
+        if count == 0 {
+            return Ok(None);
+        }
         // Only the newest replica set counts. During a layout change, the older sets may span fewer zones.
         let in_newest = self.zones.iter().map(|&zone| zone & self.sets[0]).filter(|&zone| zone != 0);
         let groups: PerReplica<Group> = in_newest.map(|zone| Group { members: zone, enough: 1 }).collect();
@@ -170,7 +173,7 @@ impl Replicas {
         if count > zones {
             return Err(Impossible::MoreThanZones { asked: count, zones });
         }
-        Ok((count > 0).then(|| Need([Threshold { groups, needed: count }].into())))
+        Ok(Some(Need([Threshold { groups, needed: count }].into())))
     }
 }
 
@@ -222,7 +225,7 @@ impl Need {
 impl Threshold {
     /// Returns the condition that any `count` of the nodes in `mask` must respond.
     fn nodes(mask: Mask, count: u8) -> Threshold {
-        let bits = (0..Mask::BITS).map(|at| 1 << at).filter(|bit| mask & bit != 0);
+        let bits = (0..Mask::BITS - mask.leading_zeros()).map(|at| 1 << at).filter(|bit| mask & bit != 0);
         Threshold { groups: bits.map(|bit| Group { members: bit, enough: 1 }).collect(), needed: count }
     }
 
@@ -259,8 +262,8 @@ pub struct Demand {
     pub need: Need,
 }
 
-/// The demands of a request, at most one per knob.
-pub type Demands = arrayvec::ArrayVec<Demand, 4>;
+/// The demands of a request, at most one per knob. Most requests have only one.
+pub type Demands = Few<Demand, 1>;
 
 /// A demand that is not met: `have` of the `needed` responses have arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

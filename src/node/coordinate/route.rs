@@ -9,6 +9,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::seats::stand_ins;
 use crate::node::request::Rejection;
 use crate::quorum::need::{Demand, Demands, Knob, Need, Replicas, shortfall};
+use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
@@ -46,29 +47,33 @@ pub fn counting(consistency: &Consistency) -> Counting {
     Counting { least, sloppy: consistency.sloppy }
 }
 
-/// Returns the demands of a read, or an error if the usable nodes cannot meet them.
-pub fn read_demands(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<Demands, Rejection> {
+/// Returns an empty tally with the demands of a read, or an error if the usable nodes cannot meet them.
+pub fn read_tally(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<ReadTally, Rejection> {
     let replicas = route.replicas();
     let demands = demands([
         (Knob::R, replicas.need(consistency.r).map(Some)),
         (Knob::Pr, replicas.floor(consistency.pr)),
         (Knob::Zones, replicas.distinct_zones(consistency.zones)),
     ])?;
-    refuse_hopeless(&demands, route, consistency.sloppy, ctx)?;
-    Ok(demands)
+    refuse_hopeless(&demands, route, &replicas, consistency.sloppy, ctx)?;
+    Ok(ReadTally::new(replicas, demands))
 }
 
 /// Returns the demands of a write, or an error if the usable nodes cannot meet them.
 pub fn write_demands(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<Demands, Rejection> {
-    let demands = all_write_demands(route, consistency)?;
-    refuse_hopeless(&demands, route, consistency.sloppy, ctx)?;
+    let replicas = route.replicas();
+    let demands = write_demands_on(&replicas, consistency)?;
+    refuse_hopeless(&demands, route, &replicas, consistency.sloppy, ctx)?;
     Ok(demands)
 }
 
 /// Returns the demands of a write, without checking whether the usable nodes can meet them. The demand for W comes
 /// first.
 pub fn all_write_demands(route: &Route, consistency: &Consistency) -> Result<Demands, Rejection> {
-    let replicas = route.replicas();
+    write_demands_on(&route.replicas(), consistency)
+}
+
+fn write_demands_on(replicas: &Replicas, consistency: &Consistency) -> Result<Demands, Rejection> {
     let disks = match consistency.dw {
         Durability::AsAcknowledged => Ok(None),
         Durability::Replicas(level) => replicas.floor(level),
@@ -83,8 +88,13 @@ pub fn all_write_demands(route: &Route, consistency: &Consistency) -> Result<Dem
 
 /// Rejects a request that the usable nodes cannot satisfy. For the client, an immediate error is better than a timeout
 /// with an unknown outcome. If the request is `sloppy`, stand-ins count towards R and W.
-fn refuse_hopeless(demands: &[Demand], route: &Route, sloppy: bool, ctx: &Context) -> Result<(), Rejection> {
-    let replicas = route.replicas();
+fn refuse_hopeless(
+    demands: &[Demand],
+    route: &Route,
+    replicas: &Replicas,
+    sloppy: bool,
+    ctx: &Context,
+) -> Result<(), Rejection> {
     let usable = replicas.mask(|node| ctx.usable(node));
     if shortfall(demands, |_| usable).is_none() {
         return Ok(());

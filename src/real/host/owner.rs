@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use crate::base::bytes::Bytes;
 use crate::base::id::ClientTag;
 use crate::base::map::Map;
-use crate::base::time::Instant;
+use crate::base::time::{Instant, Now};
 use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
@@ -129,12 +129,12 @@ impl Owner {
         None
     }
 
-    /// Remembers where to send the response to a request, and returns a new tag for the request.
-    fn wait(&mut self, ticket: Ticket) -> ClientTag {
-        let tag = ClientTag(self.next_tag);
+    /// Remembers where to send the response to a request, and passes the request to the node with a new tag.
+    fn begin(&mut self, ticket: Ticket, input: impl FnOnce(ClientTag) -> Input) -> Option<Ended> {
+        let (tag, now) = (ClientTag(self.next_tag), self.clock.now());
         self.next_tag += 1;
-        self.waiting.insert(tag, (ticket, self.clock.mono()));
-        tag
+        self.waiting.insert(tag, (ticket, now.mono));
+        self.step_at(now, input(tag))
     }
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
@@ -145,14 +145,8 @@ impl Owner {
                 None
             }
             Event::PeerClosed(node) => self.step(Input::PeerClosed { node }),
-            Event::Client { request, ticket } => {
-                let tag = self.wait(ticket);
-                self.step(Input::Client { tag, request })
-            }
-            Event::List { from, max, ticket } => {
-                let tag = self.wait(ticket);
-                self.step(Input::List { tag, from, max })
-            }
+            Event::Client { request, ticket } => self.begin(ticket, |tag| Input::Client { tag, request }),
+            Event::List { from, max, ticket } => self.begin(ticket, |tag| Input::List { tag, from, max }),
             Event::Synced { ticket, result, took } => {
                 self.counters.sync_times.add(took);
                 self.step(Input::Synced { ticket, result })
@@ -204,7 +198,11 @@ impl Owner {
     }
 
     fn step(&mut self, input: Input) -> Option<Ended> {
-        let mut env = Env::new(self.clock.now(), &mut self.disk, &mut self.out);
+        self.step_at(self.clock.now(), input)
+    }
+
+    fn step_at(&mut self, now: Now, input: Input) -> Option<Ended> {
+        let mut env = Env::new(now, &mut self.disk, &mut self.out);
         self.node.step(input, &mut env);
         self.drain()
     }

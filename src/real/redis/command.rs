@@ -37,13 +37,17 @@ use crate::ring::strong::StrongPrefixes;
 pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action {
     assert!(!args.is_empty(), "empty requests are skipped");
     // Every command name is shorter than 32 bytes, so a long first word need not be copied in full.
-    let name = upper(args[0].get(..32).unwrap_or(args[0]));
-    let action = match table::find(&name) {
+    let name = || upper(args[0].get(..32).unwrap_or(args[0]));
+    // Most clients send names in upper case, which need no copy at all.
+    let found = str::from_utf8(args[0]).ok().and_then(table::find).or_else(|| table::find(&name()));
+    let action = match found {
         Some(spec) if spec.takes(args.len()) && user.right < spec.right => Err(user.refusal(spec.name)),
         Some(spec) if spec.takes(args.len()) => run(spec, &args[1..], user, strong)
             .or_else(|error| subcommand(spec, &args[1..]).unwrap_or(Err(error))),
-        Some(_) => Err(format!("ERR wrong number of arguments for '{}' command", name.to_ascii_lowercase())),
-        None => unknown(&name, args),
+        Some(_) => {
+            Err(format!("ERR wrong number of arguments for '{}' command", name().to_ascii_lowercase()))
+        }
+        None => unknown(&name(), args),
     };
     action.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
 }

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use foldhash::fast::RandomState;
+
 use crate::base::bytes::Bytes;
 use crate::node::request::Request;
 
@@ -58,7 +60,8 @@ impl Use {
 /// The keys in use, with the number of reads and writes of each key.
 #[derive(Debug, Default)]
 pub struct Keys {
-    each: HashMap<Bytes, Use>,
+    /// The uses of single keys. Each request hashes its key four times, for which the default hasher is too slow.
+    each: HashMap<Bytes, Use, RandomState>,
     /// All uses, whether of a single key or of all keys.
     any: Use,
     /// Only the uses of all keys, by commands such as `SCAN`.

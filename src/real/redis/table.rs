@@ -26,7 +26,7 @@ pub const FAMILIES: &[(&str, &[Spec])] = &[
     ("Additional commands on values that merge", hashes::OWN),
 ];
 
-static INDEX: LazyLock<HashMap<&str, &Spec>> =
+static INDEX: LazyLock<HashMap<&str, &Spec, foldhash::fast::FixedState>> =
     LazyLock::new(|| all().map(|spec| (spec.name, spec)).collect());
 
 /// Returns all commands.

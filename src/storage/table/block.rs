@@ -39,7 +39,7 @@ impl BlockBuilder {
             self.since_restart = 0;
             0
         } else {
-            key.iter().zip(&self.last_key).take_while(|(a, b)| a == b).count()
+            common_prefix(key, &self.last_key)
         };
         let rest = key.len() - shared;
         assert!(key.len() <= usize::from(u16::MAX), "the key is too long");
@@ -94,6 +94,15 @@ pub struct BlockCursor {
     on_entry: bool,
 }
 
+/// The parts of an entry, as positions in its block.
+struct BlockEntry {
+    /// The length of the prefix that the key shares with the previous key.
+    shared: usize,
+    rest: Range<usize>,
+    value: Option<Range<usize>>,
+    end: usize,
+}
+
 impl BlockCursor {
     /// Returns a cursor before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to move to an
     /// entry.
@@ -130,20 +139,26 @@ impl BlockCursor {
             self.on_entry = false;
             return Ok(());
         }
+        let BlockEntry { shared, rest, value, end } = self.next_entry(self.key.len())?;
+        self.key.truncate(shared);
+        self.key.extend_from_slice(self.block.get(rest).ok_or(Malformed)?);
+        (self.value, self.next, self.on_entry) = (value, end, true);
+        Ok(())
+    }
+
+    /// Parses the next entry, which follows a key of `previous` bytes.
+    #[inline]
+    fn next_entry(&self, previous: usize) -> Result<BlockEntry, Malformed> {
         let at = self.next;
         let (shared, rest, value_len) = entry_header(&self.block, at)?;
         let key_end = (at + ENTRY_HEADER).checked_add(rest).ok_or(Malformed)?;
         let value_size = if value_len == DELETED { 0 } else { value_len as usize };
         let end = key_end.checked_add(value_size).filter(|end| *end <= self.restarts_at).ok_or(Malformed)?;
-        if shared > self.key.len() {
+        if shared > previous {
             return Err(Malformed);
         }
-        self.key.truncate(shared);
-        self.key.extend_from_slice(self.block.get(at + ENTRY_HEADER..key_end).ok_or(Malformed)?);
-        self.value = (value_len != DELETED).then_some(key_end..end);
-        self.next = end;
-        self.on_entry = true;
-        Ok(())
+        let value = (value_len != DELETED).then_some(key_end..end);
+        Ok(BlockEntry { shared, rest: at + ENTRY_HEADER..key_end, value, end })
     }
 
     /// Moves to the first entry whose key is at or after `target`. If there is no such entry, moves past the last
@@ -158,12 +173,25 @@ impl BlockCursor {
         }
         self.next = if low == 0 { 0 } else { self.restart(low - 1)? };
         self.key.clear();
-        loop {
-            self.advance()?;
-            if !self.on_entry || *self.key >= *target {
-                return Ok(());
+        // The keys that the search passes are never assembled. It is enough to know how many bytes the previous key
+        // has in common with the target: a key that shares more bytes than that with it is also less than the target.
+        let (mut matched, mut previous) = (0, 0);
+        while self.next < self.restarts_at {
+            let BlockEntry { shared, rest, end, .. } = self.next_entry(previous)?;
+            previous = shared + rest.len();
+            if shared <= matched {
+                let (rest, wanted) = (self.block.get(rest).ok_or(Malformed)?, &target[shared..]);
+                let same = common_prefix(rest, wanted);
+                if rest.get(same) >= wanted.get(same) {
+                    self.key.reserve(previous);
+                    self.key.extend_from_slice(&target[..shared]);
+                    break;
+                }
+                matched = shared + same;
             }
+            self.next = end;
         }
+        self.advance()
     }
 
     fn restart(&self, n: usize) -> Result<usize, Malformed> {
@@ -180,6 +208,10 @@ impl BlockCursor {
         }
         self.block.get(start..start + rest).ok_or(Malformed)
     }
+}
+
+fn common_prefix(one: &[u8], other: &[u8]) -> usize {
+    one.iter().zip(other).take_while(|(a, b)| a == b).count()
 }
 
 fn read_u32(bytes: &[u8], at: usize) -> Result<u32, Malformed> {

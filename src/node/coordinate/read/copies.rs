@@ -17,9 +17,11 @@ use crate::node::replica::fingerprint::fingerprint;
 /// The whole copy and the fingerprints that a read has collected.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Copies {
-    /// The first whole copy, preceded by its fingerprint. The fingerprints of the other replicas are compared with this
-    /// fingerprint.
-    first: Option<(Option<u128>, Arc<Siblings>)>,
+    /// The first whole copy.
+    first: Option<Arc<Siblings>>,
+    /// The fingerprint of `first`, once another fingerprint has been compared with it. Replicas send small values
+    /// whole, so many reads never need it.
+    fingerprint: Option<Option<u128>>,
     /// The replicas from which a whole copy was requested.
     asked: PerReplica<NodeId>,
     /// Fingerprints that arrived before any whole copy.
@@ -40,15 +42,17 @@ impl Copies {
     /// Accepts a whole copy, and returns the fingerprints that arrived before it.
     pub fn found(&mut self, siblings: &Arc<Siblings>) -> PerReplica<(NodeId, Option<u128>)> {
         if self.first.is_none() {
-            self.first = Some((fingerprint(siblings), siblings.clone()));
+            self.first = Some(siblings.clone());
         }
         core::mem::take(&mut self.early)
     }
 
     pub fn compare(&mut self, node: NodeId, digest: Option<u128>) -> Compared {
         match &self.first {
-            Some((first, siblings)) if *first == digest => Compared::Equal(siblings.clone()),
-            Some(_) => Compared::Different,
+            Some(first) => match *self.fingerprint.get_or_insert_with(|| fingerprint(first)) == digest {
+                true => Compared::Equal(first.clone()),
+                false => Compared::Different,
+            },
             None => {
                 if self.early.iter().all(|early| early.0 != node) {
                     self.early.push((node, digest));

@@ -39,7 +39,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::read::copies::{Compared, Copies};
 use crate::node::coordinate::read::state::Read;
-use crate::node::coordinate::route::{Route, read_demands};
+use crate::node::coordinate::route::{Route, read_tally};
 use crate::node::coordinate::seats::{keepers, next_stand_in};
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
@@ -47,7 +47,6 @@ use crate::node::replica::Replica;
 use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::responses::Absence;
 use crate::node::timer::Timer;
-use crate::quorum::need::Demands;
 use crate::quorum::read::ReadTally;
 use crate::quorum::write::Ack;
 use crate::ring::placement::Placement;
@@ -109,7 +108,7 @@ impl Reads {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         let &Route { placement, slot, zone } = route;
-        let demands = read_demands(route, &consistency, ctx)?;
+        let mut tally = read_tally(route, &consistency, ctx)?;
         let is_replica = placement.owns(ctx.me(), slot);
         let own = match is_replica {
             true => replica.read(slot, ctx, |store, disk| store.load(&key, disk).map(Arc::new)),
@@ -117,7 +116,7 @@ impl Reads {
         };
         let started = ctx.now.mono;
         let op = ctx.begin_op(deadline);
-        let tally = tally(op, &key, route, demands, consistency.sloppy, ctx);
+        start_tally(&mut tally, op, &key, route, consistency.sloppy, ctx);
         let mut order = preference::order(placement, slot, ctx.me(), zone, |node| ctx.responds(node));
         order.retain(|node| *node != ctx.me());
         let mut copies = Copies::default();
@@ -352,16 +351,8 @@ fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
 /// Starts the tally of a read. Every replica receives the request. But once the read has its result, it does not wait
 /// for replicas that are silent or believed to be down. If it did, many reads would stay open whenever a node was down,
 /// and there would soon be no room for new reads.
-fn tally(
-    op: OpId,
-    key: &Bytes,
-    route: &Route,
-    demands: Demands,
-    sloppy: bool,
-    ctx: &mut Context,
-) -> ReadTally {
+fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, sloppy: bool, ctx: &mut Context) {
     let &Route { placement, slot, .. } = route;
-    let mut tally = ReadTally::new(route.replicas(), demands);
     let replicas = placement.replicas(slot).iter().copied();
     let absent = replicas.filter(|&node| !if sloppy { ctx.responds(node) } else { ctx.usable(node) });
     let absent: PerReplica<NodeId> = absent.collect();
@@ -371,10 +362,9 @@ fn tally(
             ctx.send(node, Message::Fetch { op, key: key.clone(), digest: false });
         }
         absent.iter().for_each(|&node| tally.silent(node));
-        stand_in_for_vacant(&mut tally, op, key, placement, ctx);
+        stand_in_for_vacant(tally, op, key, placement, ctx);
     }
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
-    tally
 }
 
 /// Asks other nodes to stand in for the replicas that will not respond in time, if there are too few other replicas for
@@ -392,12 +382,11 @@ fn stand_in_for_vacant(
     placement: &Placement,
     ctx: &mut Context,
 ) {
-    let slot = slot_of(key);
     for replica in tally.vacant().collect::<PerReplica<NodeId>>() {
         // If the layout has changed, the next node clockwise may already have received this read as a replica. Such a
         // node cannot also be a stand-in.
         let is_taken = |node| tally.stands_in(node) || tally.asks(node);
-        let Some(node) = next_stand_in(placement, slot, is_taken, ctx) else { return };
+        let Some(node) = next_stand_in(placement, slot_of(key), is_taken, ctx) else { return };
         let is_asked = tally.asks_keeper(node);
         tally.ask_keeper(node, Some(replica), |_| false);
         if !is_asked {
