@@ -102,7 +102,7 @@ impl Join {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TransferProgress {
     pub percent: u8,
-    /// The remaining time at the pace so far; `None` until the transfer has made progress.
+    /// The remaining time at the pace so far; `None` while the transfer makes no progress.
     pub seconds_left: Option<u32>,
 }
 

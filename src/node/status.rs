@@ -165,6 +165,11 @@ impl Look<'_> {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
+    /// Returns whether this node has orders on which the members have not decided yet.
+    pub fn has_orders(self) -> bool {
+        self.cluster.has_orders()
+    }
+
     /// Returns the orders that undo the change in progress; `None` if there is nothing to undo.
     pub fn abort(self) -> Option<Orders> {
         let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));

@@ -178,7 +178,7 @@ pub fn respond(
         Exchange::Refetch { part, .. } => response.actions.push(Action::Gather(part)),
         Exchange::Content { content, .. } => response.actions.push(Action::Take(content)),
         Exchange::Transfer { pass, part, wanted, .. } => {
-            response.actions.push(Action::Supply { pass, part, wanted })
+            response.actions.push(Action::Supply { pass, part, wanted });
         }
         Exchange::Transferred { page, .. } => response.actions.push(Action::Receive(page)),
         Exchange::Census { series, hashes, .. } => {

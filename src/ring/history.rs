@@ -123,11 +123,12 @@ impl History {
 
     /// Returns whether this node's cluster has to give way to the cluster of `other`, which has the same name but was
     /// founded separately. Two such clusters can arise if the first seed node loses its disk and founds a new cluster.
-    /// A cluster of one node gives way to a larger cluster. In all other cases, the younger cluster gives way.
+    /// A founder that has always been alone gives way to any other cluster. In all other cases, the younger cluster
+    /// gives way.
     pub fn yields_to(&self, other: &History) -> bool {
         let order = |history: &History| {
             let newest = history.newest();
-            (newest.members().len() == 1, newest.founding)
+            (newest.members().len() == 1 && newest.version == 1, newest.founding)
         };
         order(other) < order(self)
     }

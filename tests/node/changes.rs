@@ -8,6 +8,7 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
+use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::Table;
 
@@ -149,4 +150,51 @@ fn a_spare_deletes_its_data_only_after_it_has_handed_the_data_over() {
         assert_eq!(table.members(4), Some(vec![1, 2, 3]));
         assert_eq!(table.nodes[&4].look().slots().count() > 0, is_given_up);
     }
+}
+
+#[test]
+fn orders_that_wait_for_a_majority_can_be_withdrawn_and_do_not_outlast_a_forced_layout() {
+    let mut table = Table::new(3);
+    (1..=2).for_each(|node| drop(table.crash(node)));
+    let fewer = Input::Order(Orders { n: Some(1), ..Orders::default() });
+    table.step(3, fewer.clone());
+    table.advance(A_WHILE);
+    assert!(table.nodes[&3].look().has_orders());
+    table.step(3, Input::Order(Orders { withdraws: true, ..Orders::default() }));
+    assert!(!table.nodes[&3].look().has_orders());
+    table.step(3, fewer);
+    force(&mut table, 3, &[1, 2]);
+    table.advance(A_WHILE);
+    assert_eq!(table.nodes[&3].look().placement().map(|placement| placement.layout().n), Some(3));
+}
+
+/// The lost nodes return with empty disks, and found a new cluster before they reach the survivor.
+#[test]
+fn a_rescued_cluster_of_one_does_not_give_way_to_a_younger_cluster() {
+    let mut table = Table::new(3);
+    let lost = [1, 2].map(|node| table.crash(node));
+    table.advance(A_WHILE);
+    force(&mut table, 3, &[1, 2]);
+    table.partition(&[3]);
+    for (node, config) in (1..).zip(lost) {
+        table.disks.insert(node, SimDisk::new());
+        table.boot(Config { founders: 1, ..config }).expect("it starts");
+    }
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1), Some(vec![1, 2]));
+    table.heal();
+    table.advance(Duration::from_secs(30));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    assert!(!table.facts.contains(&(3, Fact::ClusterYielded)));
+}
+
+#[test]
+fn a_restarted_node_remembers_the_members_that_joined_after_it() {
+    let mut table = Table::with(3, |config| config.join = Join::Manual);
+    table.add(4);
+    table.advance(A_WHILE);
+    order(&mut table, 1, 4, Order::Join);
+    let config = table.crash(2);
+    table.boot(config).expect("it starts");
+    assert!(table.nodes[&2].look().knows(NodeId(4)));
 }

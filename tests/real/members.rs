@@ -1,5 +1,6 @@
 use std::fs;
 use std::net::SocketAddr;
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -246,7 +247,7 @@ fn the_founder_decides_which_keys_are_strong() {
 /// Runs `kvnode cluster`, and returns what it has printed.
 fn cluster(through: &Node, line: &str) -> String {
     let mut command = kvnode(&["cluster", "--node", &through.client.to_string()]);
-    let output = command.args(line.split(' ')).output().expect("kvnode starts");
+    let output = command.args(line.split(' ')).stdout(Stdio::piped()).output().expect("kvnode starts");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
 }
 
@@ -258,7 +259,7 @@ fn the_command_that_status_prints_rescues_a_cluster_without_a_majority() {
     await_settled(&nodes[1], 2);
     assert_eq!(nodes[1].connect().insist(&["SET", "key", "1"]), Value::from("OK"));
     let plan = cluster(&nodes[1], &format!("plan --remove {} --replicas 1", nodes[0].peer));
-    assert!(plan.contains("0 slot copies to move"), "{plan}");
+    assert!(plan.contains("0 slot copies to move") && plan.contains("1 instead of 2"), "{plan}");
     assert!(cluster(&nodes[1], "abort").contains("no change"));
 
     nodes[0].kill();

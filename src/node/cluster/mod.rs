@@ -374,6 +374,10 @@ impl Cluster {
         }
         self.view.expect(placement.history().nodes().into_iter());
         self.orders.forget_done(&placement);
+        // A node that joins is usually met before it is a member, when its description is not stored yet.
+        let is_new = |node| self.placement.as_ref().is_some_and(|before| before.member(node).is_none());
+        let cards = self.view.members().into_iter().map(|(card, _)| card);
+        self.met.extend(cards.filter(|card| card.node != identity.node && is_new(card.node)).cloned());
         env.out.facts.push(match placement.id() == self.layout() {
             true => Fact::LayoutsEnded,
             false => Fact::LayoutAdopted,
@@ -422,6 +426,11 @@ impl Cluster {
     /// If this node shuts down before then, it forgets the orders.
     pub fn order(&mut self, orders: Orders) {
         self.orders.add(orders);
+    }
+
+    /// Returns whether this node has orders on which the members have not decided yet.
+    pub fn has_orders(&self) -> bool {
+        self.orders != Orders::default()
     }
 
     /// Returns the layouts that an operator has forced, if there is such an order and it is still justified.

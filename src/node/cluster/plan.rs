@@ -44,6 +44,8 @@ pub struct Orders {
     pub n: Option<u8>,
     /// The nodes to remove [without a majority](super::force), sorted. The order lapses if one of them returns.
     pub gone: Vec<NodeId>,
+    /// Whether these orders withdraw all earlier orders that have not been carried out.
+    pub withdraws: bool,
 }
 
 impl Orders {
@@ -60,11 +62,15 @@ impl Orders {
         let left =
             oldest.nodes().filter(|&node| newest.member(node).is_none()).map(|node| (node, Order::Join));
         let n = (oldest.n != newest.n).then_some(oldest.n);
-        Orders { nodes: joined.chain(left).collect(), n, gone: Vec::new() }
+        Orders { nodes: joined.chain(left).collect(), n, ..Orders::default() }
     }
 
     /// Adds newer orders, which replace older orders for the same nodes.
     pub fn add(&mut self, newer: Orders) {
+        // An order from before the loss of the majority was meant for a different cluster.
+        if newer.withdraws || !newer.gone.is_empty() {
+            *self = Orders::default();
+        }
         self.nodes.extend(newer.nodes);
         self.n = newer.n.or(self.n);
         self.gone = newer.gone;

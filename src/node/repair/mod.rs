@@ -127,7 +127,7 @@ impl Repair {
                 }
                 Action::Receive(page) => self.rebuild.on_page(from, page, replica, ctx),
                 Action::Take(content) if self.table.has_asked(from, &content.part) => {
-                    self.table.on_content(from, content, ctx)
+                    self.table.on_content(from, content, ctx);
                 }
                 Action::Take(_) => ctx.fact(Fact::ContentIgnored),
                 Action::Agree { series, groups } => self.sweep.on_agreed(from, series, groups),

@@ -39,6 +39,8 @@ const REST_MAX: u64 = 15;
 const COPY_PERCENT: u64 = 95;
 /// The number of bytes from which the pace of a transfer says something about larger transfers.
 const PACE_FROM: u64 = 1 << 20;
+/// The time without a page after which the remaining time is unknown.
+const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Hash)]
 pub struct Transfer {
@@ -201,6 +203,7 @@ impl Transfer {
         let copied = self.copy.as_ref().map_or(COPY_PERCENT, |copy| copy.share_of(COPY_PERCENT));
         let percent = copied + self.comparison.share_of(100 - COPY_PERCENT);
         let left = (now.since(self.began).as_millis() * (100 - percent)).checked_div(percent);
+        let left = left.filter(|_| now.since(self.advanced) < ESTIMATE_LASTS);
         TransferProgress { percent: percent as u8, seconds_left: left.map(|left| left.div_ceil(1000) as u32) }
     }
 

@@ -32,6 +32,11 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
         return Ok((describe(look, &status, now).to_string(), None));
     };
+    if look.has_orders() && *changes == [Change::Abort] {
+        let input = matches!(ask, Ask::Order(_))
+            .then(|| Input::Order(Orders { withdraws: true, ..Orders::default() }));
+        return Ok((json!({ "withdraws": true }).to_string(), input));
+    }
     let placement = look.placement().ok_or("ERR the cluster is still forming")?;
     let (orders, is_order) = (orders::of(changes, look, placement, &status)?, matches!(ask, Ask::Order(_)));
     if is_order || !orders.gone.is_empty() {
@@ -59,6 +64,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "moving": member.is_fetching,
                 "awaited": member.is_awaited,
                 "join": member.standing.join.name(),
+                "old_data": member.standing.has_old_data,
                 "busy_percent": member.standing.load.busy,
                 "disk_percent": member.standing.load.fill,
                 "bytes": member.standing.stored_kib.saturating_mul(1024),
@@ -72,7 +78,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "node": status.node.to_string(),
         "layout": status.layout,
         "replicas": placement.map(|placement| placement.layout().n),
-        "replicas_now": placement.map(|placement| placement.layout().members().len().min(placement.layout().n.into())),
+        "replicas_now": placement.map(copies_of),
         "strong": placement.map(|placement| placement.layout().strong.all().collect::<Vec<_>>()),
         "strong_ignored": placement.is_some_and(|placement| placement.layout().strong != look.config().strong),
         "changing": placement.is_some_and(|placement| placement.history().is_changing()),
@@ -80,6 +86,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "slots_short": status.slots_short,
         "hints": status.hints,
         "rebuilding": status.rebuilding,
+        "pending": look.has_orders(),
         "nodes_wanted": status.nodes_wanted,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
         "missing_majority": look.missing_majority().iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -91,7 +98,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
 fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), status: &Status) -> Value {
     let count =
         |wanted: &dyn Fn(Slot) -> bool| (0..SLOTS).map(Slot).filter(|&slot| wanted(slot)).count() as u64;
-    let sizes = status.members.iter().filter(|member| !member.is_fetching && look.is_usable(member.node));
+    let sizes = status.members.iter().filter(|member| look.is_usable(member.node));
     let sizes = sizes
         .filter_map(|member| Some((member.standing.stored_kib as f64 * 1024.0, f64::from(member.slots?))));
     let (stored, copies) = sizes.fold((0.0, 0.0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
@@ -111,6 +118,8 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     let pace = status.members.iter().map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
     json!({
         "layout": after.layout().version,
+        "replicas_before": copies_of(before),
+        "replicas": copies_of(after),
         "moved": moved,
         "bytes": bytes(moved),
         "seconds": pace.map(|pace| bytes(most).div_ceil(pace)),
@@ -119,4 +128,9 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),
         "nodes": moves,
     })
+}
+
+/// Returns the number of replicas of each key under the newest layout.
+fn copies_of(placement: &Placement) -> usize {
+    placement.layout().members().len().min(placement.layout().n.into())
 }

@@ -34,8 +34,8 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
             }
             Change::Replicas(n) => Orders { n: Some(*n), ..Orders::default() },
             Change::Abort => look.abort().ok_or(
-                "ERR no change of the members or of the number of replicas is in progress: to undo a finished \
-                 change, make the opposite change",
+                "ERR there is no change to abort: the last change has ended or has already been aborted; to undo \
+                 it, make the opposite change",
             )?,
             Change::Force(names) => Orders { gone: confirmed(names, look, status)?, ..Orders::default() },
         });

@@ -261,14 +261,14 @@ impl Owner {
             let generation = sender.generation.count;
             match fact {
                 Fact::ClusterYielded => info!(
-                    "this node's cluster gives way to an older cluster: joining that cluster, and handing over the data"
+                    "this node's cluster gives way to another cluster: joining that cluster, and handing over the data"
                 ),
                 Fact::LayoutForced => {
-                    warn!("an operator has forced a new layout without a majority of the members")
+                    warn!("an operator has forced a new layout without a majority of the members");
                 }
                 Fact::SpareJoined => info!("this spare has become a member"),
                 Fact::SpareReleased => {
-                    info!("this node is a spare again, and deletes its data once it has moved")
+                    info!("this node is a spare again, and deletes its data once it has moved");
                 }
                 Fact::GenerationRaised if !yielded => info!(
                     generation,

@@ -4,12 +4,20 @@ use std::fmt::Write;
 use std::format;
 use std::io;
 use std::string::{String, ToString};
+use std::thread;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use serde_json::Value;
 
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
+
+const STATUS: &str = "KV.CLUSTER STATUS";
+/// The time for which a command waits until the members have agreed on its change.
+const DECISION: Duration = Duration::from_secs(10);
+const PENDING: &str = "the members have not agreed on the requested change yet; this node keeps trying until it stops, \
+                       or until you send it `kvnode cluster abort`";
 
 /// A task for `kvnode cluster`.
 #[derive(Clone, Debug)]
@@ -24,28 +32,36 @@ pub enum Task {
 /// Carries out `task` through `node`, and returns the text to print.
 pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
     let line = match task {
-        Task::Status => String::from("KV.CLUSTER STATUS"),
+        Task::Status => String::from(STATUS),
         Task::Plan(change) => format!("KV.CLUSTER PLAN {change}"),
         Task::Change(change) => format!("KV.CLUSTER {change}"),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let reply = runtime.block_on(ask(node, &line)).map_err(|error| {
-        let advice = match error.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "",
-            _ => "; --node must be the client address of a node",
-        };
-        io::Error::new(error.kind(), format!("{node}: {error}{advice}"))
-    })?;
-    if json {
-        return Ok(reply);
-    }
-    let reply: Value = serde_json::from_str(&reply).map_err(io::Error::other)?;
-    Ok(match task {
-        Task::Status => status(&reply),
-        Task::Plan(..) => plan(&reply),
-        Task::Change(..) => {
-            format!("{}\nThe change begins now. `kvnode cluster status` shows the progress.", plan(&reply))
+    let ask = |line: &str| -> io::Result<Value> {
+        let reply = runtime.block_on(ask(node, line)).map_err(|error| {
+            let advice = match error.kind() {
+                io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "",
+                _ => "; --node must be the client address of a node",
+            };
+            io::Error::new(error.kind(), format!("{node}: {error}{advice}"))
+        })?;
+        serde_json::from_str(&reply).map_err(io::Error::other)
+    };
+    let (reply, began) = (ask(&line)?, Instant::now());
+    while matches!(task, Task::Change(_)) && ask(STATUS)?["pending"] == true {
+        if began.elapsed() > DECISION {
+            return Err(io::Error::other(format!("{node}: {PENDING}")));
         }
+        thread::sleep(DECISION / 50);
+    }
+    Ok(match task {
+        _ if json => reply.to_string(),
+        Task::Status => status(&reply),
+        _ if reply["withdraws"] == true => {
+            "`abort` withdraws the pending change, unless members have already voted for it.".into()
+        }
+        Task::Plan(_) => plan(&reply),
+        Task::Change(_) => format!("{}\n`kvnode cluster status` shows the progress.", plan(&reply)),
     })
 }
 
@@ -81,6 +97,7 @@ fn table(members: &[Value]) -> String {
             () if member["awaited"] == true => "leaving".into(),
             () if !member["slots"].is_null() => text(&member["slots"]),
             () if member["join"] == "spare" => "spare".into(),
+            () if member["old_data"] == true => "removed; can join again with an empty directory".into(),
             () => "not a member".into(),
         };
         let is_up = member["state"] == "up";
@@ -130,6 +147,9 @@ fn status(reply: &Value) -> String {
         let _infallible =
             writeln!(out, "{} of 16384 slots have a replica that does not respond", number("slots_short"));
     }
+    if reply["pending"] == true {
+        let _infallible = writeln!(out, "pending: {PENDING}");
+    }
     if reply["changing"] == true {
         out += &change(members);
     }
@@ -138,7 +158,7 @@ fn status(reply: &Value) -> String {
         let _infallible = writeln!(
             out,
             "\nToo few members are up to decide on a change. Start the missing nodes again.\n\
-             If they are gone for good, give them up, together with the writes that only they have\n\
+             If they or their disks are gone for good, give them up, together with the writes that only they have\n\
              (--plan shows how many slots this affects):\n    kvnode cluster force {}",
             missing.join(" ")
         );
@@ -167,7 +187,7 @@ fn change(members: &[Value]) -> String {
             }
         };
     }
-    out
+    out + "`kvnode cluster abort` returns to the earlier members\n"
 }
 
 fn plan(reply: &Value) -> String {
@@ -188,6 +208,11 @@ fn plan(reply: &Value) -> String {
     );
     let fullest = nodes.iter().max_by_key(|node| node["slots"].as_u64());
     out.extend(fullest.map(|node| format!("\nmost slots afterwards: {}", text(&node["node"]))));
+    let [before, after] = ["replicas_before", "replicas"].map(|name| reply[name].as_u64().unwrap_or(0));
+    if after != before {
+        let warning = if after < before { "WARNING: " } else { "" };
+        out += &format!("\n{warning}replicas of each key: {after} instead of {before}");
+    }
     let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {
         let short = &reply["slots_without_majority"];
