@@ -3,6 +3,7 @@
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
 use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::config::Config;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::request::{Command, Request};
@@ -55,18 +56,29 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
     assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
 }
 
-/// The new replicas take part in no sweep, so only the transfer can tell them that the key had a revision.
+/// Returns a cluster that has swept the keys `k` and `strong:k`, and that takes part in no further sweeps. So only a
+/// transfer can tell a node that these keys have existed.
+fn swept(nodes: u64) -> Table {
+    let mut table = Table::with(nodes, |config| config.sweep_every = Duration::from_secs(2));
+    table.advance(Duration::from_secs(70));
+    for key in ["k", "strong:k"] {
+        table.put(1, key, "v");
+        table.request(1, Request { command: Command::Delete { context: None }, ..get(key) });
+    }
+    table.advance(Duration::from_secs(25));
+    for node in 1..=nodes {
+        assert!(table.peek(node, "k").is_empty() && table.peek(node, "strong:k").is_empty());
+        let config = table.crash(node);
+        table.boot(Config { sweep_every: Duration::ZERO, ..config }).expect("it starts");
+    }
+    table
+}
+
 #[test]
-fn the_revision_of_a_swept_key_moves_with_its_slot() {
-    let mut table = Table::with(1, |config| config.sweep_every = Duration::from_secs(2));
-    table.put(1, "strong:k", "v");
-    table.request(1, Request { command: Command::Delete { context: None }, ..get("strong:k") });
-    table.advance(Duration::from_secs(90));
-    assert!(table.peek(1, "strong:k").is_empty());
-    let revision = table.get(1, "strong:k").1;
-    let mut config = table.crash(1);
-    config.sweep_every = Duration::ZERO;
-    table.boot(config).expect("it starts");
+fn the_floor_moves_with_the_slots() {
+    let mut table = swept(1);
+    let contexts = |table: &mut Table, node| ["k", "strong:k"].map(|key| table.get(node, key).1);
+    let before = contexts(&mut table, 1);
     for node in [2, 3] {
         table.add(node);
         table.advance(Duration::from_secs(6));
@@ -75,8 +87,20 @@ fn the_revision_of_a_swept_key_moves_with_its_slot() {
         assert_eq!(table.members(node), Some(vec![node]));
         let config = table.crash(node);
         table.boot(config).expect("it starts");
-        assert_eq!(table.get(node, "strong:k").1, revision);
+        assert_eq!(contexts(&mut table, node), before);
     }
+}
+
+#[test]
+fn the_revision_of_a_swept_key_outlasts_all_disks() {
+    let mut table = swept(2);
+    let revision = table.get(1, "strong:k").1;
+    for node in [2, 1] {
+        table.crash(node);
+        table.add(node);
+        table.advance(Duration::from_secs(15));
+    }
+    assert_eq!(table.get(1, "strong:k").1, revision);
 }
 
 #[test]

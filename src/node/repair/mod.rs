@@ -78,10 +78,16 @@ impl Repair {
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let ended = self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
-        if !replica.store.is_counting() {
+        if self.compares_trees(replica) {
             self.merkle.round(replica, ctx);
         }
         ended
+    }
+
+    /// Returns whether this node takes part in Merkle comparisons now. During a large copy, nearly all leaves differ,
+    /// and listing their keys would only keep clients waiting.
+    fn compares_trees(&self, replica: &Replica) -> bool {
+        !replica.store.is_counting() && !self.rebuild.is_copying()
     }
 
     /// Handles a peer's message that belongs to a Merkle comparison or to a refetch.
@@ -95,7 +101,7 @@ impl Repair {
         let Some(placement) = ctx.placement else { return };
         let (me, layout) = (ctx.me(), placement.id().number());
         let shared = |slot: Slot| placement.owns(from, slot) && placement.owns(me, slot);
-        if exchange.needs_trees() && replica.store.is_counting() {
+        if exchange.needs_trees() && !self.compares_trees(replica) {
             return;
         }
         let is_opening = matches!(exchange, Exchange::Groups { .. });

@@ -40,12 +40,13 @@ use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::repair::transfer::{Transfer, everything};
+use crate::node::replica::floor::Floor;
 use crate::node::replica::{Replica, promises};
 use crate::repair::exchange::TransferPage;
 use crate::repair::refetch::Part;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
-use crate::storage::Position;
+use crate::storage::{Position, WriteError};
 
 /// The transfer of missing data to this node.
 #[derive(Clone, Debug, Default, Hash)]
@@ -130,6 +131,7 @@ impl Rebuild {
         page.is_strained |= replica.store.engine.delay() > Duration::ZERO;
         let Some(entries) = job.transfer.take(from, page, ctx) else { return ctx.fact(Fact::ContentIgnored) };
         let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
+            && (job.why == Why::DiskLost || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| replica.merge(key, siblings, ctx).is_ok());
         if !is_stored {
             // The disk is full or damaged. The next round restarts the rebuild.
@@ -140,6 +142,11 @@ impl Rebuild {
         job.note_received(replica);
         self.pace = job.transfer.pace().unwrap_or(self.pace);
         self.ask(replica, ctx);
+    }
+
+    /// See [`Transfer::is_copying`].
+    pub fn is_copying(&self) -> bool {
+        self.task.as_ref().is_some_and(|job| job.transfer.is_copying())
     }
 
     /// Returns the progress of the transfer; `None` if no data is missing.
@@ -170,6 +177,20 @@ impl Rebuild {
     }
 }
 
+/// Lets a new member continue with the floor of its sources. Without a floor, its replies would not cover the writes to
+/// keys whose tombstones have been removed. Other members must not do so: the transfer proves nothing about the slots
+/// that they already had.
+fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
+    let is_new =
+        ctx.placement.is_some_and(|placement| placement.history().layouts()[0].member(ctx.me()).is_none());
+    if is_new && series > replica.store.floor.series() {
+        let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
+        floor.record(&mut replica.store.engine, ctx.disk)?;
+        replica.store.floor = floor;
+    }
+    Ok(())
+}
+
 impl RebuildTask {
     /// Returns whether only a new transfer can complete further slots. A source that could not send a slot may be able
     /// to send it now, and the node must ask it again even if another source stays down.
@@ -189,6 +210,9 @@ impl RebuildTask {
                 }
         };
         let slots: Vec<Slot> = part.slots().filter(is_new).collect();
+        if self.why == Why::SlotsGained {
+            replica.store.floor.extend(slots.iter().copied());
+        }
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }

@@ -137,7 +137,7 @@ impl Sweep {
             self.compare(least.delivered, placement, replica, ctx);
         }
         if least.compared > self.progress.known && ctx.identity.loss().is_none() {
-            self.raise_floor(least.compared, replica, ctx);
+            self.raise_floor(least.compared.max(replica.store.floor.series()), replica, ctx);
         }
         if least.known > self.removes {
             (self.removes, self.next) = (least.known, Some(Vec::new()));

@@ -37,8 +37,8 @@ use crate::ring::slots::SlotSet;
 const REST_MAX: u64 = 15;
 /// The share of the reported progress that the copy accounts for, in percent.
 const COPY_PERCENT: u64 = 95;
-/// The number of bytes from which the pace of a transfer says something about larger transfers.
-const PACE_FROM: u64 = 1 << 20;
+/// The number of bytes from which a transfer counts as large.
+const LARGE: u64 = 1 << 20;
 /// The time without a page after which the remaining time is unknown.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -138,6 +138,11 @@ impl Transfer {
         &self.comparison.refetch
     }
 
+    /// Returns whether the copy is bringing large amounts of data.
+    pub fn is_copying(&self) -> bool {
+        self.copy.is_some() && self.bytes >= LARGE
+    }
+
     /// Stops waiting for a source.
     pub fn give_up(&mut self, node: NodeId) {
         self.comparison.refetch.give_up(node);
@@ -211,6 +216,6 @@ impl Transfer {
     pub fn pace(&self) -> Option<u64> {
         (self.bytes * 1000)
             .checked_div(self.advanced.since(self.began).as_millis())
-            .filter(|_| self.bytes >= PACE_FROM)
+            .filter(|_| self.bytes >= LARGE)
     }
 }

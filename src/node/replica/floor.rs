@@ -30,8 +30,8 @@ impl Floor {
         note.and_then(|bytes| keyspace::decode_value(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Writes the floor to the log, and returns the position of this record. The floor must not take effect before the
-    /// log is durable up to this position.
+    /// Writes the floor to the log, and returns the position of this record. A sweep must not continue before the log
+    /// is durable up to this position.
     pub fn record(&self, engine: &mut Engine, disk: &mut dyn Disk) -> Result<Position, WriteError> {
         let mut value = Vec::new();
         keyspace::encode_value(self, &mut value);
@@ -57,6 +57,11 @@ impl Floor {
     /// Applies the floor to these `slots` only. Their data must be complete on this node.
     pub fn place(&mut self, slots: impl Iterator<Item = Slot>) {
         self.suspend();
+        self.extend(slots);
+    }
+
+    /// Applies the floor to further `slots`, whose data has become complete.
+    pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
         if self.series > 0 {
             slots.for_each(|slot| self.slots.insert(slot));
         }

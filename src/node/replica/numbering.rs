@@ -137,7 +137,8 @@ impl Numbering {
 
     /// Determines whether it is certain that this node's series has not been swept. A sweep needs all members, so it is
     /// enough to know the series of a majority of the members, or of one member that is itself certain of its series.
-    /// The first start on a new disk needs no confirmation, because no earlier copy of this disk exists.
+    /// A member needs no confirmation during its first start, because no earlier copy of its disk exists. A node that
+    /// is not a member yet does: it may have learned of the cluster from a member that runs on an old copy of its disk.
     ///
     /// A founder that has lost its disk may found a second cluster, which gives way to the first cluster as soon as
     /// nodes of the two clusters meet. For this reason, the only node of a new cluster waits for a while before it is
@@ -153,7 +154,7 @@ impl Numbering {
         let known = members.iter().filter(|member| is_known(member.node)).count();
         let newest = self.heard_from.iter().map(|&node| ctx.view.standing(node).sweep.numbered).max();
         let newest = newest.unwrap_or_default();
-        let is_first = ctx.identity.generation.count == 1;
+        let is_first = ctx.identity.generation.count == 1 && ctx.identity.is_known_to(placement.layout());
         let is_enough = is_first || newest > 0 || 2 * known > members.len();
         self.is_current = is_enough && newest <= self.series();
     }

@@ -71,8 +71,8 @@ pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, Store
     Ok(store.floor.series().max(note(keyspace::SWEPT_SERIES, store, disk)?))
 }
 
-/// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot adopt this series as its
-/// floor, because a floor also claims that the node has all older writes.
+/// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot always adopt this series
+/// as its floor, because a floor also claims that the node has all older writes.
 pub fn inherit_swept(series: u32, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     if series > store.floor.series() && series > swept_series(store, disk)? {
         store.write(keyspace::SWEPT_SERIES, &series, disk)?;

@@ -1,7 +1,7 @@
 //! [`Recorder`]: lists the events of a run, and marks those that concern a given key.
 
 use core::fmt;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -100,6 +100,8 @@ pub struct Recorder {
     unsynced: BTreeSet<usize>,
     /// The operations that concern the key, each with its node. Nodes are numbered as in [`Lane`].
     operations: BTreeSet<(u32, OpId)>,
+    /// For each fault that has had to wait for its moment, the event of its latest attempt.
+    attempts: BTreeMap<usize, u64>,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -181,6 +183,16 @@ impl Recorder {
         row
     }
 
+    /// Removes the row of a fault's previous attempt to strike. A stop can need a thousand attempts.
+    fn replace_attempt(&mut self, fault: usize, event: u64) {
+        if let Some(earlier) = self.attempts.insert(fault, event)
+            && let Some(place) =
+                self.rows.iter().rposition(|row| row.event == earlier && row.kind == Kind::Fault)
+        {
+            self.rows.remove(place);
+        }
+    }
+
     /// Returns the row for the next event, or `None` for events inside a node or a client.
     fn next(&mut self, world: &World) -> Option<Row> {
         let (at, event) = world.next_event()?;
@@ -223,7 +235,11 @@ impl Recorder {
                 };
                 let whom = if to.is_none() { format!(" {}", action.whom()) } else { String::new() };
                 let what = format!("{}{whom}{ends}", action.kind());
-                Some(Row { to, ..row(Kind::Fault, what) })
+                let row = Row { to, ..row(Kind::Fault, what) };
+                if matches!(event, Event::Strike { .. }) {
+                    self.replace_attempt(*index, row.event);
+                }
+                Some(row)
             }
             Event::Calm => Some(row(Kind::Fault, "clients stop, and all faults end".to_string())),
             _ => None,

@@ -302,6 +302,11 @@ impl Registers {
                 let replicas = round.poll.acks();
                 self.finish(key, replicas, replica, ctx);
             }
+            // Without a state that could be proposed instead, an earlier proposal may still be chosen.
+            None if !is_settled && base.ballot().is_none() => {
+                self.give_up_changes(key, base, ctx);
+                self.promised(key, base, replica, ctx);
+            }
             next => self.propose(key, base, next.unwrap_or_else(|| base.clone()), ctx),
         }
     }

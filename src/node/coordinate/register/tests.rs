@@ -294,3 +294,22 @@ fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     proposer.accept(op);
     assert_eq!(proposer.outcomes(), [Outcome::Rejected(Rejection::Changed)]);
 }
+
+/// The proposer still has a tombstone in hand that the replicas have swept.
+#[test]
+fn a_refused_proposal_for_a_swept_key_ends_without_proposing_an_empty_state() {
+    let mut proposer = Proposer::new();
+    proposer.begin(1, Command::Delete { context: None });
+    let (op, _) = proposer.promise(&Arc::default());
+    proposer.accept(op);
+    let Some(Outcome::Written { context, .. }) = proposer.outcomes().pop() else { panic!("not deleted") };
+    proposer.begin(2, Command::put(Bytes::from("new"), Some(context)));
+    let (op, state) = proposer.proposed();
+    let refused = RegisterAnswer::Refused(state.ballot().expect("a register").next());
+    (1..=2).for_each(|node| proposer.answer(op, node, refused.clone()));
+    let (op, _) = proposer.asked();
+    let swept = RegisterAnswer::Holds { state: Arc::default(), is_vote: true };
+    (1..=2).for_each(|node| proposer.answer(op, node, swept.clone()));
+    assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
+    assert_eq!(proposer.bench.sent(), []);
+}
