@@ -168,7 +168,8 @@ impl Mechanisms {
 
     /// Removes the data of slots that have moved to other nodes. Returns whether no such data is left.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
-        self.repair.surplus.round(surplus, &mut self.hints, &mut self.replica, ctx)
+        !self.coordinator.writes.needs_surplus(ctx)
+            && self.repair.surplus.round(surplus, &mut self.hints, &mut self.replica, ctx)
     }
 
     /// Prepares to join a cluster with different strong prefixes: ends all requests in progress, and drops the keys

@@ -91,6 +91,8 @@ pub struct Scenario {
     pub heal: HealPlan,
     pub network: NetworkPlan,
     pub disk: DiskPlan,
+    /// The CPU time of one step on every host; `None` if it is drawn for each host.
+    pub step: Option<Duration>,
     pub clocks: ClockPlan,
     /// One plan for each group of clients.
     pub clients: Vec<ClientPlan>,

@@ -139,7 +139,14 @@ impl World {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> World {
         let nodes = scenario.nodes.len();
         let host = |(number, config): (usize, &_)| {
-            Host::new(Clone::clone(config), scenario.disk, &scenario.clocks, seed, number as u64 + 1)
+            Host::new(
+                Clone::clone(config),
+                scenario.disk,
+                scenario.step,
+                &scenario.clocks,
+                seed,
+                number as u64 + 1,
+            )
         };
         let hosts = scenario.nodes.iter().enumerate().map(host).collect();
         let draw::Plan { faults, drawn } = draw::plan(&scenario, seed);

@@ -58,6 +58,7 @@ pub(super) struct File {
 pub(super) struct Cluster {
     pub nodes: Spanned<u16>,
     pub founders: Option<Spanned<u16>>,
+    pub step: Option<Spanned<As<Duration>>>,
     pub spares: Option<Spanned<u16>>,
     pub n: Option<Spanned<u8>>,
     #[schemars(extend("enum" = ["available", "quorum"]))]

@@ -62,6 +62,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },
         network: network(&file.network)?,
         disk: disk(&file.disk)?,
+        step: file.cluster.step.as_ref().map(step).transpose()?,
         clocks: clocks(&file.clocks)?,
         clients: super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,
         faults: {
@@ -203,6 +204,18 @@ fn shape(shape: &Option<Spanned<String>>) -> Checked<Shape> {
     let wrong = || format!("there is no shape {}", spanned.get_ref());
     let allowed = || Shape::ALL.map(Shape::name).join(", ");
     found.map_or_else(|| refuse(spanned.span(), wrong(), allowed()), Ok)
+}
+
+fn step(spanned: &Spanned<As<Duration>>) -> Checked<Duration> {
+    let step = value(spanned);
+    if step == Duration::ZERO || step > Duration::from_millis(100) {
+        return refuse(
+            spanned.span(),
+            format!("step = {step} is not possible"),
+            "more than 0s, at most 100ms",
+        );
+    }
+    Ok(step)
 }
 
 fn disk(disk: &file::Disk) -> Checked<DiskPlan> {

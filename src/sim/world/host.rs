@@ -134,7 +134,14 @@ impl Host {
         &self.config.zone
     }
 
-    pub fn new(config: Config, plan: DiskPlan, clocks: &ClockPlan, seed: u64, number: u64) -> Host {
+    pub fn new(
+        config: Config,
+        plan: DiskPlan,
+        cpu: Option<Duration>,
+        clocks: &ClockPlan,
+        seed: u64,
+        number: u64,
+    ) -> Host {
         let stream = |purpose| Stream::new(seed, purpose, number);
         Host {
             node: None,
@@ -156,7 +163,7 @@ impl Host {
             config,
             placement: None,
             plan,
-            cpu: stream("host.cpu").between(CPU_MIN, CPU_MAX),
+            cpu: cpu.unwrap_or_else(|| stream("host.cpu").between(CPU_MIN, CPU_MAX)),
             syncs: BTreeMap::new(),
             next_sync: 0,
             jobs: BTreeMap::new(),

@@ -499,6 +499,13 @@ impl Writes {
         }
     }
 
+    /// Returns whether a write may still need this node's copy of a key that has moved away, for its second round.
+    pub fn needs_surplus(&self, ctx: &Context) -> bool {
+        self.open
+            .values()
+            .any(|write| !write.replied && write.source == Source::Data && !ctx.is_replica(&write.key))
+    }
+
     /// Returns the first of the `among` oldest writes whose client has its reply, and the deadline of that write.
     pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
         self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
