@@ -138,17 +138,10 @@ impl World {
     /// Creates the world of a scenario at time zero. No node has started yet.
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> World {
         let nodes = scenario.nodes.len();
-        let host = |(number, config): (usize, &_)| {
-            Host::new(
-                Clone::clone(config),
-                scenario.disk,
-                scenario.step,
-                &scenario.clocks,
-                seed,
-                number as u64 + 1,
-            )
+        let host = |(number, config)| {
+            Host::new(config, scenario.disk, scenario.step, &scenario.clocks, seed, number)
         };
-        let hosts = scenario.nodes.iter().enumerate().map(host).collect();
+        let hosts = (1..).zip(scenario.nodes.iter().cloned()).map(host).collect();
         let draw::Plan { faults, drawn } = draw::plan(&scenario, seed);
         let network = Network::new(scenario.network, nodes, seed);
         let mut clients = Vec::new();
