@@ -286,6 +286,10 @@ impl Replica {
 
     /// Makes all appended data durable, and closes the engine.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+        if self.store.floor.series() > 0 && !self.store.engine.is_full() {
+            // The table with the earlier record may have been damaged, and no other replica can restore a floor.
+            let _optional = self.store.floor.record(&mut self.store.engine, disk);
+        }
         self.store.engine.close(disk).map_err(|poisoned| poisoned.why)
     }
 
