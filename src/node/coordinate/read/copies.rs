@@ -20,7 +20,7 @@ pub struct Copies {
     /// The first whole copy.
     first: Option<Arc<Siblings>>,
     /// The fingerprint of `first`, once another fingerprint has been compared with it. Replicas send small values
-    /// whole, so many reads never need it.
+    /// whole, so reads of such values never need it.
     fingerprint: Option<Option<u128>>,
     /// The replicas from which a whole copy was requested.
     asked: PerReplica<NodeId>,
