@@ -422,6 +422,7 @@ impl Served {
             node.founders = count as u16;
             let data = folder.0.join(format!("n{number}"));
             let config = NodeConfig {
+                members: 1,
                 node,
                 syncs: true,
                 data,

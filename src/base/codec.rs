@@ -112,6 +112,34 @@ macro_rules! encode_as {
 
 pub(crate) use encode_as;
 
+/// Implements the encoding of a type as a byte string, with the type's own `to_bytes` and `from_bytes` functions.
+macro_rules! encode_as_bytes {
+    ($type:ty) => {
+        impl bincode::Encode for $type {
+            fn encode<E: bincode::enc::Encoder>(
+                &self,
+                encoder: &mut E,
+            ) -> Result<(), bincode::error::EncodeError> {
+                <[u8] as bincode::Encode>::encode(&self.to_bytes(), encoder)
+            }
+        }
+
+        impl<Context> bincode::Decode<Context> for $type {
+            fn decode<D: bincode::de::Decoder<Context = Context>>(
+                decoder: &mut D,
+            ) -> Result<$type, bincode::error::DecodeError> {
+                $crate::base::codec::decode_bytes(decoder, |bytes| {
+                    <$type>::from_bytes(bytes).map_err(|_| bincode::error::DecodeError::Other("malformed"))
+                })
+            }
+        }
+
+        bincode::impl_borrow_decode!($type);
+    };
+}
+
+pub(crate) use encode_as_bytes;
+
 impl Encode for Bytes {
     fn encode<E: bincode::enc::Encoder>(&self, encoder: &mut E) -> Result<(), bincode::error::EncodeError> {
         let bytes: &[u8] = self;
@@ -122,7 +150,7 @@ impl Encode for Bytes {
 /// Decodes a byte string and passes it to `take` without an intermediate copy.
 ///
 /// This works because the input is always one contiguous buffer in memory.
-fn decode_bytes<D: bincode::de::Decoder, T>(
+pub fn decode_bytes<D: bincode::de::Decoder, T>(
     decoder: &mut D,
     take: impl FnOnce(&[u8]) -> Result<T, bincode::error::DecodeError>,
 ) -> Result<T, bincode::error::DecodeError> {

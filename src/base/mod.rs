@@ -11,4 +11,5 @@ pub mod limits;
 pub mod map;
 pub mod name;
 pub mod rng;
+pub mod site;
 pub mod time;

@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 
 use crate::base::chosen::chosen_limits;
 use crate::base::codec::{Decode, Encode};
-use crate::base::id::{Address, Generation, NodeId, Zone};
+use crate::base::id::{Address, Generation, NodeId};
 use crate::base::limits::CAPACITY_MAX;
+use crate::base::site::Site;
 use crate::member::keepers::TARGETS_MAX;
 use crate::member::load::Load;
 use crate::ring::layout::LayoutId;
@@ -40,7 +41,7 @@ pub struct Card {
     pub address: Address,
     /// The address for clients, if the node has one.
     pub clients: Option<Address>,
-    pub zone: Zone,
+    pub site: Site,
     pub capacity: u16,
 }
 
@@ -194,6 +195,6 @@ impl Card {
         (1..=CAPACITY_MAX).contains(&self.capacity)
             && self.address.0.is_valid()
             && self.clients.as_ref().is_none_or(|clients| clients.0.is_valid())
-            && self.zone.0.is_valid()
+            && self.site.is_valid()
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn card(node: u64, generation: u32) -> Card {
         birth: 0,
         address: Address(alloc::format!("n{node}").as_str().into()),
         clients: None,
-        zone: Zone("z".into()),
+        site: Zone("z".into()).into(),
         capacity: 1,
     }
 }

@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{Address, ClusterId, NodeId, Zone};
 use crate::base::limits::{CAPACITY_MAX, N_MAX, NAME_MAX, PREFIXES_MAX, VALUE_DEFAULT_MAX, VALUE_MAX};
+use crate::base::site::Site;
 use crate::base::time::Duration;
 use crate::member::gossip::{GossipLimits, Join};
 pub use crate::node::consistency::ConfigError;
@@ -29,15 +30,16 @@ pub struct Config {
     /// The address at which clients reach this node. The node does not use this address itself, but reports it to the
     /// other nodes.
     pub clients: Option<Address>,
-    /// The failure domain of this node. The replicas of a key are placed in distinct zones as far as possible.
-    pub zone: Zone,
+    /// The failure domains of this node. The replicas of a key are placed on distinct hosts and, as far as possible, in
+    /// distinct zones.
+    pub site: Site,
     /// The weight that determines this node's share of the data: 1 to [`CAPACITY_MAX`]. A node with twice the weight
     /// stores about twice as much data.
     pub capacity: u16,
     /// The addresses of the peers to contact first. A node founds the cluster if its own address comes first in this
     /// list.
     pub seeds: Vec<Address>,
-    /// The number of nodes, including the founder, that must be up before the founder creates the cluster.
+    /// The number of hosts, including the founder's, that must be up before the founder creates the cluster.
     pub founders: u16,
     /// When the node becomes a member. With [`Join::Manual`], it also proposes no automatic layout changes.
     pub join: Join,
@@ -85,7 +87,7 @@ impl Config {
         Config {
             cluster,
             node: None,
-            zone: Zone("default".into()),
+            site: Zone("default".into()).into(),
             capacity: 1,
             seeds: alloc::vec![address.clone()],
             address,
@@ -131,7 +133,8 @@ impl Config {
             return refuse("seeds", "there are no seeds".into(), "at least one address");
         }
         let names = self.seeds.iter().map(|seed| ("seeds", &seed.0));
-        let names = names.chain([("address", &self.address.0), ("zone", &self.zone.0)]);
+        let names = names.chain([("address", &self.address.0), ("zone", &self.site.zone.0)]);
+        let names = names.chain(self.site.host.iter().map(|host| ("host", host)));
         let mut names = names.chain(self.clients.iter().map(|clients| ("clients", &clients.0)));
         if let Some((field, _)) = names.find(|(_, name)| !name.is_valid()) {
             return refuse(field, format!("invalid name in {field}"), "names of 1 to 256 bytes");

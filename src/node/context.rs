@@ -169,7 +169,7 @@ impl Context<'_> {
     /// nodes use the zone in the layout as well.
     pub fn zone(&self) -> &Zone {
         let member = self.placement.and_then(|placement| placement.layout().member(self.me()));
-        member.map_or(&self.config.zone, |member| &member.zone)
+        member.map_or(&self.config.site.zone, |member| &member.site.zone)
     }
 
     /// Sends a message to a node, which may be this node itself.

@@ -189,6 +189,8 @@ facts! {
     ForwardExpired = "forward_expired",
     /// A write was not forwarded to the nearest replica, because that replica had stopped responding.
     SilentAvoided = "silent_avoided",
+    /// A write was not forwarded to the nearest replica, because that replica took much longer than usual to respond.
+    LaggingAvoided = "lagging_avoided",
     /// A replica could not coordinate a write because of the state of its disk, and forwarded the write to another
     /// replica.
     WritePassedOn = "write_passed_on",

@@ -48,11 +48,14 @@ pub struct Env<'a> {
     /// that placement to save time and memory. This does not affect the results.
     pub placement: Option<&'a Placement>,
     pub usage: Usage,
+    /// Whether another step follows at once. If so, the node postpones its next sync, which then covers the writes of
+    /// both steps. The driver must limit the number of such steps in a row.
+    pub is_followed: bool,
 }
 
 impl<'a> Env<'a> {
     pub fn new(now: Now, disk: &'a mut dyn Disk, out: &'a mut Outbox) -> Env<'a> {
-        Env { now, disk, out, placement: None, usage: Usage::default() }
+        Env { now, disk, out, placement: None, usage: Usage::default(), is_followed: false }
     }
 
     /// Returns the placement under the layouts of a valid history; `None` if those layouts cannot be in force at the

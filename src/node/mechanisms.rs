@@ -118,6 +118,7 @@ impl Mechanisms {
             Timer::Handoff => self.hand_off(ctx),
             Timer::Scrub => self.replica.store.engine.scrub(),
             Timer::Jobs => self.replica.store.engine.pause_jobs(false),
+            Timer::Reserve => self.replica.restore_reserve(ctx),
             Timer::Count => {
                 for range in self.repair.recount.count(&mut self.replica, ctx) {
                     self.hints.find(&range, &mut self.replica, ctx);

@@ -37,6 +37,7 @@ pub mod message;
 pub mod open;
 pub mod outbox;
 pub mod outlook;
+pub mod pace;
 pub mod repair;
 pub mod replica;
 pub mod request;

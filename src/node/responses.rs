@@ -18,13 +18,8 @@ use alloc::collections::BTreeMap;
 
 use crate::base::id::{Generation, NodeId};
 use crate::base::time::{Duration, Instant};
-use crate::node::latency::Latencies;
+use crate::node::pace::Pace;
 
-/// The time that a request waits for a node, as a multiple of the median response time. This time is at least
-/// [`PATIENCE_MIN`] and at most [`PATIENCE_MAX`].
-const MEDIANS: u64 = 8;
-const PATIENCE_MIN: Duration = Duration::from_millis(5);
-const PATIENCE_MAX: Duration = Duration::from_millis(100);
 /// The time limit of a write is doubled for a value of this many bytes, tripled for a value of twice this size, and so
 /// on, because a large value takes longer to send and to store. Sending it again too early would delay all other
 /// writes.
@@ -47,8 +42,8 @@ pub enum Absence {
 
 #[derive(Clone, Debug, Hash)]
 pub struct Responses {
-    reads: Latencies,
-    writes: Latencies,
+    pub reads: Pace,
+    pub writes: Pace,
     /// The time at which each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
@@ -70,18 +65,13 @@ struct Silence {
 impl Default for Responses {
     fn default() -> Responses {
         Responses {
-            reads: Latencies::default(),
-            writes: Latencies::default(),
+            reads: Pace::default(),
+            writes: Pace::default(),
             last: BTreeMap::new(),
             silent: BTreeMap::new(),
             credit: WRITES_PER_TOKEN * TOKENS_MAX,
         }
     }
-}
-
-fn patience(latencies: &Latencies) -> Duration {
-    let usual = latencies.median().map(|median| median.saturating_mul(MEDIANS));
-    usual.map_or(PATIENCE_MAX, |usual| usual.clamp(PATIENCE_MIN, PATIENCE_MAX))
 }
 
 impl Responses {
@@ -95,29 +85,29 @@ impl Responses {
         }
     }
 
-    /// Records how long a replica took to respond to a read.
-    pub fn note_read(&mut self, span: Duration) {
-        self.reads.note(span);
-    }
-
-    /// Records how long a replica took to respond to a write.
-    pub fn note_write(&mut self, span: Duration) {
-        self.writes.note(span);
-    }
-
     /// Returns how long a read waits before it passes over a node.
     pub fn read_patience(&self) -> Duration {
-        patience(&self.reads)
+        self.reads.patience()
     }
 
     /// Returns how long a write of `bytes` bytes waits before it passes over a node.
     pub fn write_patience(&self, bytes: usize) -> Duration {
-        patience(&self.writes).saturating_mul(1 + (bytes / LARGE) as u64)
+        self.writes.patience().saturating_mul(1 + (bytes / LARGE) as u64)
     }
 
     /// Returns how long a read waits for a whole copy before it requests a copy from another replica.
     pub fn copy_patience(&self) -> Duration {
         self.reads.p99().unwrap_or(COPY_PATIENCE)
+    }
+
+    /// Returns how far `node` lags behind with reads or writes; zero if it keeps up.
+    pub fn lag(&self, node: NodeId, now: Instant) -> Duration {
+        self.reads.lag(node, now).max(self.writes.lag(node, now))
+    }
+
+    /// Returns whether `node` is so far behind that it should not be the home of a register.
+    pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
+        self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
     }
 
     /// Returns whether the generation `life` of `node`, which was sent a request at `asked`, is silent or only late. If
@@ -192,6 +182,7 @@ impl Responses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::pace::{PATIENCE_MAX, PATIENCE_MIN};
 
     const NODE: NodeId = NodeId(7);
     const LIFE: Generation = Generation::nth(1);
@@ -237,11 +228,11 @@ mod tests {
     fn patience_follows_the_median_within_limits() {
         let mut responses = Responses::default();
         assert_eq!(responses.write_patience(100), PATIENCE_MAX, "there are no samples");
-        (0..100).for_each(|_| responses.note_write(Duration::from_millis(4)));
+        (0..100).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_millis(4)));
         assert!((32..=40).contains(&responses.write_patience(100).as_millis()));
-        (0..1_000).for_each(|_| responses.note_write(Duration::from_micros(50)));
+        (0..1_000).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_micros(50)));
         assert_eq!(responses.write_patience(100), PATIENCE_MIN);
-        (0..10_000).for_each(|_| responses.note_write(Duration::from_secs(1)));
+        (0..10_000).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_secs(1)));
         assert_eq!(responses.write_patience(100), PATIENCE_MAX);
         assert_eq!(responses.read_patience(), PATIENCE_MAX, "reads have their own samples");
         assert_eq!(responses.write_patience(1 << 20), PATIENCE_MAX.saturating_mul(9));

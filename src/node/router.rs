@@ -198,7 +198,9 @@ impl Node {
             self.act(env, |_, ctx| ctx.send(to, reply));
         }
         life::settle(durable, &mut self.shared, &mut self.at, env)?;
-        self.act(env, Mechanisms::request_work)?;
+        if !env.is_followed {
+            self.act(env, Mechanisms::request_work)?;
+        }
         self.at.replica.check()
     }
 

@@ -3,7 +3,8 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::base::id::{Address, Generation, NodeId, Slot, Zone};
+use crate::base::id::{Address, Generation, NodeId, Slot};
+use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Standing;
 use crate::member::load::Load;
@@ -44,7 +45,7 @@ pub struct MemberStatus {
     pub address: Address,
     /// The address for clients, if the node has one.
     pub clients: Option<Address>,
-    pub zone: Zone,
+    pub site: Site,
     pub state: Reachability,
     /// The number of slots that the node replicates; `None` if the node is not a member.
     pub slots: Option<u32>,
@@ -87,7 +88,7 @@ impl Look<'_> {
             node: card.node,
             address: card.address.clone(),
             clients: card.clients.clone(),
-            zone: card.zone.clone(),
+            site: card.site.clone(),
             state: match () {
                 () if !up => Reachability::Down,
                 () if !self.is_usable(card.node) => Reachability::Unreachable,

@@ -168,7 +168,7 @@ pub fn card(node: u64) -> Card {
         birth: node,
         address,
         clients: None,
-        zone,
+        site: zone.into(),
         capacity: 1,
     }
 }

@@ -22,6 +22,8 @@ pub enum Timer {
     Scrub,
     /// Retry flushes and compactions.
     Jobs,
+    /// Restore a piece of the reserve of a disk that was full.
+    Reserve,
     /// Compute more of the Merkle trees that are missing after a crash.
     Count,
     /// Request the next page of a transfer.
@@ -59,6 +61,7 @@ impl Timers {
             Timer::Scrub => config.scrub_every,
             Timer::Layout
             | Timer::Jobs
+            | Timer::Reserve
             | Timer::Count
             | Timer::Transfer
             | Timer::Op(_)

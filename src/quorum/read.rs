@@ -75,9 +75,10 @@ impl ReadTally {
         self.replicas.bit(node) != 0
     }
 
-    /// Returns whether `node` stands in for a replica.
-    pub fn stands_in(&self, node: NodeId) -> bool {
-        self.keepers.iter().any(|keeper| keeper.node == node && keeper.seat != 0)
+    /// Returns the replicas and their stand-ins.
+    pub fn seated(&self) -> impl Iterator<Item = NodeId> + Clone {
+        let standing = self.keepers.iter().filter(|keeper| keeper.seat != 0).map(|keeper| keeper.node);
+        self.replicas.nodes().iter().copied().chain(standing)
     }
 
     /// Returns whether `node` was asked for its hints.

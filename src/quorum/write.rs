@@ -128,6 +128,11 @@ impl WriteTally {
         self.stand_ins.iter().any(|asked| asked.node == node)
     }
 
+    /// Returns the replicas and the nodes that were sent hints.
+    pub fn seated(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.replicas.nodes().iter().copied().chain(self.stand_ins.iter().map(|asked| asked.node))
+    }
+
     /// Returns the replica that a node stands in for.
     pub fn target_of(&self, node: NodeId) -> Option<NodeId> {
         let asked = self.stand_ins.iter().find(|asked| asked.node == node)?;

@@ -8,6 +8,7 @@ mod access;
 pub mod environment;
 pub mod explain;
 mod field;
+mod members;
 mod tls;
 
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ use crate::file::{self, Problem};
 use crate::member::gossip::Join;
 use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
+use crate::real::host::folder;
 use crate::real::peers::trust::Trust;
 use crate::real::redis::server::{Settings, Transactions};
 use crate::real::redis::users::Users;
@@ -47,6 +49,8 @@ const VALUE_USUAL_MAX: u32 = 128 << 10;
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node: Config,
+    /// The number of nodes that the process runs. The other fields describe the first one.
+    pub members: u16,
     /// The data directory.
     pub data: PathBuf,
     /// Whether acknowledged writes survive a crash of the machine, and not only a crash of the node.
@@ -65,6 +69,19 @@ pub struct NodeConfig {
     pub entrance: Entrance,
     /// The settings of the client interface.
     pub redis: Settings,
+}
+
+impl NodeConfig {
+    /// Returns the configuration of each member of the process.
+    pub fn of_members(&self) -> impl Iterator<Item = NodeConfig> {
+        (0..self.members).map(|index| NodeConfig {
+            node: Config { address: members::later_address(&self.node.address, index), ..self.node.clone() },
+            data: folder::of_member(&self.data, index.into()),
+            peer: members::later_socket(self.peer, index),
+            http: self.http.map(|http| members::later_socket(http, index)),
+            ..self.clone()
+        })
+    }
 }
 
 /// Settings from the command line, which override the settings in the file.
@@ -89,6 +106,8 @@ struct File {
     advertise_client: Option<Field>,
     node: Option<Field>,
     zone: Option<Field>,
+    host: Option<Field>,
+    members: Option<Field>,
     capacity: Option<Field>,
     seeds: Option<Vec<Field>>,
     founders: Option<Field>,
@@ -106,6 +125,8 @@ struct File {
     replication: Replication,
     #[serde(default)]
     limits: Limits,
+    #[serde(default)]
+    storage: Storage,
     #[serde(default)]
     timing: Timing,
     #[serde(default)]
@@ -125,6 +146,13 @@ struct Limits {
     hints_bytes_max: Option<Field>,
     hint_age_max: Option<Field>,
     clients_max: Option<Field>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Storage {
+    memtable_bytes: Option<Field>,
+    cache_bytes: Option<Field>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -162,7 +190,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     if let Some(field) = &file.node {
         node.node = Some(identity(field)?);
     }
-    set(&mut node.zone, &file.zone, |field| Ok(Zone(name(field)?.into())))?;
+    set(&mut node.site.zone, &file.zone, |field| Ok(Zone(name(field)?.into())))?;
     set(&mut node.capacity, &file.capacity, |field| whole(field, 1..=1000))?;
     node.seeds = seeds(&file, overrides, &node.address)?;
     set(&mut node.founders, &file.founders, |field| whole(field, 1..=1000))?;
@@ -173,11 +201,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     })?;
     replication(&mut node, &file.replication)?;
     limits(&mut node, &file.limits)?;
-    // While one memtable is being flushed, clients must be able to write more than a few values.
-    node.storage.memtable_bytes = node.storage.memtable_bytes.max(32 * u64::from(node.value_max));
-    // If the disk is full when the node restarts, the reserved space must be enough to flush everything that the node
-    // had in memory.
-    node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
+    storage(&mut node, &file.storage)?;
     timing(&mut node, &file.timing)?;
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let mut redis = Settings { syncs, ..Settings::default() };
@@ -187,6 +211,8 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
         Some("refused") => Ok(Transactions::Refused),
         _ => refuse(field, "ordered or refused"),
     })?;
+    let http = file.http.as_ref().map(socket).transpose()?;
+    let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
 
     // The core checks that the settings are consistent with each other.
     node.validate().map_err(|error| Problem {
@@ -197,11 +223,12 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let is_insecure = file.insecure.as_ref().map(truth).transpose()?.unwrap_or(false);
     let config = NodeConfig {
         node,
+        members,
         data: data.unwrap_or_else(|| DATA.into()),
         syncs,
         client,
         peer,
-        http: file.http.as_ref().map(socket).transpose()?,
+        http,
         trust: trust(&file)?,
         users: access::users(&file.password, &file.users)?,
         entrance: tls::entrance(&file.tls, !is_insecure)?,
@@ -325,6 +352,19 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
     set(&mut node.limits.backlog_max, &file.backlog_max, |field| whole(field, 1..=1 << 20))?;
     set(&mut node.limits.hints_bytes_max, &file.hints_bytes_max, |field| whole(field, 0..=u32::MAX.into()))?;
     set(&mut node.hint_age_max, &file.hint_age_max, span)
+}
+
+fn storage(node: &mut Config, file: &Storage) -> Result<(), Problem> {
+    // While one memtable is being flushed, clients must be able to write more than a few values.
+    let least = (32 * node.value_max).max(1 << 20);
+    node.storage.memtable_bytes = node.storage.memtable_bytes.max(least.into());
+    set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
+        whole(field, least.into()..=256 << 20)
+    })?;
+    // If the disk is full when the node restarts, the reserved space must be enough to flush everything that the node
+    // had in memory.
+    node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
+    set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
 
 fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
@@ -475,6 +515,8 @@ mod tests {
             ("capacity = 'big'", "'big'", "a whole number from 1 to 1000"),
             ("capacity = 0", "0", "a whole number from 1 to 1000"),
             ("advertise = '1.2.3.4'", "'1.2.3.4'", "a host and a port, such as \"node1:7379\""),
+            ("members = 2\nnode = 'n1'", "2", "1 if `node` is set or `join` is \"spare\""),
+            ("members = 2\nhttp = '127.0.0.1:6378'", "2", "2 free ports from `peer` and from `http` on"),
             ("zone = 7", "7", "a string of 1 to 256 bytes"),
             ("join = 'no'", "'no'", "auto, manual or spare"),
             ("redis.transactions = true", "true", "ordered or refused"),

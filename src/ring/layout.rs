@@ -5,8 +5,9 @@ use core::fmt;
 use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
-use crate::base::id::{NodeId, Zone};
+use crate::base::id::NodeId;
 use crate::base::limits::{MEMBERS_MAX, N_MAX, NAME_MAX};
+use crate::base::site::Site;
 use crate::base::time::WallTime;
 use crate::ring::strong::StrongPrefixes;
 
@@ -17,7 +18,7 @@ pub const CAPACITY_SUM_MAX: u64 = 4 * MEMBERS_MAX as u64;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Member {
     pub node: NodeId,
-    pub zone: Zone,
+    pub site: Site,
     /// The node's share of the data, relative to the other members. The minimum is 1.
     pub capacity: u16,
     /// The birth number of the disk with which the node became a member. It is random, and identifies the disk.
@@ -30,8 +31,8 @@ pub struct Member {
 
 impl Member {
     /// Returns a member with a seat of its own.
-    pub fn new(node: NodeId, zone: Zone, capacity: u16, birth: u64) -> Member {
-        Member { node, zone, capacity, birth, seat: node }
+    pub fn new(node: NodeId, site: impl Into<Site>, capacity: u16, birth: u64) -> Member {
+        Member { node, site: site.into(), capacity, birth, seat: node }
     }
 }
 
@@ -79,8 +80,8 @@ pub struct Layout {
     pub founding: Founding,
     /// The version of the layout. The first layout of a cluster has version 1.
     pub version: u32,
-    /// The number of replicas per key, in `1..=N_MAX`. If there are fewer members than `n`, every member is a replica
-    /// of every key.
+    /// The number of replicas per key, in `1..=N_MAX`. If there are fewer hosts than `n`, every host has a replica of
+    /// every key.
     pub n: u8,
     /// The prefixes of strong keys. They are the same in all layouts of a cluster, because strong keys are stored
     /// differently from other keys.
@@ -106,7 +107,7 @@ pub enum LayoutError {
     NoCapacity(NodeId),
     /// The capacities add up to more than [`CAPACITY_SUM_MAX`].
     TooMuchCapacity(u64),
-    /// The zone name of the given member is longer than `NAME_MAX` bytes.
+    /// The zone or host name of the given member is longer than `NAME_MAX` bytes.
     LongZone(NodeId),
     /// There are too many prefixes of strong keys, or their list is not in normal form.
     Prefixes,
@@ -128,7 +129,7 @@ impl fmt::Display for LayoutError {
                 write!(f, "the sum of capacities is {sum}, which exceeds the limit of {CAPACITY_SUM_MAX}")
             }
             LayoutError::LongZone(node) => {
-                write!(f, "the zone name of {node} is longer than {NAME_MAX} bytes")
+                write!(f, "the zone or host name of {node} is longer than {NAME_MAX} bytes")
             }
             LayoutError::Prefixes => f.write_str("the list of strong prefixes is not valid"),
         }
@@ -187,7 +188,8 @@ impl Layout {
             if member.capacity == 0 {
                 return Err(LayoutError::NoCapacity(member.node));
             }
-            if member.zone.0.len() > NAME_MAX {
+            let Site { zone, host } = &member.site;
+            if host.iter().chain([&zone.0]).any(|name| name.len() > NAME_MAX) {
                 return Err(LayoutError::LongZone(member.node));
             }
         }
@@ -216,6 +218,16 @@ impl Layout {
         &self.members
     }
 
+    /// Returns the number of hosts on which the members run.
+    pub fn hosts(&self) -> usize {
+        Site::count_hosts(self.members.iter().map(|member| &member.site))
+    }
+
+    /// Returns the number of replicas that each key has: `n`, unless there are fewer hosts.
+    pub fn copies(&self) -> usize {
+        self.hosts().min(self.n.into())
+    }
+
     /// Returns the IDs of all members, sorted.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.members.iter().map(|member| member.node)
@@ -231,6 +243,7 @@ impl Layout {
 mod tests {
     use super::*;
     use crate::base::codec::{decode, encode};
+    use crate::base::id::Zone;
     use alloc::vec;
 
     fn member(node: u64, capacity: u16) -> Member {
@@ -260,7 +273,7 @@ mod tests {
         assert_eq!(new(3, vec![member(1, sum as u16)]), Err(LayoutError::TooMuchCapacity(sum)));
         let shared = vec![member(1, 1), Member { seat: NodeId(1), ..member(2, 1) }];
         assert_eq!(new(3, shared), Err(LayoutError::SharedSeat(NodeId(1))));
-        let long = Member { zone: Zone("z".repeat(NAME_MAX + 1).into()), ..member(1, 1) };
+        let long = Member { site: Zone("z".repeat(NAME_MAX + 1).into()).into(), ..member(1, 1) };
         assert_eq!(new(3, vec![long]), Err(LayoutError::LongZone(NodeId(1))));
     }
 

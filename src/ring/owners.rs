@@ -6,6 +6,9 @@
 //! NetworkTopologyStrategy). For this reason, if there are at least N zones, the loss of a zone costs each slot at most
 //! one replica. A node that joins takes over at most one replica per slot, and no other node gains a replica.
 //!
+//! Nodes on the same host are never replicas of the same slot. If there are fewer than N hosts, a slot has fewer than N
+//! replicas.
+//!
 //! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and 8 × N
 //! bytes per slot. For 1000 members, this is 2.4 MB, and the computation takes 60 ms in an unoptimised build. With
 //! three replicas per slot, the load of a node relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90
@@ -51,14 +54,14 @@ impl Owners {
         }
         ring.sort_unstable();
         let (zones, zone_count) = number_zones(layout.members());
-        let width = layout.members().len().min(usize::from(layout.n));
+        let (hosts, width) = (number_hosts(layout.members()), layout.copies());
         let mut replicas = Vec::with_capacity(usize::from(SLOTS) * width);
         // Slots between the same two tokens have the same replicas.
         let (mut chosen, mut chosen_from) = (Vec::new(), None);
         for slot in (0..SLOTS).map(Slot) {
             let from = first_after(&ring, slot);
             if chosen_from != Some(from) {
-                chosen = choose(walk(&ring, from), &zones, zone_count, width);
+                chosen = choose(walk(&ring, from), (&zones, &hosts), zone_count, width);
                 chosen_from = Some(from);
                 assert_eq!(chosen.len(), width, "every member has a token, so the walk finds enough members");
             }
@@ -71,7 +74,7 @@ impl Owners {
         &self.layout
     }
 
-    /// Returns the replicas of `slot`: N nodes, or all members if there are fewer than N. Nodes in distinct zones come
+    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. Nodes in distinct zones come
     /// first, in ring order, followed by nodes in zones that already have a replica.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
         assert!(slot.0 < SLOTS, "no such slot");
@@ -102,13 +105,30 @@ fn number_zones(members: &[Member]) -> (Vec<u32>, usize) {
     let mut zones = Vec::with_capacity(members.len());
     for member in members {
         let next = numbers.len() as u32;
-        zones.push(*numbers.entry(&member.zone).or_insert(next));
+        zones.push(*numbers.entry(&member.site.zone).or_insert(next));
     }
     (zones, numbers.len())
 }
 
-/// Returns the first `width` distinct members of `walk`. Members in zones without a chosen member take precedence.
-fn choose(walk: impl Iterator<Item = u32>, zones: &[u32], zone_count: usize, width: usize) -> Vec<u32> {
+/// Returns a host number for each member: the index of the first member on the same host.
+fn number_hosts(members: &[Member]) -> Vec<u32> {
+    let mut firsts = BTreeMap::new();
+    let number = |(index, member): (u32, &Member)| match member.site.host {
+        Some(_) => *firsts.entry(member.site.clone()).or_insert(index),
+        None => index,
+    };
+    (0..).zip(members).map(number).collect()
+}
+
+/// Returns the first `width` members of `walk` that are on distinct hosts. Members in zones without a chosen member
+/// take precedence.
+fn choose(
+    walk: impl Iterator<Item = u32>,
+    (zones, hosts): (&[u32], &[u32]),
+    zone_count: usize,
+    width: usize,
+) -> Vec<u32> {
+    let host_of = |member: u32| hosts[member as usize];
     let zone_of = |member: u32| zones[member as usize];
     let zones_wanted = width.min(zone_count);
     let mut chosen: Vec<u32> = Vec::with_capacity(width);
@@ -117,7 +137,7 @@ fn choose(walk: impl Iterator<Item = u32>, zones: &[u32], zone_count: usize, wid
         if chosen.len() == zones_wanted && chosen.len() + sharing.len() >= width {
             break;
         }
-        if chosen.contains(&member) || sharing.contains(&member) {
+        if chosen.iter().chain(&sharing).any(|&earlier| host_of(earlier) == host_of(member)) {
             continue;
         }
         if chosen.iter().all(|&earlier| zone_of(earlier) != zone_of(member)) {

@@ -117,7 +117,13 @@ impl Placement {
         self.0.history.layouts().iter().rev().find_map(|layout| layout.member(node))
     }
 
-    /// Returns the replicas of `slot`: N nodes, or all members if there are fewer than N. Nodes in distinct zones come
+    /// Returns whether two nodes are the same node, or run on the same host.
+    pub fn shares_host(&self, one: NodeId, other: NodeId) -> bool {
+        let sites = self.member(one).zip(self.member(other));
+        one == other || sites.is_some_and(|(one, other)| one.site.shares_host(&other.site))
+    }
+
+    /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. Nodes in distinct zones come
     /// first, in ring order, followed by nodes in zones that already have a replica. During a layout change, the
     /// replicas under older layouts follow.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
@@ -357,6 +363,23 @@ mod tests {
         (1..=count).map(|node| member(node, 0, 1)).collect()
     }
 
+    #[test]
+    fn members_on_one_host_share_its_slots_and_count_as_one_replica() {
+        for (hosts, copies) in [(1, 1), (2, 2), (4, 3)] {
+            let mut members = flat(2 * hosts);
+            members.iter_mut().for_each(|it| it.site.host = Some(format!("h{}", it.node.0 % hosts).into()));
+            let placement = Placement::of(&layout(3, members));
+            let mut used = BTreeSet::new();
+            for run in placement.runs() {
+                let replicas = placement.replicas(Slot(run.start));
+                let distinct: BTreeSet<u64> = replicas.iter().map(|node| node.0 % hosts).collect();
+                assert_eq!((replicas.len(), distinct.len()), (copies, copies));
+                used.extend(replicas.iter().copied());
+            }
+            assert_eq!(used.len() as u64, 2 * hosts);
+        }
+    }
+
     fn layout(n: u8, members: Vec<Member>) -> Layout {
         Layout::new(1, n, members).expect("valid")
     }
@@ -499,7 +522,7 @@ mod tests {
 
         #[test]
         fn replicas_are_distinct_nodes_in_as_many_zones_as_possible(members in some_members(1..12), n in 1u8..=5) {
-            let zone: BTreeMap<NodeId, Zone> = members.iter().map(|m| (m.node, m.zone.clone())).collect();
+            let zone: BTreeMap<NodeId, Zone> = members.iter().map(|m| (m.node, m.site.zone.clone())).collect();
             let zone_count = zone.values().collect::<BTreeSet<_>>().len();
             let width = zone.len().min(usize::from(n));
             let placement = Placement::of(&layout(n, members));

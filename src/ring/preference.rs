@@ -17,7 +17,7 @@ pub fn order(
     usable: impl Fn(NodeId) -> bool,
 ) -> PerReplica<NodeId> {
     let mut order: PerReplica<NodeId> = placement.replicas(slot).iter().copied().collect();
-    let is_near = |node| placement.member(node).is_some_and(|member| member.zone == *zone);
+    let is_near = |node| placement.member(node).is_some_and(|member| member.site.zone == *zone);
     // The sort is stable, so replicas of the same rank stay in ring order.
     order.sort_by_key(|&node| match () {
         () if node == me => 0,
@@ -29,9 +29,21 @@ pub fn order(
     order
 }
 
-/// Assigns a stand-in to each of the `unusable` replicas of `slot`: the next usable node clockwise that is neither a
-/// replica nor already a stand-in. Returns each stand-in with the replica that it stands in for. If there are too few
-/// usable nodes, some replicas get no stand-in.
+/// Returns the next usable node clockwise that can stand in for a replica of `slot`. Its host must have neither a
+/// replica of the slot nor one of the `taken` nodes, because two copies on one host would count twice.
+pub fn next_stand_in(
+    placement: &Placement,
+    slot: Slot,
+    usable: impl Fn(NodeId) -> bool,
+    taken: impl Iterator<Item = NodeId> + Clone,
+) -> Option<NodeId> {
+    let taken = taken.chain(placement.replicas(slot).iter().copied());
+    let is_free = |node| !taken.clone().any(|other| placement.shares_host(node, other));
+    placement.fallbacks(slot).find(|&node| usable(node) && is_free(node))
+}
+
+/// Assigns the [next stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in with
+/// the replica that it stands in for. If there are too few usable nodes, some replicas get no stand-in.
 pub fn stand_ins(
     placement: &Placement,
     slot: Slot,
@@ -39,8 +51,13 @@ pub fn stand_ins(
     unusable: &[NodeId],
 ) -> PerReplica<(NodeId, NodeId)> {
     assert!(unusable.iter().all(|&node| placement.owns(node, slot)), "only replicas need a stand-in");
-    let candidates = placement.fallbacks(slot).filter(|&node| usable(node));
-    candidates.zip(unusable.iter().copied()).collect()
+    let mut pairs = PerReplica::new();
+    for &replica in unusable {
+        let taken = pairs.iter().map(|&(node, _)| node);
+        let Some(node) = next_stand_in(placement, slot, &usable, taken) else { break };
+        pairs.push((node, replica));
+    }
+    pairs
 }
 
 #[cfg(test)]

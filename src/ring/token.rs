@@ -1,6 +1,6 @@
 //! Positions: the slot of a key, and the positions of slots and nodes on the ring of 2^64 tokens.
 
-use crc::{CRC_16_XMODEM, Crc};
+use crc::{CRC_16_XMODEM, Crc, Table};
 
 use crate::base::checksum::mix;
 use crate::base::id::{NodeId, Slot};
@@ -10,7 +10,8 @@ use crate::base::limits::SLOTS;
 /// The documentation of the `owners` module lists measurements.
 pub const TOKENS_PER_CAPACITY: u16 = 128;
 
-const CRC: Crc<u16> = Crc::<u16>::new(&CRC_16_XMODEM);
+/// With this table, one step covers 16 bytes.
+static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// A fixed seed. A different seed would move the data of every cluster.
 const NODE_TOKEN_SEED: u64 = 0x6b76_7369_6d2d_7231;

@@ -82,6 +82,8 @@ pub struct Scenario {
     pub name: ScenarioName,
     /// The configurations of the nodes n1, n2, and so on.
     pub nodes: Vec<Config>,
+    /// The number of nodes, counted from the first, that start at the beginning and form the cluster.
+    pub founders: usize,
     /// The length of the period in which clients send requests and faults occur.
     pub duration: Duration,
     /// The maximum time that the cluster may take to recover after the clients have stopped and all faults have ended.

@@ -152,9 +152,7 @@ impl World {
         }
         let mut queue = Queue::default();
         // Nodes that are neither founders nor spares start later, at the times that the scenario sets.
-        let starts = |node: usize| {
-            node < scenario.nodes[0].founders.into() || scenario.nodes[node].join == Join::Spare
-        };
+        let starts = |node: usize| node < scenario.founders || scenario.nodes[node].join == Join::Spare;
         for node in (0..nodes as u32).filter(|&node| starts(node as usize)) {
             let after = Stream::new(seed, "host.start", node.into()).between(Duration::ZERO, START_WITHIN);
             queue.schedule(Instant::ZERO + after, Event::Start { node });

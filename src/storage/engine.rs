@@ -229,6 +229,12 @@ impl Engine {
         !self.reserve.takes_writes()
     }
 
+    /// Restores a piece of the reserve, unless a job may need the space. Returns whether the reserve has grown.
+    pub fn restore_reserve(&mut self, disk: &mut dyn Disk) -> bool {
+        let is_due = matches!(self.status, EngineStatus::Open) && self.is_full() && !self.is_working();
+        is_due && (self.reserve.restore(disk) || !self.reserve.is_empty())
+    }
+
     /// Returns the rare events that occurred during reads since the last call to this function.
     pub fn take_events(&mut self) -> ReadEvents {
         core::mem::take(&mut self.cache.events)
@@ -266,11 +272,12 @@ impl Engine {
         take: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>, ReadError> {
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.memtable);
-        if let Some(found) = core::iter::once(&self.active).chain(frozen).find_map(|table| table.get(key)) {
+        let hash = filter::hash(key);
+        let mut memtables = core::iter::once(&self.active).chain(frozen);
+        if let Some(found) = memtables.find_map(|table| table.get(key, hash)) {
             return Ok(found.map(take));
         }
         let mut pages = Pages { disk, cache: Some(&mut self.cache), read: 0 };
-        let hash = filter::hash(key);
         for table in self.levels.candidates(key) {
             if let Some(block) = reader::find(table, key, hash, &mut pages)? {
                 return Ok(block.value().map(take));

@@ -8,12 +8,16 @@
 //! An insert shifts references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the
 //! array. For memtables of a few megabytes, the array fits into the CPU cache. A skip list would have no advantage: it
 //! allows several threads to write at the same time, but a memtable has a single owner.
+//!
+//! A search in the tree touches many cache lines, so lookups of single keys use a hash index instead.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use crate::base::map::Map;
 use crate::storage::record::{self, Record};
+use crate::storage::table::filter;
 
 /// The maximum number of references in a leaf.
 const LEAF: usize = 128;
@@ -26,6 +30,11 @@ struct RecordRef {
     /// The first 8 bytes of the key, big-endian, padded with zeros. If two prefixes differ, the keys are in the same
     /// order as the prefixes.
     prefix: u64,
+    place: RecordPlace,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct RecordPlace {
     chunk: u32,
     at: u32,
 }
@@ -38,6 +47,8 @@ pub struct Memtable {
     /// One bound for each leaf. Each bound except the first is a lower bound on the keys in its leaf, and an upper
     /// bound on the keys in the previous leaf.
     bounds: Vec<RecordRef>,
+    /// The newest record for each [hash](filter::hash) of a key.
+    newest: Map<u64, RecordPlace>,
 }
 
 fn prefix(key: &[u8]) -> u64 {
@@ -51,6 +62,7 @@ impl Memtable {
     /// Adds a record, or replaces the record with the same key.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         let slot = self.keep((key, value));
+        self.newest.insert(filter::hash(key), slot.place);
         let Some((leaf, found)) = self.find(key) else {
             self.leaves.push(alloc::vec![slot]);
             self.bounds.push(slot);
@@ -81,8 +93,13 @@ impl Memtable {
     }
 
     /// Returns the value of a key: `None` if the memtable does not contain the key, and `Some(None)` if the key was
-    /// deleted.
-    pub fn get(&self, key: &[u8]) -> Option<Option<&[u8]>> {
+    /// deleted. `hash` is the [hash](filter::hash) of the key.
+    pub fn get(&self, key: &[u8], hash: u64) -> Option<Option<&[u8]>> {
+        let (newest, value) = self.record_at(*self.newest.get(&hash)?);
+        if newest == key {
+            return Some(value);
+        }
+        // Another key has the same hash.
         let (leaf, found) = self.find(key)?;
         let (_, value) = self.record(self.leaves[leaf][found.ok()?]);
         Some(value)
@@ -104,11 +121,15 @@ impl Memtable {
         let bytes = &mut self.chunks[chunk];
         let at = bytes.len() as u32;
         record::push(bytes, record);
-        RecordRef { prefix: prefix(record.0), chunk: chunk as u32, at }
+        RecordRef { prefix: prefix(record.0), place: RecordPlace { chunk: chunk as u32, at } }
     }
 
     fn record(&self, slot: RecordRef) -> Record<'_> {
-        let mut bytes = &self.chunks[slot.chunk as usize][slot.at as usize..];
+        self.record_at(slot.place)
+    }
+
+    fn record_at(&self, place: RecordPlace) -> Record<'_> {
+        let mut bytes = &self.chunks[place.chunk as usize][place.at as usize..];
         record::take(&mut bytes).expect("each reference points to a record")
     }
 
@@ -193,7 +214,7 @@ mod tests {
         let owned = |(key, value): (&Vec<u8>, &Option<Vec<u8>>)| (key.clone(), value.clone());
         assert_eq!(walk(cursor.clone()), model.iter().map(owned).collect::<Vec<_>>());
         for target in targets {
-            let found = cursor.table.get(target).map(|value| value.map(<[u8]>::to_vec));
+            let found = cursor.table.get(target, filter::hash(target)).map(|value| value.map(<[u8]>::to_vec));
             assert_eq!(found.as_ref(), model.get(target));
             let mut cursor = cursor.clone();
             cursor.seek(target);
@@ -222,6 +243,15 @@ mod tests {
             }
             check(table, &model, &targets);
         }
+    }
+
+    #[test]
+    fn keys_with_the_same_hash_are_told_apart() {
+        let mut table = Memtable::default();
+        table.insert(b"first", Some(b"1"));
+        table.insert(b"second", Some(b"2"));
+        let hash = filter::hash(b"second");
+        assert_eq!((table.get(b"first", hash), table.get(b"third", hash)), (Some(Some(&b"1"[..])), None));
     }
 
     #[test]

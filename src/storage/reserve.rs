@@ -4,9 +4,10 @@
 //! that frees a log, or for the manifest edit that adds the flushed table. After a restart, there would be no room for
 //! recovery either, even though no data was damaged. So when the engine finds that the disk is full, it deletes the
 //! reserve and rejects new writes. Flushes and compactions in progress can use the freed space, and reads still work.
-//! From then on, the engine tries to restore a piece of the reserve each time it rejects a write. Once the reserve is
-//! complete, writes are accepted again. No restart is needed: a complete reserve proves that there is space. (RocksDB
-//! issues 919, 8217, 9762 and 11643 report stores that remained blocked even after space had become available.)
+//! From then on, the engine tries to restore a piece of the reserve each time it rejects a write, and the node tries
+//! every few seconds. Once the reserve is complete, writes are accepted again. No restart is needed: a complete reserve
+//! proves that there is space. (RocksDB issues 919, 8217, 9762 and 11643 report stores that remained blocked even after
+//! space had become available.)
 //!
 //! If a compaction needs more space than is available, it fails again each time the reserve has been restored. So the
 //! node waits before each retry, and doubles the waiting time after each failure ([`super::Engine::pause_jobs`]).
@@ -74,6 +75,10 @@ impl Reserve {
 
     pub fn takes_writes(&self) -> bool {
         self.state == State::Whole
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
     }
 
     pub fn takes_jobs(&self) -> bool {

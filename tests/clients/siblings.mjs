@@ -3,7 +3,7 @@
 import { Redis } from "ioredis";
 import { check, finish, host, port, run } from "./common.mjs";
 
-const nodes = [0, 1, 2, 3, 4].map((number) => new Redis(port + number, host));
+const nodes = [0, 1, 2].map((number) => new Redis(port + number, host));
 const [phone, laptop] = nodes;
 const cart = `cart:${run}`;
 
@@ -39,8 +39,8 @@ await check("a client reads its own writes through any node", async () => {
   let { context } = await read(phone);
   const seen = [];
   for (let number = 0; number < 50; number += 1) {
-    [context] = await nodes[number % 5].call("KV.PUT", cart, number, "CONTEXT", context, "W", "one");
-    seen.push(await nodes[(number + 1) % 5].call("KV.WITH", "CONTEXT", context, "R", "one", "DO", "GET", cart));
+    [context] = await nodes[number % 3].call("KV.PUT", cart, number, "CONTEXT", context, "W", "one");
+    seen.push(await nodes[(number + 1) % 3].call("KV.WITH", "CONTEXT", context, "R", "one", "DO", "GET", cart));
   }
   return seen;
 }, [...Array(50).keys()].map(String), 20000);

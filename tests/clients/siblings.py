@@ -4,7 +4,7 @@ client reads its own writes through other nodes.
 import redis
 from common import HOST, PORT, RUN, check, finish
 
-nodes = [redis.Redis(host=HOST, port=PORT + number, decode_responses=True) for number in range(5)]
+nodes = [redis.Redis(host=HOST, port=PORT + number, decode_responses=True) for number in range(3)]
 phone, laptop = nodes[:2]
 cart = f"cart:{RUN}"
 
@@ -43,7 +43,7 @@ def session():
     """
     context, seen = read(phone)[0], []
     for number in range(50):
-        node, other = nodes[number % 5], nodes[(number + 1) % 5]
+        node, other = nodes[number % 3], nodes[(number + 1) % 3]
         context = node.execute_command("KV.PUT", cart, number, "CONTEXT", context, "W", "one")[0]
         seen.append(other.execute_command("KV.WITH", "CONTEXT", context, "R", "one", "DO", "GET", cart))
     return seen

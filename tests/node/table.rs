@@ -164,7 +164,7 @@ impl Table {
     /// Like `with`, but assigns the nodes to `zones` zones in turn.
     pub fn zoned(nodes: u64, zones: u64, tweak: impl Fn(&mut Config)) -> Table {
         Table::with(nodes, |config| {
-            config.zone = zone(config.node.expect("nodes in tests have numbers").0, zones);
+            config.site.zone = zone(config.node.expect("nodes in tests have numbers").0, zones);
             tweak(config);
         })
     }

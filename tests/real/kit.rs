@@ -73,11 +73,20 @@ impl Node {
     }
 
     pub fn start(&mut self) {
+        self.start_with(|_| ());
+    }
+
+    /// Starts the node after `adjust` has changed its command.
+    pub fn start_with(&mut self, adjust: impl FnOnce(&mut Command)) {
         assert!(self.process.is_none(), "it is already running");
         let log = File::options().create(true).append(true).open(self.folder.join("log"));
         let mut command = kvnode(&["serve", "--config"]);
-        command.arg(self.folder.join("node.toml")).stderr(log.expect("a log"));
-        self.process = Some(command.spawn().expect("kvnode starts"));
+        adjust(command.arg(self.folder.join("node.toml")));
+        self.process = Some(command.stderr(log.expect("a log")).spawn().expect("kvnode starts"));
+    }
+
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
 
     pub fn kill(&mut self) {
@@ -132,8 +141,7 @@ impl Drop for Node {
             let _reaped = process.wait();
         }
         if thread::panicking() {
-            let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
-            eprintln!("--- log of {}\n{log}", self.folder.display());
+            eprintln!("--- log of {}\n{}", self.folder.display(), self.log());
         }
     }
 }

@@ -3,6 +3,7 @@
 //! - `cluster`: three nodes during writes, a kill, a restart and a clean stop, and the clusters of `kvnode dev`.
 //! - `locks`: a lock that clients take turns holding while nodes are killed, paused and replaced.
 //! - `members`: nodes that join, leave and return without their data while a client writes.
+//! - `many_cores`: processes that run several members.
 //! - `lost_disk`: a node that starts again with an empty directory.
 //! - `refusals`: failed starts, which must not change anything.
 //! - `knobs`: the consistency options of requests, connections and configuration files. These tests start no processes.
@@ -10,6 +11,8 @@
 //! - `redis`: Redis commands and their replies, listings of keys, and cluster clients.
 //! - `large`: values of the largest size that can be configured.
 //! - `garbage`: invalid input on both ports.
+//! - `crowds`: thousands of connections, and clients that do not read their replies.
+//! - `faulty_disk`: a disk that hangs, and a disk that is full.
 //! - `admin`: the HTTP port.
 //! - `backup`: backups of running nodes, and restoring one node or a whole cluster.
 //! - `bench`: the load that `kvnode bench` generates.
@@ -23,13 +26,16 @@ mod admin;
 mod backup;
 mod bench;
 mod cluster;
+mod crowds;
 mod deploy;
+mod faulty_disk;
 mod garbage;
 mod kit;
 mod knobs;
 mod large;
 mod locks;
 mod lost_disk;
+mod many_cores;
 mod members;
 mod peer_tls;
 mod redis;

@@ -190,3 +190,41 @@ fn clients_and_tools_need_the_password_if_one_is_set() {
     let (succeeded, text) = status(Some("open sesame"));
     assert!(succeeded && text.contains("16384"), "{text}");
 }
+
+#[test]
+fn a_user_with_prefixes_can_neither_use_nor_list_other_keys() {
+    let scratch = Scratch::new();
+    let ports = free_ports(2);
+    let more = "password = 'p'\nusers.shop = { password = 's', rights = 'write', prefixes = ['shop:', 'strong:shop:'] }";
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], more);
+    node.start();
+    let (mut admin, mut shop) = (node.connect(), node.connect());
+    admin.call(&["AUTH", "p"]);
+    admin.insist(&["MSET", "bank:a", "1", "strong:bank:a", "2", "shop:a", "3"]);
+    shop.call(&["AUTH", "shop", "s"]);
+    for line in [
+        "GET bank:a",
+        "MSET shop:b 1 bank:a 9",
+        "KV.WITH W all DO DEL bank:a",
+        "KV.PEEK bank:a",
+        "GETDEL bank:a",
+        "SUNIONSTORE shop:c bank:a",
+        "WATCH strong:bank:a",
+        "EVAL return 1 strong:bank:a",
+    ] {
+        let reply = shop.call(&line.split(' ').collect::<Vec<_>>());
+        assert!(
+            reply.bytes().starts_with(b"-NOPERM User shop has no permissions to access"),
+            "{line}: {reply:?}"
+        );
+    }
+    for words in [["SCRIPT", "FLUSH"], ["CLIENT", "LIST"]] {
+        assert!(shop.call(&words).bytes().starts_with(b"-NOPERM"), "{words:?}");
+    }
+    assert_eq!(shop.call(&["SET", "strong:shop:lock", "me", "NX", "GET"]), Value::Null);
+    assert_eq!(shop.call(&["KEYS", "*a"]), Value::Array(vec![Value::from("shop:a")]));
+    assert_eq!((shop.call(&["DBSIZE"]), shop.call(&["FLUSHDB"])), (Value::Integer(2), Value::from("OK")));
+    assert_eq!(admin.call(&["EXISTS", "bank:a", "strong:bank:a", "shop:a", "shop:b"]), Value::Integer(2));
+    let Value::Array(users) = admin.call(&["ACL", "LIST"]) else { panic!("expected an array") };
+    assert_eq!(users[1], Value::from("user shop on ~shop:* ~strong:shop:* &* +@read +@write"));
+}

@@ -97,7 +97,7 @@ impl Cluster {
             birth: identity.birth,
             address: config.address.clone(),
             clients: config.clients.clone(),
-            zone: config.zone.clone(),
+            site: config.site.clone(),
             capacity: config.capacity,
         };
         let (every, suspect_after) = (config.gossip_every, config.suspect_after);
@@ -300,13 +300,13 @@ impl Cluster {
         });
         let members = up.map(|(card, _)| {
             let &Card { node, capacity, birth, .. } = card;
-            Member::new(node, card.zone.clone(), capacity, birth)
+            Member::new(node, card.site.clone(), capacity, birth)
         });
         let members: Vec<Member> = members.collect();
-        if members.len() < usize::from(config.founders) {
+        let mut layout = Layout::new(1, config.n, members).ok()?;
+        if layout.hosts() < usize::from(config.founders) {
             return None;
         }
-        let mut layout = Layout::new(1, config.n, members).ok()?;
         layout.founding = Founding { at: env.now.wall, id: (rng.next() >> 32) as u32 };
         layout.strong = config.strong.clone();
         env.out.facts.push(Fact::ClusterFounded);
@@ -681,7 +681,7 @@ mod tests {
         let mut bench = Bench::new(1);
         let mut cluster = founder(&mut bench, 1);
         let members = |nodes: &[u64]| {
-            nodes.iter().map(|&node| Member::new(NodeId(node), card(node).zone, 1, node)).collect::<Vec<_>>()
+            nodes.iter().map(|&node| Member::new(NodeId(node), card(node).site, 1, node)).collect::<Vec<_>>()
         };
         let first = Layout::new(1, 3, members(&[1, 2, 4])).expect("a valid layout");
         let next = first.next(3, members(&[1, 2]), Vec::new()).expect("a valid layout");

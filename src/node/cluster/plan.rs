@@ -160,8 +160,19 @@ pub fn next(
     if members == current.members() && n == current.n && lost.is_empty() {
         return None;
     }
+    update_hosts(&mut members, known.iter().map(|(card, _)| *card));
     let lost = all_lost(lost, &members, placement);
     Some(current.next(n, members, lost))
+}
+
+/// Takes over the hosts that the members name in their cards. Every change includes this step, even with `join =
+/// "manual"`. Otherwise, a new member could share its host with a member that the layout describes as being alone.
+fn update_hosts<'a>(members: &mut [Member], cards: impl Iterator<Item = &'a Card>) {
+    for card in cards.filter(|card| card.site.host.is_some()) {
+        if let Ok(at) = members.binary_search_by_key(&card.node, |member| member.node) {
+            members[at].site = card.site.clone();
+        }
+    }
 }
 
 /// Adds the nodes whose data was given up earlier to `lost`. Nodes that are `members` again are left out.
@@ -229,7 +240,7 @@ fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
 }
 
 fn described(card: &Card) -> Member {
-    Member::new(card.node, card.zone.clone(), card.capacity, card.birth)
+    Member::new(card.node, card.site.clone(), card.capacity, card.birth)
 }
 
 #[cfg(test)]
@@ -239,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_member_that_is_down_leaves_only_if_the_other_replicas_have_its_acknowledged_writes() {
-        let member = |node| Member::new(NodeId(node), card(node).zone, 1, node);
+        let member = |node| Member::new(NodeId(node), card(node).site, 1, node);
         let members: Vec<Member> = (1..=3).map(member).collect();
         let placement = |n, lost: &[u64]| {
             let first = Layout::new(1, n, members.clone()).expect("a valid layout");

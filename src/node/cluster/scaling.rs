@@ -50,8 +50,11 @@ impl Scaling {
         let (members, wanted) = (placement.layout().members(), self.wanted(placement));
         let is_spare = |node| view.standing(node).join == Join::Spare;
         if wanted < members.len() {
-            let in_zone = |member: &Member| members.iter().filter(|other| other.zone == member.zone).count();
-            let spares = members.iter().filter(|member| is_spare(member.node));
+            let in_zone =
+                |member: &Member| members.iter().filter(|other| other.site.zone == member.site.zone).count();
+            // Members that share a host count as one replica, so the number of members alone does not protect N.
+            let has_room = placement.layout().hosts() > placement.layout().n.into();
+            let spares = members.iter().filter(|member| has_room && is_spare(member.node));
             let leaver =
                 spares.map(|member| (in_zone(member), member.node)).filter(|&(peers, _)| peers > 1).max();
             return leaver.map(|(_, node)| Orders::of(node, Order::Leave)).unwrap_or_default();
@@ -77,12 +80,12 @@ pub fn cluster_load(me: NodeId, placement: &Placement, view: &ClusterView) -> Cl
         ..ClusterLoad::default()
     };
     let mut zones = BTreeSet::new();
-    for Member { node, zone, .. } in layout.members() {
+    for Member { node, site, .. } in layout.members() {
         let Standing { load, transfer, .. } = view.standing(*node);
         total.busy += usize::from(load.busy);
         total.fill += usize::from(load.fill);
         total.is_disturbed |= transfer.is_some() || *node != me && !view.usable(*node);
-        zones.insert(zone);
+        zones.insert(&site.zone);
     }
     ClusterLoad { least: zones.len().max(layout.n.into()), ..total }
 }

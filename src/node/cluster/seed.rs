@@ -46,7 +46,7 @@ mod tests {
             birth: 1,
             address: Address(address.into()),
             clients: None,
-            zone: Zone("z".into()),
+            site: Zone("z".into()).into(),
             capacity: 1,
         }
     }

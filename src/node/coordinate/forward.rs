@@ -114,7 +114,8 @@ impl Forwards {
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
         ctx.note_absent(forward.to, forward.started);
-        if forward.own_life == ctx.identity.generation {
+        let is_queued = ctx.responses.writes.is_queued(forward.to, forward.started, ctx.now.mono);
+        if forward.own_life == ctx.identity.generation && !is_queued {
             ctx.fact(Fact::ForwardedAgain);
             forward.send(op, ctx);
         }
@@ -159,13 +160,19 @@ impl Forwards {
 }
 
 /// Returns the first replica, in order of preference, that is not in doubt. If all replicas are in doubt, returns the
-/// first replica that responds or, if no replica responds, the first usable replica.
+/// first replica that responds or, if no replica responds, the first usable replica. Replicas that lag come after those
+/// that keep up.
 fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejection> {
     let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
     // In this order, the replicas that have just gained the slot come last among the usable replicas, because they
     // would only forward the write again.
     let others = order.iter().copied().filter(|&node| node != ctx.me() && ctx.usable(node));
-    let usable: PerReplica<NodeId> = others.collect();
+    let mut usable: PerReplica<NodeId> = others.collect();
+    let first = usable.first().copied();
+    usable.sort_by_key(|&node| {
+        (route.placement.gains(node, route.slot), ctx.responses.lag(node, ctx.now.mono))
+    });
+    ctx.out.facts.extend((usable.first().copied() != first).then_some(Fact::LaggingAvoided));
     let none = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
     let &nearest = usable.first().ok_or(none)?;
     let responding = usable.iter().copied().find(|&node| ctx.responds(node)).unwrap_or(nearest);

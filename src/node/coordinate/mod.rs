@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::invariant::Broken;
-use crate::base::limits::{EDITS_MAX, KEY_MAX, siblings_bytes_max};
+use crate::base::limits::{EDITS_MAX, KEY_MAX, PerReplica, siblings_bytes_max};
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
@@ -135,7 +135,11 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let home = first_without_doubt(route.placement.replicas(route.slot), &request.key, ctx);
+        let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
+        if request.command.is_write() {
+            replicas.sort_by_key(|&node| ctx.responses.is_swamped(node, ctx.now.mono));
+        }
+        let home = first_without_doubt(&replicas, &request.key, ctx);
         let home = home.filter(|&home| home != ctx.me() && hops == 0 && request.command.is_write());
         let strict = Options::of(Word::Quorum);
         let consistency =

@@ -29,7 +29,7 @@ impl Route<'_> {
     pub fn replicas(&self) -> Replicas {
         let nodes = self.placement.replicas(self.slot).iter();
         let zoned =
-            nodes.map(|&node| (node, &self.placement.member(node).expect("a replica is a member").zone));
+            nodes.map(|&node| (node, &self.placement.member(node).expect("a replica is a member").site.zone));
         let replicas = Replicas::new(self.placement.layout().n, self.zone, zoned);
         match self.placement.sets(self.slot) {
             Some(sets) => replicas.in_sets(sets),

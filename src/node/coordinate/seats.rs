@@ -18,13 +18,21 @@ pub struct StandIns {
 }
 
 impl StandIns {
-    /// Makes sure that this node (`me`), which coordinates the write, is one of the stand-ins. If every absent replica
-    /// already has a stand-in, this node replaces the last stand-in.
-    pub fn include(&mut self, me: NodeId) {
-        if self.pairs.iter().all(|pair| pair.0 != me) {
-            let target = self.alone.pop().or_else(|| self.pairs.pop().map(|pair| pair.1));
-            self.pairs.extend(target.map(|target| (me, target)));
+    /// Makes this node (`me`), which coordinates the write, one of the stand-ins. If every absent replica already has a
+    /// stand-in, this node replaces the last stand-in. A host fills only one seat: if this node shares its host with a
+    /// stand-in, it replaces that stand-in, and if it shares its host with a replica, it can stand in only for that
+    /// replica.
+    pub fn include(&mut self, me: NodeId, placement: &Placement, slot: Slot) {
+        let is_near = |&node: &NodeId| placement.shares_host(me, node);
+        if let Some(pair) = self.pairs.iter_mut().find(|(node, target)| is_near(node) || is_near(target)) {
+            pair.0 = me;
+            return;
         }
+        let target = match placement.replicas(slot).iter().any(is_near) {
+            true => self.alone.iter().position(is_near).map(|at| self.alone.remove(at)),
+            false => self.alone.pop().or_else(|| self.pairs.pop().map(|pair| pair.1)),
+        };
+        self.pairs.extend(target.map(|target| (me, target)));
     }
 }
 
@@ -37,17 +45,6 @@ pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, 
     let mut alone = absent;
     alone.retain(|node| pairs.iter().all(|(_, target)| target != node));
     StandIns { pairs, alone }
-}
-
-/// Returns the next node clockwise on the ring that can stand in for a replica of `slot`. Skips the nodes for which
-/// `taken` returns true.
-pub fn next_stand_in(
-    placement: &Placement,
-    slot: Slot,
-    taken: impl Fn(NodeId) -> bool,
-    ctx: &Context,
-) -> Option<NodeId> {
-    placement.fallbacks(slot).find(|&node| !taken(node) && ctx.responds(node))
 }
 
 /// Returns the nodes that keep hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same order, so

@@ -24,6 +24,7 @@ use alloc::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::disk::{Disk, DiskError};
 use crate::node::context::Context;
@@ -35,9 +36,14 @@ use crate::node::replica::jobs::JobPace;
 use crate::node::replica::numbering::Numbering;
 use crate::node::replica::queue::{DurableQueue, Pending};
 use crate::node::replica::store::{Merged, Store, StoreError};
+use crate::node::timer::Timer;
 use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
+
+/// The time between two attempts to restore the reserve of a full disk, and the time between the pieces of one attempt.
+const SPACE_AGAIN: Duration = Duration::from_secs(3);
+const NEXT_PIECE: Duration = Duration::from_millis(1);
 
 /// The data of one node.
 #[derive(Clone, Debug, Hash)]
@@ -264,11 +270,23 @@ impl Replica {
         assert!(engine.appended() >= engine.durable(), "only appended data can be durable");
     }
 
+    /// Checks whether a full disk has space again. Without these attempts, a node would stay full until it had rejected
+    /// one write for each piece of its reserve.
+    pub fn restore_reserve(&mut self, ctx: &mut Context) {
+        let pause = if self.store.engine.restore_reserve(ctx.disk) { NEXT_PIECE } else { SPACE_AGAIN };
+        if self.store.engine.is_full() {
+            ctx.timers.set(ctx.now.mono + pause, Timer::Reserve);
+        }
+    }
+
     /// Reports the rare events that have occurred in the engine since the last step.
     pub fn note_events(&mut self, ctx: &mut Context) {
         let ReadEvents { evicted, retried, filter_lost } = self.store.engine.take_events();
         let is_full = self.store.engine.is_full();
         let was_full = core::mem::replace(&mut self.was_full, is_full);
+        if is_full && !was_full {
+            ctx.timers.replace(ctx.now.mono + SPACE_AGAIN, Timer::Reserve);
+        }
         let events = [
             (evicted, Fact::CacheEvicted),
             (retried, Fact::ReadRetried),

@@ -1,7 +1,7 @@
 //! The sibling sets in this node's storage engine, and the Merkle forest that summarises them.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
@@ -10,6 +10,7 @@ use crate::base::codec::Encode;
 use crate::base::id::Slot;
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::SLOTS;
+use crate::base::map::Map;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::disk::Disk;
@@ -43,7 +44,7 @@ pub struct Store {
     pub(in crate::node) awaits_recount: bool,
     pub(in crate::node) floor: Floor,
     /// The keys whose newest state is not durable yet, each with the log position of that state.
-    unsynced: BTreeMap<Bytes, Position>,
+    unsynced: Map<Bytes, Position>,
     /// The keys of `unsynced` in log order, each with its position. A key that was written several times has several
     /// entries.
     syncing: VecDeque<(Position, Bytes)>,
@@ -175,7 +176,7 @@ impl Store {
     fn over(mut engine: Engine, disk: &mut dyn Disk) -> Store {
         engine.look_again(disk);
         let floor = Floor::load(&mut engine, disk);
-        let (forest, unsynced, syncing) = (Forest::default(), BTreeMap::new(), VecDeque::new());
+        let (forest, unsynced, syncing) = (Forest::default(), Map::default(), VecDeque::new());
         Store {
             engine,
             forest,
@@ -259,7 +260,7 @@ impl Store {
 
     /// Returns whether the newest state of a key would survive a crash.
     pub fn is_durable(&self, key: &[u8]) -> bool {
-        !self.unsynced.contains_key(key)
+        !self.unsynced.contains(key)
     }
 
     /// Records that the log is durable up to `durable`.

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::file::Problem;
-use crate::real::config::field::{Field, refuse};
+use crate::real::config::field::{self, Field, refuse};
 use crate::real::hex;
 use crate::real::peers::secret::{Secret, Secrets};
 use crate::real::redis::users::{DEFAULT, Right, User, Users, hash};
@@ -46,6 +46,7 @@ fn secret(name: &str, field: &Field) -> Result<Secret, Problem> {
 pub struct Entry {
     password: Field,
     rights: Field,
+    prefixes: Option<Spanned<Vec<Field>>>,
 }
 
 /// Reads the users. `password` belongs to the `default` user, which may send any command.
@@ -55,6 +56,7 @@ pub fn users(password: &Option<Field>, entries: &BTreeMap<Spanned<String>, Entry
         users.push(User {
             name: DEFAULT.to_owned(),
             right: Right::Admin,
+            prefixes: Vec::new(),
             hash: password_hash("password", field)?,
         });
     }
@@ -78,9 +80,25 @@ pub fn users(password: &Option<Field>, entries: &BTreeMap<Spanned<String>, Entry
             _ => return refuse(&entry.rights, "read, write (includes read) or admin (includes everything)"),
         };
         let hash = password_hash(&format!("users.{text}.password"), &entry.password)?;
-        users.push(User { name: text.clone(), right, hash });
+        users.push(User { name: text.clone(), right, prefixes: prefixes(entry, right)?, hash });
     }
     Ok(users.into())
+}
+
+fn prefixes(entry: &Entry, right: Right) -> Result<Vec<String>, Problem> {
+    let Some(list) = &entry.prefixes else { return Ok(Vec::new()) };
+    if right == Right::Admin {
+        let message = "prefixes cannot restrict an admin, who can back up all keys";
+        return Err(Problem::at(list.span(), message, "the rights read or write, or no `prefixes`"));
+    }
+    if list.get_ref().is_empty() {
+        return Err(Problem::at(
+            list.span(),
+            "the list is empty",
+            "at least one prefix, or no `prefixes` for all keys",
+        ));
+    }
+    list.get_ref().iter().map(field::name).collect()
 }
 
 /// Returns the hash of the password in `field`. The field can also contain the hash itself, after `sha256:`.

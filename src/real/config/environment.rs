@@ -17,10 +17,11 @@ const PREFIX: &str = "KVNODE_";
 const OTHERS: [&str; 2] = ["KVNODE_LOG", "KVNODE_USER"];
 
 /// Settings whose values are always strings, even if they look like numbers.
-const TEXTS: [&str; 10] = [
+const TEXTS: [&str; 11] = [
     "cluster",
     "data",
     "zone",
+    "host",
     "tls.certificate",
     "tls.key",
     "tls.clients_ca",
@@ -31,7 +32,7 @@ const TEXTS: [&str; 10] = [
 ];
 /// Settings whose values must not be quoted in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
-const OTHER_SETTINGS: [&str; 38] = [
+const OTHER_SETTINGS: [&str; 41] = [
     "sync",
     "client",
     "peer",
@@ -39,6 +40,7 @@ const OTHER_SETTINGS: [&str; 38] = [
     "advertise",
     "advertise_client",
     "node",
+    "members",
     "capacity",
     "seeds",
     "join",
@@ -61,6 +63,8 @@ const OTHER_SETTINGS: [&str; 38] = [
     "limits.hints_bytes_max",
     "limits.hint_age_max",
     "limits.clients_max",
+    "storage.memtable_bytes",
+    "storage.cache_bytes",
     "timing.gossip_every",
     "timing.suspect_after",
     "timing.exchange_every",
@@ -178,7 +182,7 @@ mod tests {
         let config = read(&text, &Overrides::default()).expect("the configuration is valid");
         assert_eq!((config.node.value_max, config.node.seeds.len()), (77, 2));
         assert_eq!(config.node.strong.to_string(), "strong:, cfg: or lock:");
-        assert_eq!(config.node.zone.to_string(), "3");
+        assert_eq!(config.node.site.zone.to_string(), "3");
     }
 
     #[test]

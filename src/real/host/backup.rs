@@ -14,7 +14,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
 use crate::base::limits::DECODE_LIMIT;
-use crate::disk::{Disk, DiskError, FileKind, read_all};
+use crate::disk::{Disk, DiskError, FileKind, FileName, read_all};
 use crate::real::host::disk::RealDisk;
 use crate::real::host::inbox::Answer;
 
@@ -28,7 +28,15 @@ pub struct Moment {
     pub small: Vec<(String, String)>,
 }
 
-/// Returns the reply to `KV.BACKUP`.
+impl Moment {
+    /// Returns the content of the file that contains the layouts in force.
+    pub fn layouts(&self) -> Option<&str> {
+        let is_layout = |name: &str| FileName::parse(name).is_some_and(|file| file.kind == FileKind::Layout);
+        self.small.iter().find(|(name, _)| is_layout(name)).map(|(_, content)| content.as_str())
+    }
+}
+
+/// Returns the line of this member in the reply to `KV.BACKUP`.
 pub fn describe(disk: &mut RealDisk) -> Answer {
     let text = moment(disk).map_err(|error| error.to_string()).and_then(|moment| {
         // This fails if the path is not valid UTF-8.

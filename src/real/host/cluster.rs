@@ -58,7 +58,8 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "node": member.node.to_string(),
                 "address": member.address.to_string(),
                 "clients": member.clients.as_ref().map(ToString::to_string),
-                "zone": member.zone.to_string(),
+                "zone": member.site.zone.to_string(),
+                "host": member.site.host.as_ref().map(ToString::to_string),
                 "state": member.state.name(),
                 "slots": member.slots,
                 "moving": member.is_fetching,
@@ -78,7 +79,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "node": status.node.to_string(),
         "layout": status.layout,
         "replicas": placement.map(|placement| placement.layout().n),
-        "replicas_now": placement.map(copies_of),
+        "replicas_now": placement.map(|placement| placement.layout().copies()),
         "strong": placement.map(|placement| placement.layout().strong.all().collect::<Vec<_>>()),
         "strong_ignored": placement.is_some_and(|placement| placement.layout().strong != look.config().strong),
         "changing": placement.is_some_and(|placement| placement.history().is_changing()),
@@ -118,8 +119,8 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     let pace = status.members.iter().map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
     json!({
         "layout": after.layout().version,
-        "replicas_before": copies_of(before),
-        "replicas": copies_of(after),
+        "replicas_before": before.layout().copies(),
+        "replicas": after.layout().copies(),
         "moved": moved,
         "bytes": bytes(moved),
         "seconds": pace.map(|pace| bytes(most).div_ceil(pace)),
@@ -128,9 +129,4 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),
         "nodes": moves,
     })
-}
-
-/// Returns the number of replicas of each key under the newest layout.
-fn copies_of(placement: &Placement) -> usize {
-    placement.layout().members().len().min(placement.layout().n.into())
 }

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
+use std::format;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,21 @@ use crate::real::host::disk::{LOCK, RealDisk};
 /// The names that a data directory may contain in addition to the node's own files: the lock file, and `lost+found`. (A
 /// data directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
 const ALSO_OURS: [&str; 2] = [LOCK, "lost+found"];
+
+/// The start of the name of the subdirectory that belongs to a further member of the process.
+const MEMBER: &str = "member-";
+
+/// Returns the directory of a member of the process. The member with index 0 uses the data directory itself, so that
+/// the number of members can grow.
+pub fn of_member(data: &Path, index: usize) -> PathBuf {
+    if index == 0 { data.to_path_buf() } else { data.join(format!("{MEMBER}{}", index + 1)) }
+}
+
+/// Returns the data directory, followed by the directories of further members that exist in it.
+pub fn of_members(data: &Path) -> Vec<PathBuf> {
+    let others = (1..).map(|index| of_member(data, index)).take_while(|path| path.is_dir());
+    [data.to_path_buf()].into_iter().chain(others).collect()
+}
 
 /// The reason why a directory cannot be used as a data directory. The directory is left unchanged.
 #[derive(Debug)]
@@ -59,7 +75,9 @@ pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
     create(path).map_err(failed)?;
     for entry in fs::read_dir(path).map_err(failed)? {
         let name = entry.map_err(failed)?.file_name();
-        let ours = |name: &str| ALSO_OURS.contains(&name) || FileName::parse(name).is_some();
+        let ours = |name: &str| {
+            ALSO_OURS.contains(&name) || name.starts_with(MEMBER) || FileName::parse(name).is_some()
+        };
         if !name.to_str().is_some_and(ours) {
             return Err(FolderError::Foreign { path: path.to_path_buf(), name });
         }

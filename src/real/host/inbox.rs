@@ -6,14 +6,15 @@
 
 use std::boxed::Box;
 use std::string::String;
-use std::sync::atomic::{AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use crate::base::bytes::Bytes;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
+use crate::base::limits::SLOTS;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::Edit;
 use crate::disk::DiskError;
@@ -182,6 +183,17 @@ struct Load {
     replicas: AtomicU8,
     /// The prefixes of strong keys.
     strong: RwLock<Arc<StrongPrefixes>>,
+    kept: Kept,
+}
+
+/// For each slot, whether the node is one of its replicas in the newest layout.
+#[derive(Debug)]
+struct Kept(Box<[AtomicBool]>);
+
+impl Default for Kept {
+    fn default() -> Kept {
+        Kept((0..SLOTS).map(|_| AtomicBool::default()).collect())
+    }
 }
 
 /// The sending side of the queue. Sending never blocks.
@@ -266,6 +278,11 @@ impl Inbox {
         self.load.replicas.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the node is a replica of `slot` in the newest layout.
+    pub fn keeps(&self, slot: Slot) -> bool {
+        self.load.kept.0[usize::from(slot.0)].load(Ordering::Relaxed)
+    }
+
     /// Returns the prefixes of strong keys.
     pub fn strong(&self) -> Arc<StrongPrefixes> {
         self.load.strong.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -308,6 +325,13 @@ impl Outlet {
     /// Sets the number of replicas that [`Inbox::replicas`] returns.
     pub fn set_replicas(&self, replicas: u8) {
         self.load.replicas.store(replicas, Ordering::Relaxed);
+    }
+
+    /// Sets the slots for which [`Inbox::keeps`] returns true.
+    pub fn set_kept(&self, keeps: impl Fn(Slot) -> bool) {
+        (0..)
+            .zip(&self.load.kept.0)
+            .for_each(|(slot, kept)| kept.store(keeps(Slot(slot)), Ordering::Relaxed));
     }
 
     /// Sets the prefixes that [`Inbox::strong`] returns.

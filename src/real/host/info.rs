@@ -143,7 +143,7 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     for (number, member) in status.members.iter().enumerate() {
         let (state, slots) = (member.state.name(), member.slots.unwrap_or(0));
         let _infallible = write!(out, "member{number}:id={},address={}", member.node, member.address);
-        let _infallible = write!(out, ",zone={},state={state},slots={slots}\r\n", member.zone);
+        let _infallible = write!(out, ",zone={},state={state},slots={slots}\r\n", member.site.zone);
     }
     section(&mut out, "Stats");
     line(&mut out, "keyspace_hits", counters.hits);
@@ -193,7 +193,7 @@ mod tests {
             node: NodeId(id),
             address: Address("a:1".into()),
             clients: None,
-            zone: Zone("z".into()),
+            site: Zone("z".into()).into(),
             state,
             slots: Some(7),
             is_fetching: false,

@@ -8,7 +8,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::ClientTag;
@@ -25,6 +25,7 @@ use crate::real::host::cluster;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::inbox::{Answer, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
+use crate::real::host::journal;
 use crate::real::host::report::Report;
 use crate::real::host::topology::Topology;
 use crate::real::host::usage::Gauges;
@@ -92,7 +93,7 @@ impl Owner {
     /// Runs the node until it ends, and returns the reason why it ended.
     pub async fn run(mut self) -> Ended {
         self.outlet.set_strong(self.node.look().config().strong.clone());
-        self.compare_settings();
+        self.follow_layout();
         // Opening the node has already produced effects, which must be carried out first.
         let mut ended = self.drain();
         while ended.is_none() {
@@ -111,15 +112,8 @@ impl Owner {
     async fn turn(&mut self) -> Option<Ended> {
         let deadline = self.node.next_wake();
         let wait = deadline.map(|deadline| self.clock.until(deadline));
-        let mut next = if wait == Some(Duration::ZERO) {
-            let ended = self.step(Input::Wake);
-            if ended.is_some() {
-                return ended;
-            }
-            self.outlet.take()
-        } else {
-            self.outlet.next(wait).await
-        };
+        let mut next =
+            if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
         let mut left = BATCH;
         while let Some(event) = next {
             let ended = self.handle(event);
@@ -127,14 +121,15 @@ impl Owner {
                 return ended;
             }
             left -= 1;
-            if left == 0 {
-                self.links.flush();
-                tokio::task::yield_now().await;
-                break;
-            }
-            next = self.outlet.take();
+            next = if left > 0 { self.outlet.take() } else { None };
         }
-        None
+        // The last step fires the timers that are due, and starts one sync for all writes of the batch.
+        let ended = self.step_at(self.clock.now(), Input::Wake, false);
+        if left == 0 && ended.is_none() {
+            self.links.flush();
+            tokio::task::yield_now().await;
+        }
+        ended
     }
 
     /// Remembers where to send the response to a request, and passes the request to the node with a new tag.
@@ -142,7 +137,7 @@ impl Owner {
         let (tag, now) = (ClientTag(self.next_tag), self.clock.now());
         self.next_tag += 1;
         self.waiting.insert(tag, (ticket, now.mono));
-        self.step_at(now, input(tag))
+        self.step_at(now, input(tag), true)
     }
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
@@ -211,11 +206,11 @@ impl Owner {
     }
 
     fn step(&mut self, input: Input) -> Option<Ended> {
-        self.step_at(self.clock.now(), input)
+        self.step_at(self.clock.now(), input, true)
     }
 
-    fn step_at(&mut self, now: Now, input: Input) -> Option<Ended> {
-        let mut env = Env::new(now, &mut self.disk, &mut self.out);
+    fn step_at(&mut self, now: Now, input: Input, is_followed: bool) -> Option<Ended> {
+        let mut env = Env { is_followed, ..Env::new(now, &mut self.disk, &mut self.out) };
         env.usage = self.gauges.read();
         self.node.step(input, &mut env);
         self.drain()
@@ -247,38 +242,11 @@ impl Owner {
                 false => self.counters.frames_dropped += 1,
             }
         }
-        let dropped = self.out.facts.iter().filter(|&&fact| fact == Fact::MisfitDropped).count();
-        if dropped > 0 {
-            warn!(
-                dropped,
-                "this node drops keys that are strong in only one of the two clusters, because they cannot be merged"
-            );
-        }
-        let (mut adopted, yielded) = (false, self.out.facts.contains(&Fact::ClusterYielded));
-        for fact in self.out.facts.drain(..) {
-            self.counters.fact(fact);
-            adopted |= fact == Fact::LayoutAdopted;
-            let generation = sender.generation.count;
-            match fact {
-                Fact::ClusterYielded => info!(
-                    "this node's cluster gives way to another cluster: joining that cluster, and handing over the data"
-                ),
-                Fact::LayoutForced => {
-                    warn!("an operator has forced a new layout without a majority of the members");
-                }
-                Fact::SpareJoined => info!("this spare has become a member"),
-                Fact::SpareReleased => {
-                    info!("this node is a spare again, and deletes its data once it has moved");
-                }
-                Fact::GenerationRaised if !yielded => info!(
-                    generation,
-                    "the data directory is new or outdated: rebuilding this node's data from its peers"
-                ),
-                _ => {}
-            }
-        }
+        journal::log(&self.out.facts, sender.generation.count);
+        let adopted = self.out.facts.contains(&Fact::LayoutAdopted);
+        self.out.facts.drain(..).for_each(|fact| self.counters.fact(fact));
         if adopted {
-            self.compare_settings();
+            self.follow_layout();
         }
         // Errors are ignored here. They mean that the sync thread or all job threads have panicked, and the alarm of
         // such a thread is already in the inbox.
@@ -290,6 +258,13 @@ impl Owner {
             let _died = self.jobs.send(job);
         }
         None
+    }
+
+    /// Tells client connections what they need to know about a new layout.
+    fn follow_layout(&mut self) {
+        let (me, placement) = (self.node.sender().node, self.node.look().placement());
+        self.outlet.set_kept(|slot| placement.is_some_and(|placement| placement.keeps(me, slot)));
+        self.compare_settings();
     }
 
     /// Tells client connections which keys are strong, and warns if any of this node's settings have no effect. This

@@ -67,7 +67,7 @@ fn slots_served(look: Look, me: NodeId) -> u32 {
     let write = look.config().consistency;
     // A read makes the same demands as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };
-    let zone = placement.member(me).map_or(&look.config().zone, |member| &member.zone);
+    let zone = placement.member(me).map_or(&look.config().site.zone, |member| &member.site.zone);
     let up = placement.history().nodes().into_iter().filter(|&node| look.is_usable(node)).count();
     // Many slots have the same replicas, so the result for each set of replicas is computed only once.
     let mut known = BTreeMap::new();

@@ -1,5 +1,6 @@
 //! [`Topology`]: which node has which slots, in the form that Redis cluster clients need.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -13,7 +14,7 @@ pub struct Topology {
     pub me: NodeId,
     /// The version of the layout.
     pub epoch: u32,
-    /// The members whose client addresses are known.
+    /// The members whose client addresses are known. Of the members of one process, only one is listed.
     pub members: Vec<ClientEnd>,
     /// The ranges of consecutive slots with the same replicas, in ascending order.
     pub ranges: Vec<SlotRange>,
@@ -50,22 +51,42 @@ impl Topology {
                 responds: look.responds(member.node, now),
             })
         });
-        let members: Vec<ClientEnd> = ends.collect();
+        let (members, places) = merged(ends.collect());
         let replicas = |slot| {
-            let place = |node: &NodeId| members.iter().position(|member| member.node == *node);
+            let place = |node: &NodeId| places.get(node).copied();
             let mut replicas: Vec<usize> = look.replicas_of(slot).iter().filter_map(place).collect();
+            // While the layout changes, two members of one process may both be replicas.
+            let mut listed = BTreeSet::new();
+            replicas.retain(|&place| listed.insert(place));
             // The sort is stable, so clients return to their original replica once it responds again.
             replicas.sort_by_key(|&place| !members[place].responds);
             replicas
         };
         let ranges = ranges((0..SLOTS).map(|slot| replicas(Slot(slot))));
-        Topology { me: status.node, epoch: status.layout, members, ranges }
+        let me = places.get(&status.node).map_or(status.node, |&place| members[place].node);
+        Topology { me, epoch: status.layout, members, ranges }
     }
 
     /// Returns the ranges whose first replica is `member`.
     pub fn led_by(&self, member: usize) -> impl Iterator<Item = &SlotRange> {
         self.ranges.iter().filter(move |range| range.replicas.first() == Some(&member))
     }
+}
+
+/// Keeps one of the `ends` for each address, preferably one that responds, because clients tell nodes apart by their
+/// addresses. Returns these ends, and the position of the end that represents each node.
+fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
+    let (mut kept, mut places) = (Vec::<ClientEnd>::new(), BTreeMap::new());
+    for end in ends {
+        let same = kept.iter().position(|other| (other.port, &other.host) == (end.port, &end.host));
+        places.insert(end.node, same.unwrap_or(kept.len()));
+        match same {
+            Some(place) if !kept[place].responds => kept[place] = end,
+            Some(_) => {}
+            None => kept.push(end),
+        }
+    }
+    (kept, places)
 }
 
 /// Combines consecutive slots with the same replicas into ranges. Slots without replicas are left out.

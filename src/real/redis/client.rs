@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use crate::real::host::inbox::Answer;
-use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
 use crate::real::redis::clients::Ends;
@@ -34,40 +33,22 @@ const WRITE_STALL: Duration = Duration::from_secs(30);
 /// The maximum time that the node spends reading and discarding the rest of a refused request.
 const DISCARDING: Duration = Duration::from_secs(1);
 
-/// The server for client connections.
+/// The server for the client connections of one member.
 #[derive(Clone, Debug)]
 pub struct Clients(pub Server);
 
-impl Serve for Clients {
-    fn max(&self) -> usize {
-        self.0.settings.clients_max
-    }
-
-    fn serve(
-        self,
-        stream: Stream,
-        proof: Proof,
-        stop: watch::Receiver<bool>,
-    ) -> impl Future<Output = ()> + Send {
-        // If neither users nor TLS are configured, clients need not authenticate. The proof is then accepted before the
-        // first `await`, so that the connection is never closed to make room for another.
-        let proof = if self.0.users.is_empty() && !self.0.entrance.supports_tls() {
-            proof.accept();
-            None
-        } else {
-            Some(proof)
-        };
-        self.converse(stream, proof, stop)
-    }
-
-    fn refusal(&self) -> &'static [u8] {
-        self.0.traffic.refused.add(1);
-        b"-ERR max number of clients reached\r\n"
-    }
-}
-
 impl Clients {
-    async fn converse(self, stream: Stream, proof: Option<Proof>, mut stop: watch::Receiver<bool>) {
+    /// Returns `proof` if the client has to provide it. Without users or TLS, clients need not authenticate.
+    pub fn demand(&self, proof: Proof) -> Option<Proof> {
+        if self.0.users.is_empty() && !self.0.entrance.supports_tls() {
+            proof.accept();
+            return None;
+        }
+        Some(proof)
+    }
+
+    /// Serves one connection until it ends.
+    pub async fn converse(self, stream: Stream, proof: Option<Proof>, mut stop: watch::Receiver<bool>) {
         let ends = Ends::of(&stream);
         let entered = tokio::select! {
             entered = self.0.entrance.enter(stream) => entered,
@@ -272,7 +253,6 @@ mod tests {
     use crate::node::request::{Outcome, Rejection};
     use crate::real::host::inbox::{self, Event, Inbox, Outlet};
     use crate::real::host::socket::{Listener, connect};
-    use crate::real::host::strangers::Strangers;
     use std::string::{String, ToString};
 
     /// Returns a new client whose requests go into `inbox`.
@@ -281,11 +261,10 @@ mod tests {
         let listener = Listener::open("clients", any).await.expect("a port is free");
         let address = listener.address().expect("the port is open").to_string();
         let client = connect(&address, Duration::from_secs(1)).await.expect("the port is open");
-        let (served, address) = listener.accept().await.expect("the client has connected");
-        let (proof, _stranger) = Strangers::default().enter(address.ip());
+        let (served, _) = listener.accept().await.expect("the client has connected");
         let node = Config::new(Default::default(), crate::base::id::Address("a:1".into()));
         let clients = Clients(Server::new(inbox.clone(), node.into(), Default::default()));
-        tokio::spawn(clients.serve(served, proof, stop.clone()));
+        tokio::spawn(clients.converse(served, None, stop.clone()));
         client
     }
 

@@ -25,6 +25,7 @@ use std::string::String;
 
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::refused;
+use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 use crate::real::redis::spec::{Run, Spec};
 use crate::real::redis::users::User;
@@ -49,7 +50,19 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
         }
         None => unknown(&name(), args),
     };
-    action.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+    let admitted = action.and_then(|action| admit(&action, user).map(|()| action));
+    admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
+}
+
+/// Returns an error if the action names a key that `user` may not use. Commands that list keys name none: the
+/// [`Handle`](crate::real::redis::handle::Handle) hides the keys of other users from them.
+fn admit(action: &Action, user: &User) -> Result<(), String> {
+    match action {
+        Action::Ask { requests, .. } => user.admit(requests.iter().map(|request| &request.key)),
+        Action::Task(task) => user.admit(task.touches.iter().filter_map(Touch::key)),
+        Action::Watch(Ok(keys)) => user.admit(keys.iter()),
+        _ => Ok(()),
+    }
 }
 
 fn run(spec: &Spec, args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Result<Action, String> {

@@ -9,6 +9,7 @@ use std::vec::Vec;
 use tokio::sync::mpsc::unbounded_channel;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
 use crate::causal::types::edit::Edit;
 use crate::node::listing::Listed;
 use crate::node::request::{Command, Options, Outcome, Rejection, Request};
@@ -17,6 +18,7 @@ use crate::real::host::inbox::{Answer, Event, Inbox, Ticket};
 use crate::real::redis::held::Held;
 use crate::real::redis::reply;
 use crate::real::redis::server::Server;
+use crate::real::redis::users::User;
 use crate::repair::refetch::Place;
 
 /// The maximum number of attempts at a write. A write is retried if the coordinator lacked data that the context of the
@@ -35,6 +37,7 @@ const OUTCOME: usize = 256;
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub server: Server,
+    pub user: Arc<User>,
     /// The options of the connection.
     defaults: Options,
     /// The options of the command.
@@ -44,13 +47,22 @@ pub struct Handle {
 }
 
 impl Handle {
-    pub fn new(server: Server, defaults: Options) -> Handle {
-        Handle { server, defaults, options: Options::default(), read: Arc::default() }
+    pub fn new(server: Server, user: Arc<User>, defaults: Options) -> Handle {
+        Handle { server, user, defaults, options: Options::default(), read: Arc::default() }
     }
 
     /// Returns a handle for a command that sets these `options`.
     pub fn with(&self, options: Options) -> Handle {
         Handle { options, ..self.clone() }
+    }
+
+    /// Returns the identifier of each member of the process, with a handle whose requests all go to that member.
+    pub fn members(&self) -> Vec<(NodeId, Handle)> {
+        let only = |member: &(NodeId, Inbox)| {
+            let server = Server { members: [member.clone()].into(), ..self.server.clone() };
+            (member.0, Handle { server, ..self.clone() })
+        };
+        self.server.members.iter().map(only).collect()
     }
 
     /// Returns the options that a request inherits from the connection if the request itself sets the options in `own`.
@@ -60,6 +72,7 @@ impl Handle {
 
     /// Sends requests to the node, and returns their outcomes in the same order. Fails if the command reads too much.
     pub async fn ask(&self, requests: Vec<Request>) -> Result<Vec<Outcome>, String> {
+        self.user.admit(requests.iter().map(|request| &request.key))?;
         let mut outcomes = Vec::with_capacity(requests.len());
         let mut requests = requests.into_iter().peekable();
         while requests.peek().is_some() {
@@ -101,7 +114,7 @@ impl Handle {
         let (replies, mut received) = unbounded_channel();
         for (seq, event) in (0..).zip(events) {
             let event = event(Ticket { seq, part: 0, replies: replies.clone() });
-            if self.server.inbox.offer_client(event).is_err() {
+            if self.server.offer(event).is_err() {
                 let refused = Answer::Outcome(Outcome::Rejected(Rejection::Overloaded));
                 let _received = replies.send((seq, 0, refused));
             }
@@ -124,12 +137,15 @@ impl Handle {
         }
     }
 
-    /// Returns a page of up to `max` keys, starting at `from`.
+    /// Returns a page of up to `max` keys, starting at `from`. Leaves out the keys that the user may not use.
     pub async fn list(&self, from: Place, max: u16) -> Result<Listed, String> {
         let answer =
             self.inquire(Vec::from([|ticket| Event::List { from, max, ticket }])).await.pop().flatten();
         match answer.and_then(Answer::outcome) {
-            Some(Outcome::Listed(listed)) => Ok(*listed),
+            Some(Outcome::Listed(mut listed)) => {
+                listed.keys.retain(|(key, _)| self.user.may_use(key));
+                Ok(*listed)
+            }
             Some(failure) => Err(reply::error(&failure)),
             None => Err(reply::error(&Outcome::Rejected(Rejection::Stopping))),
         }

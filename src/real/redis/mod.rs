@@ -15,6 +15,7 @@ pub mod client;
 pub mod clients;
 pub mod command;
 pub mod commands;
+pub mod dealer;
 pub mod decimal;
 pub mod form;
 pub mod full_reply;

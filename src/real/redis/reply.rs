@@ -17,7 +17,7 @@ pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     assert!(!outcomes.is_empty(), "each command has at least one request");
     match shape {
         Shape::KvGet => one(outcomes, siblings),
-        Shape::Get => one(outcomes, |outcome| show(outcome, &text())),
+        Shape::Get => one(outcomes, |outcome| text_of(Held::of(outcome).map_err(|failure| error(&failure))?)),
         Shape::Look(how) => one(outcomes, |outcome| show(outcome, how)),
         Shape::Each(how) => {
             let shown = outcomes.into_iter().map(|outcome| show(outcome, how).map_err(Value::Error));
@@ -47,7 +47,11 @@ fn show(outcome: Outcome, how: &Show) -> Result<Value, String> {
 
 /// Returns a function that replies with the string that a key holds, or with nil if the key does not exist.
 pub fn text() -> Show {
-    Show::new(|held| Ok(held.text()?.map_or(Value::Null, Value::Bulk)))
+    Show::new(text_of)
+}
+
+fn text_of(held: Held) -> Result<Value, String> {
+    Ok(held.text()?.map_or(Value::Null, Value::Bulk))
 }
 
 /// Returns the reply to `KV.GET`: the context and all siblings.

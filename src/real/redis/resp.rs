@@ -110,11 +110,13 @@ fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, Pr
         Some(b'\n') => {}
         Some(_) => return refuse("a line does not end in CRLF"),
     }
-    let number = str::from_utf8(&head[1..end]).ok().filter(|digits| !digits.starts_with('+'));
-    match number.and_then(|digits| digits.parse().ok()) {
-        Some(number) => Ok(Some((number, at + end + 2))),
-        None => refuse("a length is not a number"),
+    let (sign, digits) = head[1..end].strip_prefix(b"-").map_or((1, &head[1..end]), |digits| (-1, digits));
+    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+        return refuse("a length is not a number");
     }
+    // A header is too short for the number to overflow.
+    let number = digits.iter().fold(0, |number, digit| 10 * number + i64::from(digit - b'0'));
+    Ok(Some((sign * number, at + end + 2)))
 }
 
 fn parse_inline<'a>(input: &'a [u8], text: &'a mut Vec<u8>) -> Result<Parsed<'a>, ProtocolError> {

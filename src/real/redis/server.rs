@@ -1,23 +1,30 @@
-//! [`Server`]: the state that all client connections of a node share.
+//! [`Server`]: the state that all client connections of a process share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
 
+use crate::base::id::NodeId;
 use crate::node::config::Config;
+use crate::node::request::Request;
 use crate::real::hex;
-use crate::real::host::inbox::Inbox;
+use crate::real::host::inbox::{Event, Full, Inbox};
 use crate::real::redis::clients::Roll;
 use crate::real::redis::script::scripts::Scripts;
 use crate::real::redis::traffic::Traffic;
 use crate::real::redis::turns::Turns;
 use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
+use crate::ring::token::slot_of;
 
 #[derive(Clone, Debug)]
 pub struct Server {
+    /// The inbox of the member whose thread serves the connection.
     pub inbox: Inbox,
+    /// The identifiers and inboxes of all members of the process.
+    pub members: Arc<[(NodeId, Inbox)]>,
     /// The node's configuration. Its defaults apply to options that neither the request nor the connection sets.
     pub node: Arc<Config>,
     pub settings: Settings,
@@ -65,6 +72,31 @@ impl Server {
         let mut name = [0; 20];
         SysRng.try_fill_bytes(&mut name).expect("the system provides random numbers");
         let run = hex::print(&name).into();
-        Server { inbox, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
+        let members = [(NodeId::default(), inbox.clone())].into();
+        Server { inbox, members, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
+    }
+
+    /// Queues an event for a member of the process. A request goes to the replica of its key if the process has one,
+    /// which saves a hop. The first member answers all questions, so that the answers do not vary between connections.
+    pub fn offer(&self, event: Event) -> Result<(), Full> {
+        let inbox = match &event {
+            _ if self.members.len() == 1 => &self.members[0].1,
+            Event::Client { request: Request { key, .. }, .. } | Event::Peek { key, .. } => {
+                let slot = slot_of(key);
+                self.inboxes().find(|inbox| inbox.keeps(slot)).unwrap_or(&self.inbox)
+            }
+            Event::List { .. } => &self.inbox,
+            _ => &self.members[0].1,
+        };
+        inbox.offer_client(event)
+    }
+
+    /// Returns how long a connection must wait after each write, which is as long as the slowest member needs.
+    pub fn rest(&self) -> Duration {
+        self.inboxes().map(Inbox::rest).max().unwrap_or_default()
+    }
+
+    fn inboxes(&self) -> impl Iterator<Item = &Inbox> {
+        self.members.iter().map(|(_, inbox)| inbox)
     }
 }

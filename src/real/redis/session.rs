@@ -184,11 +184,7 @@ impl Session {
     /// writes that have started since the last call. It is zero unless the disk of the node cannot keep up.
     pub fn rest(&mut self) -> Duration {
         let writes = core::mem::take(&mut self.writes);
-        if writes == 0 {
-            Duration::ZERO
-        } else {
-            self.server.inbox.rest().saturating_mul(writes).min(REST_MAX)
-        }
+        if writes == 0 { Duration::ZERO } else { self.server.rest().saturating_mul(writes).min(REST_MAX) }
     }
 
     /// Returns whether the session has stopped reading.
@@ -270,6 +266,9 @@ impl Session {
             (Action::Defaults(change), _) => {
                 let reply = self.set_defaults(change).unwrap_or_else(Value::Error);
                 self.done(reply);
+            }
+            (Action::Client(About::List(_)), _) if !self.user.prefixes.is_empty() => {
+                self.done(Value::Error(self.user.refusal("CLIENT|LIST")));
             }
             (Action::Client(about), _) => {
                 self.show();
@@ -422,7 +421,7 @@ impl Session {
         for (part, request) in requests.into_iter().enumerate() {
             let part = u16::try_from(part).expect("a command sends at most OPEN_MAX requests at once");
             let ticket = Ticket { seq, part, replies: self.replies.clone() };
-            if self.server.inbox.offer_client(Event::Client { request, ticket }).is_err() {
+            if self.server.offer(Event::Client { request, ticket }).is_err() {
                 self.answer(seq, part, Answer::Outcome(Outcome::Rejected(Rejection::Overloaded)));
             }
         }
@@ -442,7 +441,7 @@ impl Session {
         }
         let touches = core::mem::take(&mut task.touches);
         let seq = self.wait(Waiting { form: None, touches, answers: vec![None] });
-        let handle = Handle::new(self.server.clone(), self.defaults.clone());
+        let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone());
         let ticket = Ticket { seq, part: 0, replies: self.replies.clone() };
         tokio::spawn(async move {
             let _turn = handle.server.turns.take(lanes).await;

@@ -11,6 +11,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::base::bytes::Bytes;
+use crate::real::redis::word::quoted;
 
 /// The user name that applies if a client sends only a password.
 pub const DEFAULT: &str = "default";
@@ -30,6 +31,8 @@ pub enum Right {
 pub struct User {
     pub name: String,
     pub right: Right,
+    /// The prefixes of the keys that the user may use. If there are none, the user may use all keys.
+    pub prefixes: Vec<String>,
     /// The SHA-256 hash of the password.
     pub hash: [u8; 32],
 }
@@ -51,6 +54,21 @@ impl User {
         format!("NOPERM User {} has no permissions to run the '{command}' command", self.name)
     }
 
+    pub fn may_use(&self, key: &[u8]) -> bool {
+        self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
+    }
+
+    /// Returns an error if the user may not use one of the `keys`.
+    pub fn admit<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
+        let Some(key) = keys.find(|key| !self.may_use(key)) else { return Ok(()) };
+        Err(format!(
+            "NOPERM User {} has no permissions to access the '{}' key: its keys must begin with {}",
+            self.name,
+            quoted(key),
+            self.prefixes.join(" or ")
+        ))
+    }
+
     /// Describes the user in the format of `ACL LIST`, but without the hash of the password.
     fn line(&self) -> String {
         let rights = match self.right {
@@ -59,7 +77,7 @@ impl User {
             Right::Write => "+@read +@write",
             Right::Admin => "+@all",
         };
-        format!("user {} on ~* &* {rights}", self.name)
+        format!("user {} on ~{}* &* {rights}", self.name, self.prefixes.join("* ~"))
     }
 }
 
@@ -97,7 +115,7 @@ impl Default for Users {
 impl From<Vec<User>> for Users {
     fn from(users: Vec<User>) -> Users {
         let right = if users.is_empty() { Right::Admin } else { Right::Greet };
-        let newcomer = User { name: DEFAULT.to_owned(), right, hash: [0; 32] };
+        let newcomer = User { name: DEFAULT.to_owned(), right, prefixes: Vec::new(), hash: [0; 32] };
         Users { all: users.into_iter().map(Arc::new).collect(), newcomer: newcomer.into() }
     }
 }
@@ -150,7 +168,12 @@ mod tests {
 
     #[test]
     fn a_user_is_found_by_name_and_password() {
-        let user = |name: &str, right| User { name: name.into(), right, hash: hash(name.as_bytes()) };
+        let user = |name: &str, right| User {
+            name: name.into(),
+            right,
+            prefixes: Vec::new(),
+            hash: hash(name.as_bytes()),
+        };
         let users = Users::from([user(DEFAULT, Right::Admin), user("reader", Right::Read)].to_vec());
         let find = |name: &str, password: &str| {
             users.find(&Login { name: name.into(), password: password.into() }).map(|user| user.right)

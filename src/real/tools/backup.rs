@@ -27,6 +27,7 @@ use crate::node::identity;
 use crate::node::open::OpenError;
 use crate::real::host::backup::Moment;
 use crate::real::host::disk::{LOCK, RealDisk};
+use crate::real::host::folder;
 use crate::real::tools::data::ReadOnly;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
@@ -51,8 +52,7 @@ pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
     // Until the copy is complete and verified, it has a temporary name.
     let partial = target.with_file_name(format!("{}.partial", name.display()));
     clear(&partial)?;
-    fs::create_dir_all(&partial)?;
-    copy(node, &partial).and_then(|()| finish(&partial)).inspect_err(|_| {
+    copy_members(node, &partial).inspect_err(|_| {
         let _left_behind = clear(&partial);
     })?;
     fs::rename(&partial, target).map_err(|cause| error(cause.kind(), target, cause))?;
@@ -62,7 +62,10 @@ pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
 
 /// Returns the text to print about a verified copy.
 pub fn report(target: &Path, as_json: bool) -> io::Result<String> {
-    let found = look(target, false)?.files;
+    let mut found = Vec::new();
+    for member in folder::of_members(target) {
+        found.extend(look(&member, false)?.files);
+    }
     let (files, bytes) = (found.len(), found.iter().map(|(_, bytes)| bytes).sum::<u64>());
     Ok(match as_json {
         true => json!({ "folder": target, "files": files, "bytes": bytes, "verified": true }).to_string(),
@@ -82,6 +85,10 @@ pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::
 
 /// Removes the copy that an interrupted backup has left behind. Fails if the directory contains anything else.
 fn clear(partial: &Path) -> io::Result<()> {
+    folder::of_members(partial).iter().rev().try_for_each(|member| clear_member(member))
+}
+
+fn clear_member(partial: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(partial) {
         Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(()),
         entries => entries?,
@@ -95,12 +102,37 @@ fn clear(partial: &Path) -> io::Result<()> {
     fs::remove_dir(partial).map_err(|cause| error(cause.kind(), partial, cause))
 }
 
-fn copy(node: &Remote, partial: &Path) -> io::Result<()> {
+/// Returns the current description of each member of the process.
+fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let reply = runtime.block_on(ask(node, "KV.BACKUP"));
+    let reply = reply.map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")))?;
+    reply.lines().map(|line| serde_json::from_str(line).map_err(io::Error::other)).collect()
+}
+
+fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
+    let before = describe(node)?;
+    for index in 0..before.len() {
+        let target = folder::of_member(partial, index);
+        fs::create_dir_all(&target)?;
+        copy(node, index, &target)?;
+    }
+    // If a slot moved between the copies of two members, neither copy might contain it.
+    if before.len() > 1 && !before.iter().map(Moment::layouts).eq(describe(node)?.iter().map(Moment::layouts))
+    {
+        let what =
+            "the layout changed during the backup: repeat it once `kvnode cluster status` shows no change";
+        return Err(error(ErrorKind::Interrupted, partial, what));
+    }
+    folder::of_members(partial).iter().try_for_each(|member| finish(member))?;
+    sync_folder(partial)
+}
+
+/// Copies the directory of the member with this index.
+fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
     for _ in 0..ROUNDS_MAX {
-        let reply = runtime.block_on(ask(node, "KV.BACKUP"));
-        let reply = reply.map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")))?;
-        let moment: Moment = serde_json::from_str(&reply).map_err(io::Error::other)?;
+        let gone = || error(ErrorKind::NotFound, partial, "the member no longer runs: repeat the backup");
+        let moment = describe(node)?.into_iter().nth(index).ok_or_else(gone)?;
         if !moment.folder.is_dir() {
             let what = "cannot find the node's data here: run this command on the node's machine";
             return Err(error(ErrorKind::NotFound, &moment.folder, what));

@@ -107,6 +107,7 @@ fn table(members: &[Value]) -> String {
         }
         let [node, address, zone, state] =
             ["node", "address", "zone", "state"].map(|name| text(&member[name]));
+        slots.extend(member["host"].as_str().map(|host| format!(" (on {host})")));
         let known = |text| if is_up { text } else { String::from("-") };
         let [busy, disk] = ["busy_percent", "disk_percent"].map(|name| known(format!("{}%", member[name])));
         out += &row([&node, &address, &zone, &state, &busy, &disk, &known(size(&member["bytes"])), &slots]);
@@ -125,7 +126,8 @@ fn status(reply: &Value) -> String {
     }
     let (now, n) = (number("replicas_now"), number("replicas"));
     let _infallible = write!(out, "\nlayout {}, replicas of each key: {now}", number("layout"));
-    out += &if now < n { format!(" ({n} once there are {n} members)\n") } else { String::from("\n") };
+    let what = if members.iter().any(|member| member["host"].is_string()) { "hosts" } else { "members" };
+    out += &if now < n { format!(" ({n} once there are {n} {what})\n") } else { String::from("\n") };
     let strong = reply["strong"].as_array().into_iter().flatten().map(text);
     let _infallible = writeln!(out, "prefixes of strong keys: {}", strong.collect::<Vec<_>>().join(" "));
     if reply["strong_ignored"] == true {

@@ -89,23 +89,34 @@ pub struct Report {
     pub is_sound: bool,
 }
 
-/// Inspects the directory at `path`. If `verify` is true, reads and checks every byte. Fails if a running node is using
-/// the directory, because the files could change during the inspection.
+/// Inspects the directory at `path`, including the directories of further members. If `verify` is true, reads and
+/// checks every byte. Fails if a running node is using the directory, because the files could change meanwhile.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
     if folder::is_in_use(path) {
         let text = std::format!("{} is in use by a running node: stop the node first", path.display());
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
     }
     fs::read_dir(path)?;
-    let found = inspect::inspect(verify, &mut ReadOnly::new(path))
-        .map_err(|error| io::Error::other(error.to_string()))?;
+    let inspect = |path: &Path| {
+        inspect::inspect(verify, &mut ReadOnly::new(path))
+            .map_err(|error| io::Error::other(error.to_string()))
+    };
+    let found = inspect(path)?;
     if found.files.is_empty() {
         // The user may have mistyped the path, and the result "sound" would hide this mistake.
         let text = std::format!("{} contains no node data", path.display());
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
-    let text = if as_json { json_of(&found).to_string() } else { text_of(&found, verify) };
-    Ok(Report { text, is_sound: found.findings.is_empty() })
+    let (mut text, mut json, mut is_sound) =
+        (text_of(&found, verify), json_of(&found), found.findings.is_empty());
+    for member in folder::of_members(path).iter().skip(1) {
+        let found = inspect(member)?;
+        is_sound &= found.findings.is_empty();
+        text += &std::format!("\n{}\n{}", member.display(), text_of(&found, verify));
+        json["other_members"][member.display().to_string()] = json_of(&found);
+    }
+    json["sound"] = is_sound.into();
+    Ok(Report { text: if as_json { json.to_string() } else { text }, is_sound })
 }
 
 fn key(bytes: &[u8]) -> String {

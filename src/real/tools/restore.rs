@@ -1,14 +1,17 @@
 //! `kvnode restore`: copies a backup to the data directory of a node.
 
+use std::format;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::string::{String, ToString};
+use std::vec::Vec;
 
 use crate::disk::{FileKind, FileName};
 use crate::node::identity::{self, IdentityError};
 use crate::node::open::OpenError;
 use crate::real::config::NodeConfig;
+use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
 use crate::real::tools::backup::{error, files, link, path_of, report, sync_folder, verify, write};
 use crate::real::tools::data::ReadOnly;
@@ -16,6 +19,31 @@ use crate::real::tools::data::ReadOnly;
 /// Copies `backup` to the data directory in `config`, which must be empty, and verifies the copy. Returns the text to
 /// print.
 pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<String> {
+    let members = folder::of_members(backup);
+    if members.len() > config.members.into() {
+        let what =
+            format!("it contains {0} members: set `members = {0}` in the configuration", members.len());
+        return Err(error(ErrorKind::InvalidInput, backup, what));
+    }
+    let configs: Vec<NodeConfig> = config.of_members().collect();
+    // The locks on the directories are held until the restore has ended.
+    let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
+    let _locks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
+    let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
+    for (backup, target) in targets() {
+        copy(backup, target, |file| file.kind != FileKind::Identity)?;
+        verify(target)?;
+    }
+    // The identities are copied last, and that of the first member at the very end. A process does not start without
+    // it, so no process can start from an incomplete copy.
+    for (backup, target) in targets().rev() {
+        copy(backup, target, |file| file.kind == FileKind::Identity)?;
+    }
+    report(&config.data, as_json)
+}
+
+/// Checks that `backup` suits the member with this configuration, and locks the member's empty directory.
+fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     let invalid = |cause: IdentityError| error(ErrorKind::InvalidData, backup, OpenError::from(cause));
     let identity = identity::read(&mut ReadOnly::new(backup)).map_err(invalid)?;
     let identity = identity.ok_or_else(|| error(ErrorKind::NotFound, backup, "it contains no backup"))?;
@@ -26,23 +54,20 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
         return Err(invalid(IdentityError::OtherNode { found: identity.node }));
     }
     let target = &config.data;
-    // The lock on the directory is held until the restore has ended.
-    let _disk = folder::open(target).map_err(|error| io::Error::other(error.to_string()))?;
+    let disk = folder::open(target).map_err(|error| io::Error::other(error.to_string()))?;
     if !files(target)?.is_empty() {
         let what = "it contains data, which a restore would replace: move the data elsewhere first";
         return Err(error(ErrorKind::AlreadyExists, target, what));
     }
-    let files = files(backup)?;
-    let copy = |file: FileName| match file.kind {
-        FileKind::Table => link(&path_of(backup, file), &path_of(target, file)),
-        _ => write(&mut File::open(path_of(backup, file))?, &path_of(target, file)).map(drop),
-    };
-    let is_identity = |file: &&FileName| file.kind == FileKind::Identity;
-    files.iter().filter(|file| !is_identity(file)).try_for_each(|&file| copy(file))?;
-    verify(target)?;
-    // The identity is copied last. A node does not start without it, so no node can start from an incomplete copy.
-    sync_folder(target)?;
-    files.iter().filter(is_identity).try_for_each(|&file| copy(file))?;
-    sync_folder(target)?;
-    report(target, as_json)
+    Ok(disk)
+}
+
+fn copy(backup: &Path, target: &Path, is_wanted: impl Fn(&FileName) -> bool) -> io::Result<()> {
+    for file in files(backup)?.into_iter().filter(is_wanted) {
+        match file.kind {
+            FileKind::Table => link(&path_of(backup, file), &path_of(target, file))?,
+            _ => drop(write(&mut File::open(path_of(backup, file))?, &path_of(target, file))?),
+        }
+    }
+    sync_folder(target)
 }

@@ -95,7 +95,10 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
                 continue;
             };
             let (node, remote) = (String::from(node), known[0].at(clients));
-            asked.spawn(async move { Some((node, ask(&remote, "INFO").await.ok()?)) });
+            asked.spawn(async move {
+                let info = ask(&remote, &format!("INFO DEFAULT {node}")).await.ok()?;
+                Some((node, info))
+            });
         }
         let infos = asked.join_all().await.into_iter().flatten();
         let infos = infos.map(|(node, text)| (node, parse(&text))).collect();

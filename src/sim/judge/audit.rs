@@ -102,7 +102,7 @@ impl Audit {
             return;
         }
         let Promise { key, dot, hinted, .. } = promise;
-        let zone = |host: usize| hosts[host].zone();
+        let site = |host: usize| hosts[host].site();
         let numbers = replicas.iter().filter_map(|&id| host_of(id)).filter(|&number| number < hosts.len());
         let logged = |&number: &usize| {
             hosts[number].harmed || stable.clock(number, key).is_some_and(|clock| clock.covers(*dot))
@@ -111,14 +111,14 @@ impl Audit {
         if !hinted.is_empty() {
             left.extend((0..hosts.len()).filter(|&number| stable.has_hint(number, hinted, key, *dot)));
         }
-        if promise.broken(now, &left, zone).is_none() {
+        if promise.broken(now, &left, site).is_none() {
             return;
         }
         // A replica may have logged an earlier attempt at the write before the replica last started. Only the disk
         // itself shows this. Also, while the layout changes, the coordinator and the node to which the client sent the
         // write may disagree about the replicas. So the disks of all hosts are read.
         left.extend((0..hosts.len()).filter(|&number| stable.read(number, hosts, key).covers(*dot)));
-        if let Some(broken) = promise.broken(now, &left, zone) {
+        if let Some(broken) = promise.broken(now, &left, site) {
             self.broken += 1;
             self.findings.add(|| broken_promise(broken, promise, &left, now));
         }
@@ -175,7 +175,7 @@ impl Audit {
             let counts = |(harmed, copy): &(bool, Siblings)| *harmed || copy.clock().covers(promise.dot);
             let left = copies.iter().enumerate().filter(|(_, copy)| counts(copy)).map(|(host, _)| host);
             let left: BTreeSet<usize> = left.collect();
-            if let Some(broken) = promise.broken(now, &left, |host| hosts[host].zone()) {
+            if let Some(broken) = promise.broken(now, &left, |host| hosts[host].site()) {
                 self.findings.add(|| broken_promise(broken, promise, &left, now));
             }
         }

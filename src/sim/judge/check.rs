@@ -44,12 +44,13 @@ pub mod writes;
 pub(crate) mod sample;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::ClusterId;
+use crate::base::site::Site;
 use crate::base::time::Instant;
-use crate::node::config::Config;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::ghost::Ghost;
@@ -169,14 +170,13 @@ fn without_registers(history: &[Operation]) -> Cow<'_, [Operation]> {
 
 /// Runs the checks of all properties that a cluster must eventually have if no further faults disturb it.
 pub fn liveness(scenario: &Scenario, probe: &Probe) -> Vec<Check> {
-    let replicas =
-        usize::from(probe.n.unwrap_or(scenario.nodes[0].n)).min(scenario.nodes.len() - probe.gone.len());
-    let zone = |config: &Config| Some((config.node?, config.zone.clone()));
     let members = scenario.nodes.iter().enumerate().filter(|(node, _)| !probe.gone.contains(node));
-    let zones = members.filter_map(|(_, config)| zone(config)).collect();
+    let sites: BTreeMap<_, _> =
+        members.filter_map(|(_, config)| Some((config.node?, config.site.clone()))).collect();
+    let replicas = usize::from(probe.n.unwrap_or(scenario.nodes[0].n)).min(Site::count_hosts(sites.values()));
     std::vec![
         converge::check(replicas, probe),
-        placement::check(replicas, &zones, probe),
+        placement::check(replicas, &sites, probe),
         hints::check(probe)
     ]
 }

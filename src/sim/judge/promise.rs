@@ -14,6 +14,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Zone};
+use crate::base::site::Site;
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::node::config::Config;
@@ -81,16 +82,17 @@ impl Places {
         let hosts = replicas.iter().filter_map(|id| (id.0 as usize).checked_sub(1));
         let hosts: Vec<usize> = hosts.filter(|&host| host < nodes.len()).collect();
         let of_zone = |zone: &Zone| {
-            let hosts: Vec<usize> = hosts.iter().copied().filter(|&host| nodes[host].zone == *zone).collect();
+            let hosts: Vec<usize> =
+                hosts.iter().copied().filter(|&host| nodes[host].site.zone == *zone).collect();
             let enough = (hosts.len() / 2 + 1) as u8;
             Quorum { hosts, enough }
         };
         let mut quorums = Vec::new();
         if levels.contains(&Level::LocalQuorum) {
-            quorums.push(of_zone(&nodes[asked].zone));
+            quorums.push(of_zone(&nodes[asked].site.zone));
         }
         if levels.contains(&Level::EachQuorum) {
-            let zones: BTreeSet<&Zone> = hosts.iter().map(|&host| &nodes[host].zone).collect();
+            let zones: BTreeSet<&Zone> = hosts.iter().map(|&host| &nodes[host].site.zone).collect();
             quorums.extend(zones.into_iter().map(of_zone));
         }
         Places { zones, quorums }
@@ -139,12 +141,13 @@ impl Promise {
     }
 
     /// Returns the reason why the promise is broken if a power failure at `now` leaves the write only on the disks of
-    /// the hosts in `left`. Returns `None` if the promise is kept. `zone` returns the zone of a host.
+    /// the hosts in `left`. Returns `None` if the promise is kept. `site` returns the site of a host. Nodes
+    /// that share a machine count as one disk.
     pub fn broken<'a>(
         &self,
         now: Instant,
         left: &BTreeSet<usize>,
-        zone: impl Fn(usize) -> &'a Zone,
+        site: impl Fn(usize) -> &'a Site,
     ) -> Option<String> {
         let Promise { key, dot, disks, places, .. } = self;
         let told = |promised: String, found: usize| {
@@ -153,10 +156,11 @@ impl Promise {
             )
         };
         let on = |count: u8| format!("on {count} {}", if count == 1 { "disk" } else { "disks" });
-        if left.len() < usize::from(*disks) {
-            return Some(told(on(*disks), left.len()));
+        let machines = Site::count_hosts(left.iter().map(|&host| site(host)));
+        if machines < usize::from(*disks) {
+            return Some(told(on(*disks), machines));
         }
-        let zones = left.iter().map(|&host| zone(host)).collect::<BTreeSet<_>>().len();
+        let zones = left.iter().map(|&host| &site(host).zone).collect::<BTreeSet<_>>().len();
         if zones < usize::from(places.zones) {
             return Some(told(format!("on disks in {} zones", places.zones), zones));
         }
@@ -220,7 +224,7 @@ mod tests {
 
     #[test]
     fn each_part_of_a_promise_can_be_broken() {
-        let zones = ["a", "a", "b", "c"].map(|name| Zone(name.into()));
+        let zones = ["a", "a", "b", "c"].map(|name| Site::from(Zone(name.into())));
         let dot = Dot { actor: crate::causal::dot::Actor { node: NodeId(1), epoch: 0 }, counter: 1 };
         let promise = |disks, zones, quorums: &[Quorum]| Promise {
             key: Bytes::from("k"),

@@ -298,7 +298,7 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
         return refuse(spanned.span(), message.into(), "1 or more");
     }
     // The replicas of a key cannot be in more zones than the cluster has.
-    let zones: BTreeSet<&Zone> = stage.nodes.iter().map(|node| &node.zone).collect();
+    let zones: BTreeSet<&Zone> = stage.nodes.iter().map(|node| &node.site.zone).collect();
     let zones_max = config.n.min(u8::try_from(zones.len()).unwrap_or(u8::MAX));
     within("zones", &group.zones, 1, 1, zones_max)?;
     Ok(options)

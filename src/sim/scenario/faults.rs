@@ -349,10 +349,10 @@ impl Stage<'_> {
     }
 
     fn zone(&self, name: &Spanned<String>) -> Checked<Vec<usize>> {
-        let is_in = |number: &usize| &*self.nodes[*number].zone.0 == name.get_ref().as_str();
+        let is_in = |number: &usize| &*self.nodes[*number].site.zone.0 == name.get_ref().as_str();
         let nodes: Vec<usize> = (0..self.nodes.len()).filter(is_in).collect();
         if nodes.is_empty() {
-            let zones: BTreeSet<&str> = self.nodes.iter().map(|config| &*config.zone.0).collect();
+            let zones: BTreeSet<&str> = self.nodes.iter().map(|config| &*config.site.zone.0).collect();
             let allowed = zones.into_iter().collect::<Vec<&str>>().join(", ");
             return refuse(name.span(), format!("there is no zone {}", name.get_ref()), allowed);
         }

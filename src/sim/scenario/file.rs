@@ -68,6 +68,7 @@ pub(super) struct Cluster {
     pub sloppy: Option<bool>,
     pub strong: Option<Spanned<Vec<String>>>,
     pub zones: Option<Spanned<Vec<String>>>,
+    pub hosts: Option<Spanned<Vec<String>>>,
     pub capacities: Option<Spanned<Vec<u16>>>,
     pub request_timeout: Option<Spanned<As<Duration>>>,
     pub gossip_every: Option<Spanned<As<Duration>>>,

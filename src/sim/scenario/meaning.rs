@@ -15,6 +15,7 @@ use crate::base::id::{Address, ClusterId, NodeId, Zone};
 use crate::base::limits::N_MAX;
 use crate::base::name::Name;
 use crate::base::rng::Ppm;
+use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
 use crate::file::Problem;
 use crate::member::gossip::Join;
@@ -45,7 +46,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
             allowed: Some("draw the scenario for one seed first".into()),
         });
     }
-    let nodes = nodes(&file)?;
+    let (nodes, founders) = nodes(&file)?;
     let duration = value(&file.run.duration);
     if duration == Duration::ZERO || duration > MINUTE.saturating_mul(24 * 60) {
         return refuse(
@@ -55,6 +56,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         );
     }
     let mut scenario = Scenario {
+        founders,
         name: ScenarioName(file.name.unwrap_or_else(|| name.into())),
         duration,
         settle: file.run.settle.map_or(MINUTE, |settle| settle.0),
@@ -83,7 +85,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
     Ok(scenario)
 }
 
-fn nodes(file: &File) -> Checked<Vec<Config>> {
+fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     let cluster = &file.cluster;
     let count = within("nodes", &Some(cluster.nodes.clone()), 0, 1, NODES_MAX)?;
     let regular = count - within("spares", &cluster.spares, 0, 0, count - 1)?;
@@ -91,16 +93,17 @@ fn nodes(file: &File) -> Checked<Vec<Config>> {
     let n_max = N_MAX.min(u8::try_from(count).unwrap_or(N_MAX));
     let n = within("n", &cluster.n, n_max.min(3), 1, n_max)?;
     let zones = list("zones", &cluster.zones, count)?.unwrap_or_else(|| vec!["zone".into(); count.into()]);
+    let hosts = list("hosts", &cluster.hosts, count)?;
     let capacities = list("capacities", &cluster.capacities, count)?.unwrap_or_else(|| vec![1; count.into()]);
     let address = |number: u16| Address(format!("n{number}").into());
     let config = |number: u16| -> Checked<Config> {
         let index = usize::from(number) - 1;
         let mut config = Config::new(ClusterId::of_name(CLUSTER), address(number));
         config.node = Some(NodeId(number.into()));
-        config.zone = Zone(zones[index].as_str().into());
+        config.site.zone = Zone(zones[index].as_str().into());
+        config.site.host = hosts.as_ref().map(|hosts| hosts[index].as_str().into());
         config.capacity = capacities[index];
         config.seeds = (1..=count.min(3)).map(address).collect();
-        config.founders = founders;
         config.join = if number > regular { Join::Spare } else { Join::Auto };
         config.n = n;
         let strong = cluster.strong.iter().flat_map(Spanned::get_ref);
@@ -127,7 +130,10 @@ fn nodes(file: &File) -> Checked<Vec<Config>> {
         config.validate().map_err(|error| misfit(cluster, error))?;
         Ok(config)
     };
-    (1..=count).map(config).collect()
+    let mut nodes = (1..=count).map(config).collect::<Checked<Vec<_>>>()?;
+    let machines = Site::count_hosts(nodes.iter().take(founders.into()).map(|node| &node.site));
+    nodes.iter_mut().for_each(|node| node.founders = machines as u16);
+    Ok((nodes, founders.into()))
 }
 
 /// Returns the error for a setting that the core rejects, with the position of the setting in the file.
@@ -145,6 +151,7 @@ fn misfit(cluster: &file::Cluster, error: ConfigError) -> Problem {
         "exchange_every" => cluster.exchange_every.as_ref().map(Spanned::span),
         "scrub_every" => cluster.scrub_every.as_ref().map(Spanned::span),
         "sweep_every" => cluster.sweep_every.as_ref().map(Spanned::span),
+        "host" => cluster.hosts.as_ref().map(Spanned::span),
         _ => cluster.zones.as_ref().map(Spanned::span),
     };
     let ConfigError { field, message, allowed } = error;

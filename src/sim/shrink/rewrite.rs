@@ -84,7 +84,7 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     });
     plan.set("cluster", "nodes", Value::from(nodes as u32));
     if let Some(cluster) = plan.table.get_mut("cluster").and_then(Value::as_table_mut) {
-        for key in ["zones", "capacities"] {
+        for key in ["zones", "hosts", "capacities"] {
             if let Some(list) = cluster.get_mut(key).and_then(Value::as_array_mut) {
                 list.truncate(nodes);
             }

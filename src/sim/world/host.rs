@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::vec::Vec;
 
-use crate::base::id::{NodeId, Zone};
+use crate::base::id::NodeId;
 use crate::base::rng::{Ppm, Stream};
+use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::node::config::Config;
@@ -21,6 +22,9 @@ use crate::sim::world::face::{self, Core, Remains};
 use crate::sim::world::fault::Moment;
 use crate::sim::world::impair::Impairments;
 use crate::storage::{self, Job, JobId, Progress, SyncRequest, SyncTicket};
+
+/// The maximum number of queued inputs that a node handles before it starts a sync.
+const BATCH: u8 = 4;
 
 /// The limits on the CPU time per step. Each host's CPU time per step is drawn once, so the same node is the slowest
 /// throughout a run.
@@ -96,6 +100,8 @@ pub struct Host {
     pub busy_until: Instant,
     /// The inputs that are waiting for the processor.
     pub inbox: VecDeque<Input>,
+    /// The number of steps in a row that were told that another step would follow.
+    batched: u8,
     /// The time of the scheduled wake-up, if there is one.
     pub wake_at: Option<Instant>,
     /// The time at which the next input will be taken from the queue. A `Ready` event at any other time has no effect.
@@ -130,8 +136,8 @@ pub struct Host {
 }
 
 impl Host {
-    pub fn zone(&self) -> &Zone {
-        &self.config.zone
+    pub fn site(&self) -> &Site {
+        &self.config.site
     }
 
     pub fn new(
@@ -150,6 +156,7 @@ impl Host {
             boot: 0,
             busy_until: Instant::ZERO,
             inbox: VecDeque::new(),
+            batched: 0,
             wake_at: None,
             turn: None,
             step: Step::default(),
@@ -233,6 +240,8 @@ impl Host {
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
         env.usage.worked = self.worked;
+        self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
+        env.is_followed = self.batched > 0;
         node.step(input, &mut env);
         self.charge(now);
     }

@@ -5,8 +5,8 @@
 //! entry: shared u16 | rest u16 | value length u32 (u32::MAX: deleted) | rest of the key | value
 //! ```
 //!
-//! An entry omits the prefix that its key shares with the previous key. Every 16th entry is a restart point: it
-//! contains the whole key, so that a search can start at this entry. All integers are little-endian.
+//! An entry omits the prefix that its key shares with the previous key. Some entries are restart points: they
+//! contain the whole key, so that a search can start there. All integers are little-endian.
 //!
 //! A block is parsed only after its checksum has been verified. If a block is malformed despite a valid checksum,
 //! parsing returns [`Malformed`] and does not panic.
@@ -17,8 +17,11 @@ use core::ops::Range;
 use crate::base::bytes::Bytes;
 use crate::base::codec::Malformed;
 
-/// The distance between two restart points, in entries.
+/// The maximum distance between two restart points, in entries.
 const RESTART_INTERVAL: u32 = 16;
+/// The distance, in bytes, after which the next entry is a restart point. A search reads the entries after a restart
+/// point one by one, and each long entry costs a cache miss.
+const RESTART_BYTES: usize = 384;
 const ENTRY_HEADER: usize = 8;
 const DELETED: u32 = u32::MAX;
 
@@ -34,7 +37,9 @@ impl BlockBuilder {
     /// Appends an entry. Keys must be in ascending order.
     pub fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
         assert!(self.is_empty() || *key > *self.last_key, "keys must be in ascending order");
-        let shared = if self.is_empty() || self.since_restart == RESTART_INTERVAL {
+        let is_far =
+            self.restarts.last().is_none_or(|&last| self.bytes.len() - last as usize >= RESTART_BYTES);
+        let shared = if is_far || self.since_restart == RESTART_INTERVAL {
             self.restarts.push(self.bytes.len() as u32);
             self.since_restart = 0;
             0

@@ -21,6 +21,7 @@
 //! ([`copies`]). A replica whose data differs sends its whole copy one round trip later.
 
 pub mod copies;
+pub mod found;
 pub mod state;
 
 use alloc::boxed::Box;
@@ -38,16 +39,18 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::read::copies::{Compared, Copies};
-use crate::node::coordinate::read::state::Read;
+use crate::node::coordinate::read::found::found;
+use crate::node::coordinate::read::state::{Read, knows};
 use crate::node::coordinate::route::{Route, read_tally};
-use crate::node::coordinate::seats::{keepers, next_stand_in};
+use crate::node::coordinate::seats::keepers;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
-use crate::node::request::{Command, Outcome, Rejection, Request};
+use crate::node::request::{Command, Outcome, Rejection, Request, Sources};
 use crate::node::responses::Absence;
 use crate::node::timer::Timer;
 use crate::quorum::read::ReadTally;
+use crate::quorum::tally::Level;
 use crate::quorum::write::Ack;
 use crate::ring::placement::Placement;
 use crate::ring::preference;
@@ -69,6 +72,12 @@ impl Reads {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
+        if matches!(request.command, Command::Get { context: None })
+            && let Some(outcome) = read_alone(route, &request.key, &consistency, replica, ctx)
+        {
+            answer(asker, outcome, ctx);
+            return Ok(());
+        }
         let floor = floor(&request, ctx)?;
         let deadline = ctx.now.mono + consistency.timeout;
         self.open(asker, route, (request.key, floor), consistency, deadline, replica, ctx)
@@ -117,8 +126,7 @@ impl Reads {
         let started = ctx.now.mono;
         let op = ctx.begin_op(deadline);
         start_tally(&mut tally, op, &key, route, consistency.sloppy, ctx);
-        let mut order = preference::order(placement, slot, ctx.me(), zone, |node| ctx.responds(node));
-        order.retain(|node| *node != ctx.me());
+        let order = others_by_preference(route, own.is_none(), ctx);
         let mut copies = Copies::default();
         match &own {
             Some(own) => drop(copies.found(own)),
@@ -184,7 +192,7 @@ impl Reads {
             return ctx.fact(Fact::FetchLate);
         }
         if node != ctx.me() && read.answers.iter().all(|known| known.0 != node) {
-            ctx.responses.note_read(ctx.now.mono.since(read.started));
+            ctx.responses.reads.note(node, read.started, ctx.now.mono);
         }
         match held {
             Held::Refused => {
@@ -230,8 +238,10 @@ impl Reads {
         for &node in &absent {
             read.tally.late(node);
             if node != ctx.me() {
-                let digest = read.copies.is_found();
-                ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest });
+                if !ctx.responses.reads.is_queued(node, read.started, ctx.now.mono) {
+                    let digest = read.copies.is_found();
+                    ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest });
+                }
                 match ctx.note_absent(node, read.asked) {
                     Absence::Silent { since } if read.gives_up(node, since, ctx.now.mono) => {
                         read.tally.failed(node);
@@ -310,6 +320,9 @@ impl Reads {
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ReadExpired);
+        for node in read.tally.waits_for() {
+            ctx.responses.reads.note_timeout(node, read.started, ctx.now.mono);
+        }
         if !read.replied {
             ctx.end_wait(op, read.late);
             ctx.clients.note_timeout();
@@ -346,6 +359,40 @@ fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
         Command::Get { context: Some(token) } => ctx.open_token(&request.key, token),
         _ => Ok(Clock::EMPTY),
     }
+}
+
+/// Returns the outcome of a read in a cluster of one node, which needs neither a tally nor timers. Returns `None` for
+/// any other cluster, and if the read has to wait or may fail.
+fn read_alone(
+    route: &Route,
+    key: &Bytes,
+    consistency: &Consistency,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Option<Outcome> {
+    let is_alone =
+        !route.placement.history().is_changing() && route.placement.layout().nodes().eq([ctx.me()]);
+    let is_met = matches!(consistency.r, Level::One | Level::Quorum | Level::All)
+        && (consistency.pr, consistency.zones) == (Level::Count(0), 0);
+    if !is_alone || !is_met || !replica.store.is_durable(key) {
+        return None;
+    }
+    let siblings = replica.read(route.slot, ctx, |store, disk| store.load(key, disk))?;
+    let outcome = found(key, &siblings, Sources { replicas: 1, unheard: 0 }, ctx);
+    (!matches!(outcome, Outcome::Rejected(_))).then_some(outcome)
+}
+
+/// Returns the replicas other than this node, in order of preference. If the read `needs_copy` from one of them, the
+/// replicas that lag come after those that keep up.
+fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerReplica<NodeId> {
+    let &Route { placement, slot, zone } = route;
+    let mut order = preference::order(placement, slot, ctx.me(), zone, |node| ctx.responds(node));
+    order.retain(|node| *node != ctx.me());
+    if needs_copy {
+        let lag = |node| ctx.responses.reads.lag(node, ctx.now.mono);
+        order.sort_by_key(|&node| (!ctx.responds(node), placement.gains(node, slot), lag(node)));
+    }
+    order
 }
 
 /// Starts the tally of a read. Every replica receives the request. But once the read has its result, it does not wait
@@ -385,8 +432,10 @@ fn stand_in_for_vacant(
     for replica in tally.vacant().collect::<PerReplica<NodeId>>() {
         // If the layout has changed, the next node clockwise may already have received this read as a replica. Such a
         // node cannot also be a stand-in.
-        let is_taken = |node| tally.stands_in(node) || tally.asks(node);
-        let Some(node) = next_stand_in(placement, slot_of(key), is_taken, ctx) else { return };
+        let responds = |node| ctx.responds(node);
+        let Some(node) = preference::next_stand_in(placement, slot_of(key), responds, tally.seated()) else {
+            return;
+        };
         let is_asked = tally.asks_keeper(node);
         tally.ask_keeper(node, Some(replica), |_| false);
         if !is_asked {
@@ -440,6 +489,9 @@ fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Conte
 /// been sent to that replica.
 fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
     let Some(merged) = &read.merged else { return };
+    if read.answers.iter().all(|(_, held)| knows(held, merged)) {
+        return;
+    }
     if !merged.is_valid() {
         return ctx.fact(Fact::RepairTooLarge);
     }

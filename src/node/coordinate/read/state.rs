@@ -4,18 +4,17 @@
 use alloc::sync::Arc;
 
 use crate::base::bytes::Bytes;
-use crate::base::few::Few;
-use crate::base::id::{ClusterId, NodeId, Zone};
+use crate::base::id::{NodeId, Zone};
 use crate::base::limits::PerReplica;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
-use crate::causal::context;
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::read::copies::Copies;
-use crate::node::request::{Found, Outcome, Rejection, Sources};
+use crate::node::coordinate::read::found::found;
+use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
 
@@ -64,6 +63,11 @@ pub struct Goal {
     pub sent: PerReplica<NodeId>,
 }
 
+/// Returns whether `one` contains everything in `other`. Replies that agree usually share their memory.
+pub fn knows(one: &Arc<Siblings>, other: &Arc<Siblings>) -> bool {
+    Arc::ptr_eq(one, other) || one.knows(other)
+}
+
 impl Goal {
     /// Returns the replicas to which the result was sent, but which have not stored it yet.
     pub fn unstored(&self) -> impl Iterator<Item = NodeId> {
@@ -92,7 +96,7 @@ impl Read {
         }
         // Replicas usually agree. If they do, the first reply represents all replies, and no data is copied.
         let merged = self.merged.get_or_insert_with(|| siblings.clone());
-        if !merged.knows(&siblings) {
+        if !knows(merged, &siblings) {
             Arc::make_mut(merged).merge(&siblings);
         }
         if self.tally.asks(node) {
@@ -120,7 +124,7 @@ impl Read {
                 continue;
             }
             let is_nothing = answer.is_empty() && goal.siblings.is_empty();
-            if is_nothing || answer.knows(&goal.siblings) {
+            if is_nothing || knows(answer, &goal.siblings) {
                 goal.holders.push(*node);
             } else if goal.siblings.is_valid() {
                 goal.sent.push(*node);
@@ -149,43 +153,7 @@ impl Read {
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {
         let replicas = goal.merged.min(goal.holders.len()) as u8;
         let sources = Sources { replicas, unheard: self.tally.unheard() };
-        let rest = goal.siblings.without_expired(ctx.now.wall);
-        let siblings = rest.as_ref().unwrap_or(&goal.siblings);
-        if !siblings.parts().is_empty()
-            && let Some(outcome) = self.typed(siblings, sources, ctx.identity.cluster)
-        {
-            return outcome;
-        }
-        let shown = siblings.versions().iter().filter(|version| !siblings.is_twin(version));
-        let values = shown.filter_map(|version| {
-            let (value, until) = (version.value.clone()?, siblings.version_until(version));
-            Some(Found { value, stamp: version.stamp, dot: version.dot, until })
-        });
-        let mut values: Few<Found, 1> = values.collect();
-        values.sort_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
-        let last = goal.siblings.last_written();
-        let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
-        // A client that overwrites a deleted counter needs a context that covers the remaining state of the counter.
-        let seal = if goal.siblings.is_typed() { context::seal_typed } else { context::seal };
-        let context = match ctx.is_strong(&self.key) {
-            true => context::seal_revision(siblings.clock()),
-            false => seal(ctx.identity.cluster, &self.key, siblings.clock()),
-        };
-        Outcome::Found { values, is_deleted, context, sources }
-    }
-
-    /// Returns the outcome for a key that holds a value of a convergent type, or values of several types. Returns
-    /// `None` for any other key.
-    fn typed(&self, siblings: &Siblings, sources: Sources, cluster: ClusterId) -> Option<Outcome> {
-        let mut holds = siblings.holds_all().into_iter().rev();
-        match (holds.next()?, holds.next()) {
-            (holds, Some(_)) => Some(Outcome::Rejected(Rejection::Type { holds })),
-            (holds, None) => {
-                let context = context::seal_typed(cluster, &self.key, siblings.clock());
-                let until = siblings.until();
-                siblings.view(holds).map(|view| Outcome::Typed { view, until, context, sources })
-            }
-        }
+        found(&self.key, &goal.siblings, sources, ctx)
     }
 
     /// Returns the outcome of a read that ends without a result.

@@ -1,9 +1,9 @@
 //! Coordinates reads and changes of registers, the keys that have a single value ([`quorum::register`]).
 //!
 //! Any node can propose a change. To keep proposers from interfering with each other, changes are forwarded to the
-//! register's *home*, the first of its replicas that responds. The home usually holds a promise for the register, so a
-//! change takes one round trip and one sync. If the home fails, the next replica takes over as soon as it receives a
-//! request: there is no election, and no lease that has to expire.
+//! register's *home*, the first of its replicas that responds and keeps up. The home usually holds a promise for the
+//! register, so a change takes one round trip and one sync. If the home fails, the next replica takes over as soon as
+//! it receives a request: there is no election, and no lease that has to expire.
 //!
 //! A node carries out the requests for one register in rounds. Requests that arrive during a round wait for the next
 //! round, which carries out all of them together. So even a register that many clients change at once needs only one
@@ -199,14 +199,14 @@ impl Registers {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        let Some(key) = self.questions.get(&op).cloned() else { return ctx.fact(Fact::StoreLate) };
+        let Some(key) = self.questions.get(&op).cloned() else {
+            ctx.responses.reads.note_late(node, op, ctx.now.mono);
+            ctx.responses.writes.note_late(node, op, ctx.now.mono);
+            return ctx.fact(Fact::StoreLate);
+        };
         let Some(round) = self.rounds.get_mut(&key) else { return };
         if node != ctx.me() && answer != RegisterAnswer::Unable {
-            let span = ctx.now.mono.since(round.asked);
-            match round.phase {
-                RoundPhase::Look => ctx.responses.note_read(span),
-                _ => ctx.responses.note_write(span),
-            }
+            round.pace(ctx.responses).note(node, round.asked, ctx.now.mono);
         }
         round.poll.take(node, answer);
         self.advance(&key, false, replica, ctx);
@@ -352,6 +352,10 @@ impl Registers {
     /// Sends the outcomes of a round, and starts the next round if tasks are waiting.
     fn finish(&mut self, key: &Bytes, replicas: u8, replica: &mut Replica, ctx: &mut Context) {
         let Some(mut round) = self.close(key, ctx) else { return };
+        let me = ctx.me();
+        for node in round.poll.waits_for().into_iter().filter(|&node| node != me) {
+            round.pace(ctx.responses).note_straggler(node, round.question, round.asked);
+        }
         for (op, outcome) in round.take_outcomes() {
             if let Some(task) = self.tasks.remove(&op) {
                 ctx.clients.note(ctx.now.mono.since(task.started));

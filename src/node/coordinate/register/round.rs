@@ -11,7 +11,9 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::message::NO_REPLY;
+use crate::node::pace::Pace;
 use crate::node::request::{Outcome, Request, Sources};
+use crate::node::responses::Responses;
 use crate::quorum::register::{Poll, RegisterAsk};
 
 /// A request for a register.
@@ -137,6 +139,11 @@ impl Round {
             return ctx.responses.write_patience(0);
         };
         ctx.responses.write_patience(state.value_bytes())
+    }
+
+    /// Returns the response times of questions like the current one.
+    pub fn pace<'a>(&self, responses: &'a mut Responses) -> &'a mut Pace {
+        if matches!(self.phase, RoundPhase::Look) { &mut responses.reads } else { &mut responses.writes }
     }
 
     /// Returns the question that belongs to the current phase.

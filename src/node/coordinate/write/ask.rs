@@ -86,7 +86,7 @@ impl Questions {
         let question = self.0.get_mut(&op)?;
         let at = question.waits_for.iter().position(|&asked| asked == node)?;
         question.waits_for.remove(at);
-        ctx.responses.note_read(ctx.now.mono.since(question.started));
+        ctx.responses.reads.note(node, question.started, ctx.now.mono);
         // The answer confirms that the replica knows of no later start of this node. If it knew of one, it would have
         // ignored the request.
         replica.numbering.confirm(node);

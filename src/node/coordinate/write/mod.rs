@@ -33,7 +33,7 @@ use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
-use crate::node::coordinate::seats::{StandIns, keepers, next_stand_in, stand_ins};
+use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Question, Questions};
 use crate::node::coordinate::write::number::{Numbered, number_again, number_and_store, number_hints};
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
@@ -45,6 +45,7 @@ use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::responses::Absence;
 use crate::quorum::need::Knob;
 use crate::quorum::write::{Ack, Proof, WriteTally};
+use crate::ring::preference::next_stand_in;
 use crate::ring::token::slot_of;
 
 /// The writes that this node coordinates.
@@ -265,7 +266,7 @@ impl Writes {
         // it stores the write like the other replicas.
         let is_replica = placement.owns(me, slot);
         if write.source == Source::Hints && !is_replica {
-            standing.include(me);
+            standing.include(me, placement, slot);
         }
         let StandIns { pairs, alone } = standing;
         pairs.iter().for_each(|&(node, target)| write.tally.stand_in(node, target));
@@ -346,7 +347,7 @@ impl Writes {
         match ack {
             Some(ack) => {
                 if node != ctx.me() {
-                    ctx.responses.note_write(ctx.now.mono.since(write.started));
+                    ctx.responses.writes.note(node, write.started, ctx.now.mono);
                 }
                 if ack == Ack::OnNewDisk && !write.forgetful.contains(&node) {
                     write.forgetful.push(node);
@@ -429,8 +430,10 @@ impl Writes {
         write.is_hasty = true;
         let early = write.tally.counting().least == Ack::InMemory;
         for node in write.tally.waits_for().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>() {
-            let (key, siblings) = (write.key.clone(), write.siblings.clone());
-            ctx.send(node, Message::Store { op, key, siblings, early });
+            if !ctx.responses.writes.is_queued(node, write.started, ctx.now.mono) {
+                let (key, siblings) = (write.key.clone(), write.siblings.clone());
+                ctx.send(node, Message::Store { op, key, siblings, early });
+            }
         }
         if write.tally.counting().sloppy {
             pass_over(op, write, ctx);
@@ -524,6 +527,7 @@ impl Writes {
             reply(op, &mut write, outcome, ctx);
         }
         let missing = write.tally.missing().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>();
+        missing.iter().for_each(|&node| ctx.responses.writes.note_timeout(node, write.started, ctx.now.mono));
         missing.into_iter().for_each(|target| keep_hint(target, &write.key, &write.siblings, ctx));
     }
 
@@ -618,8 +622,8 @@ fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context
     }
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
-    let is_taken = |node| write.tally.stands_in(node) || write.tally.replicas().nodes().contains(&node);
-    if let Some(node) = next_stand_in(placement, slot_of(&write.key), is_taken, ctx) {
+    let next = next_stand_in(placement, slot_of(&write.key), |node| ctx.responds(node), write.tally.seated());
+    if let Some(node) = next {
         ctx.fact(Fact::PassedOver);
         write.tally.stand_in(node, target);
         send_hint(node, target, op, write, ctx);

@@ -13,6 +13,7 @@ use crate::real::host::cluster::Ask;
 use crate::real::host::inbox::{Answer, Event, Ticket};
 use crate::real::host::orders::Change;
 use crate::real::redis::action::Action;
+use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 use crate::real::redis::spec::{NONE, ONE, Run, Spec};
@@ -55,7 +56,7 @@ pub const TABLE: &[Spec] = &[
         CLUSTER_USAGE,
         "Shows or changes the members of the cluster, or changes the number of replicas of each key.",
     ),
-    Spec::new("KV.BACKUP", 1, "admin", NONE, |_| Ok(question(|ticket| Event::Backup { ticket })))
+    Spec::new("KV.BACKUP", 1, "admin", NONE, |_| Ok(describe_files()))
         .own("", "Describes the node's files at this moment, so that `kvnode backup` can copy them."),
     table(Spec::new("KV.HELP", -1, "fast", NONE, unreached))
         .own("[command]", "Lists these commands, or shows how a command differs from its Redis counterpart."),
@@ -81,12 +82,29 @@ fn look_at(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
+/// Returns the action for `KV.BACKUP`. The reply has one line for each member of the process.
+fn describe_files() -> Action {
+    Action::Task(Task::new(None, Vec::new(), async move |node: Handle| {
+        let mut lines = Vec::new();
+        for (_, member) in node.members() {
+            lines.push(text(member.question(|ticket| Event::Backup { ticket }).await?));
+        }
+        Ok(Value::bulk(&lines.join("\n")))
+    }))
+}
+
 /// Returns an action that puts an event into the inbox, and replies with the text that the node returns.
 fn question(event: impl FnOnce(Ticket) -> Event + Send + 'static) -> Action {
-    Action::Task(Task::new(None, Vec::new(), async move |node| match node.question(event).await? {
-        Answer::Info(text) => Ok(Value::bulk(&text)),
-        other => unreachable!("the answer is a string, not {other:?}"),
+    Action::Task(Task::new(None, Vec::new(), async move |node| {
+        Ok(Value::bulk(&text(node.question(event).await?)))
     }))
+}
+
+fn text(answer: Answer) -> String {
+    match answer {
+        Answer::Info(text) => text,
+        other => unreachable!("the answer is a string, not {other:?}"),
+    }
 }
 
 /// Parses the arguments of `KV.CLUSTER`. A node can be specified by its identifier or its address.

@@ -18,6 +18,7 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::script::lua;
 use crate::real::redis::spec::{NONE, Spec};
 use crate::real::redis::task::Task;
+use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
@@ -95,6 +96,11 @@ fn script(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, Vec::new(), async move |node| {
         let scripts = &node.server.scripts;
         let known = |hash: &Bytes| Value::Integer(scripts.find(hash).is_some().into());
+        // All users share the scripts.
+        let may_load = node.user.right >= Right::Write;
+        if verb == "LOAD" && !may_load || verb == "FLUSH" && !(may_load && node.user.prefixes.is_empty()) {
+            return Err(node.user.refusal(&std::format!("SCRIPT|{verb}")));
+        }
         Ok(match verb.as_str() {
             "LOAD" => Value::bulk(&scripts.add(&args[0])),
             "EXISTS" => Value::Array(args.iter().map(known).collect()),

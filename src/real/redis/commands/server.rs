@@ -5,6 +5,7 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use crate::base::id::NodeId;
 use crate::real::host::inbox::{Answer, Event};
 use crate::real::redis::action::Action;
 use crate::real::redis::commands::wrong_number;
@@ -16,7 +17,8 @@ use crate::real::redis::{info, parameters};
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INFO", -1, "loading stale", NONE, info)
-        .differs("Returns some of the Redis sections, with additional lines, plus `Node`, `Durations` and `Facts`."),
+        .differs("Returns some of the Redis sections, with additional lines, plus `Node`, `Durations` and `Facts`. \
+                  Describes the first member of the process, unless a further argument names another member."),
     Spec { run: Run::Table, ..Spec::new("COMMAND", -1, "loading stale", NONE, |_| Ok(Action::okay())) }
         .differs("Lists the commands that exist here, without categories, tips and key specifications."),
     Spec::new("CONFIG", -2, "admin noscript loading stale", NONE, config).differs(
@@ -33,6 +35,8 @@ pub const TABLE: &[Spec] = &[
 fn info(words: &[&[u8]]) -> Result<Action, String> {
     let wanted: Vec<String> = words.iter().map(|word| upper(word)).collect();
     Ok(Action::Task(Task::new(None, Vec::new(), async move |node| {
+        let is_named = |id: NodeId| wanted.contains(&id.to_string().to_ascii_uppercase());
+        let node = node.members().into_iter().find(|&(id, _)| is_named(id)).map_or(node, |(_, named)| named);
         match node.question(|ticket| Event::Info { ticket }).await? {
             Answer::Info(text) => Ok(Value::bulk(&info::text(&text, &node.server, &wanted))),
             other => unreachable!("the answer to INFO is a string, not {other:?}"),

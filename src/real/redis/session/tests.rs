@@ -401,7 +401,12 @@ fn hello_with_an_invalid_name_does_not_change_the_dialect() {
 /// Returns a connection to a node with the users `default` (all rights) and `reader`. Each password is the user's name.
 fn guarded() -> Bench {
     let mut bench = Bench::new();
-    let user = |name: &str, right| User { name: name.into(), right, hash: hash(name.as_bytes()) };
+    let user = |name: &str, right| User {
+        name: name.into(),
+        right,
+        prefixes: Vec::new(),
+        hash: hash(name.as_bytes()),
+    };
     let users = [user("default", Right::Admin), user("reader", Right::Read)].to_vec();
     bench.session.server.users = users.into();
     bench.session.user = bench.session.server.users.newcomer();

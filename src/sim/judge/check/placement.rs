@@ -1,24 +1,25 @@
-//! Placement: the replicas of each key are distinct nodes in as many zones as possible, both in the layout and on the
-//! disks.
+//! Placement: the replicas of each key are on distinct hosts in as many zones as possible, both in the layout and on
+//! the disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
 use crate::base::id::{Names, NodeId, Zone};
+use crate::base::site::Site;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::probe::{Key, Probe};
 
-/// Checks that each key has `replicas` replicas, and that these replicas are in enough zones. `zones` maps each node to
-/// its zone.
-pub fn check(replicas: usize, zones: &BTreeMap<NodeId, Zone>, probe: &Probe) -> Check {
+/// Checks that each key has `replicas` replicas, and that these replicas are in enough zones. `sites` maps each node to
+/// its site.
+pub fn check(replicas: usize, sites: &BTreeMap<NodeId, Site>, probe: &Probe) -> Check {
     let mut findings = Findings::default();
-    let there_are = zones.values().collect::<BTreeSet<&Zone>>().len();
+    let there_are = sites.values().map(|site| &site.zone).collect::<BTreeSet<&Zone>>().len();
     let wanted = (replicas, replicas.min(there_are));
     for (name, key) in &probe.keys {
         let layouts = key.replicas.iter().map(|nodes| ("in the layout", nodes.clone()));
         for (whose, nodes) in layouts.chain([("on disk", holders(key))]) {
-            let found = spread(&nodes, zones);
+            let found = spread(&nodes, sites);
             // A key that was never written is on no disk.
             if found != wanted && !(whose == "on disk" && nodes.is_empty()) {
                 findings.add(|| {
@@ -45,11 +46,14 @@ fn holders(key: &Key) -> Vec<NodeId> {
     holds.map(|(node, _)| *node).collect()
 }
 
-/// Returns the number of distinct nodes, and the number of distinct zones that they span.
-fn spread(nodes: &[NodeId], zones: &BTreeMap<NodeId, Zone>) -> (usize, usize) {
-    let distinct: BTreeSet<NodeId> = nodes.iter().copied().collect();
-    let in_zones: BTreeSet<Option<&Zone>> = distinct.iter().map(|node| zones.get(node)).collect();
-    (distinct.len(), in_zones.len())
+/// Returns the number of distinct nodes, and the number of distinct zones that they span. Nodes that share a host count
+/// as one.
+fn spread(nodes: &[NodeId], sites: &BTreeMap<NodeId, Site>) -> (usize, usize) {
+    let shared = |node| sites.get(node).filter(|site| site.host.is_some());
+    let distinct: BTreeSet<_> = nodes.iter().map(|node| shared(node).ok_or(node)).collect();
+    let zones: BTreeSet<Option<&Zone>> =
+        nodes.iter().map(|node| sites.get(node).map(|site| &site.zone)).collect();
+    (distinct.len(), zones.len())
 }
 
 #[cfg(test)]
@@ -59,8 +63,12 @@ mod tests {
     use crate::sim::judge::check::sample::{REPLICAS, Sample};
     use crate::sim::world::operation::Kind;
 
-    fn zones(names: [&str; 4]) -> BTreeMap<NodeId, Zone> {
-        names.into_iter().enumerate().map(|(at, name)| (NodeId(at as u64 + 1), Zone(name.into()))).collect()
+    fn zones(names: [&str; 4]) -> BTreeMap<NodeId, Site> {
+        names
+            .into_iter()
+            .enumerate()
+            .map(|(at, name)| (NodeId(at as u64 + 1), Zone(name.into()).into()))
+            .collect()
     }
 
     fn placed(names: [&str; 4], how: impl FnOnce(&mut Key)) -> Check {

@@ -1,0 +1,97 @@
+//! [`Site`]: the failure domains of a node.
+
+use alloc::borrow::Cow;
+use alloc::collections::BTreeSet;
+use core::fmt;
+
+use crate::base::codec::{Malformed, encode_as_bytes};
+use crate::base::id::Zone;
+use crate::base::name::Name;
+
+/// The byte between the zone and the host in an encoded site. It never occurs in UTF-8. A build that knows no hosts
+/// therefore refuses such a site, instead of computing a different placement from it.
+const SEPARATOR: u8 = 0xff;
+
+/// The zone of a node, and the machine on which it runs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Site {
+    pub zone: Zone,
+    /// The name of the machine within its zone, or `None` if the node has a machine to itself. The nodes of one host
+    /// fail together, so at most one of them counts for a key.
+    pub host: Option<Name>,
+}
+
+impl Site {
+    /// Returns whether two different nodes with these sites run on the same host.
+    pub fn shares_host(&self, other: &Site) -> bool {
+        self.host.is_some() && self == other
+    }
+
+    /// Returns whether the names have allowed lengths.
+    pub fn is_valid(&self) -> bool {
+        self.zone.0.is_valid() && self.host.as_ref().is_none_or(Name::is_valid)
+    }
+
+    /// Returns the number of hosts on which the nodes with these sites run.
+    pub fn count_hosts<'a>(sites: impl Iterator<Item = &'a Site>) -> usize {
+        let mut named = BTreeSet::new();
+        sites.filter(|site| site.host.is_none() || named.insert(*site)).count()
+    }
+
+    fn to_bytes(&self) -> Cow<'_, [u8]> {
+        match &self.host {
+            Some(host) => [self.zone.0.as_bytes(), host.as_bytes()].join(&SEPARATOR).into(),
+            None => self.zone.0.as_bytes().into(),
+        }
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Site, Malformed> {
+        let name = |bytes| core::str::from_utf8(bytes).map(Name::from).map_err(|_| Malformed);
+        let mut names = bytes.splitn(2, |&byte| byte == SEPARATOR).map(name);
+        Ok(Site { zone: Zone(names.next().ok_or(Malformed)??), host: names.next().transpose()? })
+    }
+}
+
+encode_as_bytes!(Site);
+
+impl From<Zone> for Site {
+    fn from(zone: Zone) -> Site {
+        Site { zone, host: None }
+    }
+}
+
+impl fmt::Display for Site {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.host {
+            Some(host) => write!(f, "{} on {host}", self.zone),
+            None => self.zone.fmt(f),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::codec::{decode, encode};
+
+    fn site(zone: &str, host: Option<&str>) -> Site {
+        Site { zone: Zone(zone.into()), host: host.map(Name::from) }
+    }
+
+    #[test]
+    fn a_site_without_a_host_is_encoded_like_its_zone() {
+        let (alone, shared) = (site("west", None), site("west", Some("box")));
+        assert_eq!(encode(&alone), encode(&alone.zone));
+        assert_eq!(decode::<Zone>(&encode(&shared)), Err(Malformed));
+        assert_eq!([&alone, &shared].map(|site| decode(&encode(site))), [Ok(alone), Ok(shared)]);
+    }
+
+    #[test]
+    fn a_host_belongs_to_one_zone_and_nodes_without_a_host_are_alone() {
+        let sites = [("a", Some("x")), ("a", Some("x")), ("b", Some("x")), ("a", None), ("a", None)];
+        let sites = sites.map(|(zone, host)| site(zone, host));
+        assert_eq!(Site::count_hosts(sites.iter()), 4);
+        let shared = [1, 2].map(|other| sites[0].shares_host(&sites[other]));
+        assert_eq!((shared, sites[3].shares_host(&sites[4])), ([true, false], false));
+    }
+}

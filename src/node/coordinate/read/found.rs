@@ -1,0 +1,49 @@
+//! Turns the siblings that a read has found into the outcome for its client.
+
+use crate::base::few::Few;
+use crate::base::id::ClusterId;
+use crate::causal::context;
+use crate::causal::siblings::Siblings;
+use crate::node::context::Context;
+use crate::node::request::{Found, Outcome, Rejection, Sources};
+
+/// Returns the outcome of a read of `key` whose result is `stored`. Expired values are left out.
+pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> Outcome {
+    let rest = stored.without_expired(ctx.now.wall);
+    let siblings = rest.as_ref().unwrap_or(stored);
+    if !siblings.parts().is_empty()
+        && let Some(outcome) = typed(key, siblings, sources, ctx.identity.cluster)
+    {
+        return outcome;
+    }
+    let shown = siblings.versions().iter().filter(|version| !siblings.is_twin(version));
+    let values = shown.filter_map(|version| {
+        let (value, until) = (version.value.clone()?, siblings.version_until(version));
+        Some(Found { value, stamp: version.stamp, dot: version.dot, until })
+    });
+    let mut values: Few<Found, 1> = values.collect();
+    values.sort_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
+    let last = stored.last_written();
+    let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
+    // A client that overwrites a deleted counter needs a context that covers the remaining state of the counter.
+    let seal = if stored.is_typed() { context::seal_typed } else { context::seal };
+    let context = match ctx.is_strong(key) {
+        true => context::seal_revision(siblings.clock()),
+        false => seal(ctx.identity.cluster, key, siblings.clock()),
+    };
+    Outcome::Found { values, is_deleted, context, sources }
+}
+
+/// Returns the outcome for a key that holds a value of a convergent type, or values of several types. Returns `None`
+/// for any other key.
+fn typed(key: &[u8], siblings: &Siblings, sources: Sources, cluster: ClusterId) -> Option<Outcome> {
+    let mut holds = siblings.holds_all().into_iter().rev();
+    match (holds.next()?, holds.next()) {
+        (holds, Some(_)) => Some(Outcome::Rejected(Rejection::Type { holds })),
+        (holds, None) => {
+            let context = context::seal_typed(cluster, key, siblings.clock());
+            let until = siblings.until();
+            siblings.view(holds).map(|view| Outcome::Typed { view, until, context, sources })
+        }
+    }
+}

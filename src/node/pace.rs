@@ -1,0 +1,204 @@
+//! [`Pace`]: how long the other nodes take to respond to one kind of request.
+//!
+//! An overloaded node responds to every request, but only after it has worked through its queue. Such a node is neither
+//! down nor silent, and most requests succeed without it, so its clients do not slow down and its queue keeps growing.
+//! Its latest response time shows how long the queue is. A coordinator uses this time in two ways:
+//!
+//! - A request that goes to only one replica avoids a replica that *lags* (like the dynamic snitch of Cassandra).
+//! - A request that is probably still in the queue is not sent again, because a copy would only lengthen the queue.
+
+use alloc::collections::BTreeMap;
+
+use crate::base::id::{NodeId, OpId};
+use crate::base::time::{Duration, Instant};
+use crate::node::latency::Latencies;
+
+/// The time that a request waits for a node, as a multiple of the median response time. This time is at least
+/// [`PATIENCE_MIN`] and at most [`PATIENCE_MAX`].
+const MEDIANS: u64 = 8;
+pub const PATIENCE_MIN: Duration = Duration::from_millis(5);
+pub const PATIENCE_MAX: Duration = Duration::from_millis(100);
+/// The time after which a response no longer says anything about the queue of its sender. It equals the default
+/// timeout, so that a node whose queue grows beyond the timeout lags without interruption.
+const MEMORY: Duration = Duration::from_secs(2);
+/// The time after which a [`Straggler`] counts as lost.
+const STRAGGLER_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Pace {
+    all: Latencies,
+    nodes: BTreeMap<NodeId, NodePace>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Hash)]
+struct NodePace {
+    latest: Option<Wait>,
+    /// The shortest response time so far, which is due to the distance and not to a queue.
+    fastest: Option<Duration>,
+    straggler: Option<Straggler>,
+}
+
+/// A request whose operation has ended without the response of a node.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Straggler {
+    op: OpId,
+    started: Instant,
+}
+
+/// The time that a request has waited for a node.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Wait {
+    ended: Instant,
+    took: Duration,
+    is_answered: bool,
+}
+
+impl Pace {
+    /// Records that `node` has responded to a request that began at `started`.
+    pub fn note(&mut self, node: NodeId, started: Instant, now: Instant) {
+        let took = now.since(started);
+        self.all.note(took);
+        let pace = self.nodes.entry(node).or_default();
+        pace.latest = Some(Wait { ended: now, took, is_answered: true });
+        pace.fastest = Some(pace.fastest.map_or(took, |fastest| fastest.min(took)));
+        pace.straggler.take_if(|straggler| straggler.started <= started);
+    }
+
+    /// Records that a request has timed out without a response from `node`.
+    pub fn note_timeout(&mut self, node: NodeId, started: Instant, now: Instant) {
+        self.nodes.entry(node).or_default().latest =
+            Some(Wait { ended: now, took: now.since(started), is_answered: false });
+    }
+
+    /// Records that the operation `op` has ended before `node` responded. Only the oldest such request is remembered.
+    pub fn note_straggler(&mut self, node: NodeId, op: OpId, started: Instant) {
+        let straggler = &mut self.nodes.entry(node).or_default().straggler;
+        if straggler.is_none_or(|older| started.since(older.started) >= STRAGGLER_MAX) {
+            *straggler = Some(Straggler { op, started });
+        }
+    }
+
+    /// Records that `node` has responded to the operation `op`, which has already ended.
+    pub fn note_late(&mut self, node: NodeId, op: OpId, now: Instant) {
+        let Some(pace) = self.nodes.get_mut(&node) else { return };
+        match pace.straggler.take_if(|straggler| straggler.op <= op) {
+            Some(straggler) if straggler.op == op => self.note(node, straggler.started, now),
+            // The straggler was lost or waits for the disk. It yields no response time, so the last one stays valid.
+            Some(_) => pace.latest.iter_mut().for_each(|wait| wait.ended = now),
+            None => {}
+        }
+    }
+
+    /// Returns how long a request waits before it passes over a node.
+    pub fn patience(&self) -> Duration {
+        self.usual_limit().map_or(PATIENCE_MAX, |limit| limit.min(PATIENCE_MAX))
+    }
+
+    fn usual_limit(&self) -> Option<Duration> {
+        self.all.median().map(|median| median.saturating_mul(MEDIANS).max(PATIENCE_MIN))
+    }
+
+    pub fn p99(&self) -> Option<Duration> {
+        self.all.p99()
+    }
+
+    /// Returns the current response time of `node` if it is far above the usual time, and zero if it is not.
+    pub fn lag(&self, node: NodeId, now: Instant) -> Duration {
+        let Some(pace) = self.nodes.get(&node) else { return Duration::ZERO };
+        let recent = pace.latest.filter(|wait| now.since(wait.ended) < MEMORY).map(|wait| wait.took);
+        let waiting = pace.straggler.map(|it| now.since(it.started)).filter(|&span| span < STRAGGLER_MAX);
+        // The first comparison usually decides, and saves the search for the median.
+        let is_long =
+            |&took: &Duration| took > PATIENCE_MIN && self.usual_limit().is_some_and(|max| took > max);
+        recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
+    }
+
+    /// Returns whether `node` lags by much more than its distance explains. Nodes in all zones then tend to agree.
+    pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
+        let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
+        fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
+    }
+
+    /// Returns whether a request that began at `started` probably waits in the queue of `node`: since then, the node
+    /// has responded to another request, which had to wait at least half as long.
+    pub fn is_queued(&self, node: NodeId, started: Instant, now: Instant) -> bool {
+        self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
+            wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAST: NodeId = NodeId(1);
+    const SLOW: NodeId = NodeId(2);
+
+    fn at(millis: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(millis)
+    }
+
+    fn usually(millis: u64) -> Pace {
+        let mut pace = Pace::default();
+        (0..100).for_each(|_| pace.note(FAST, at(0), at(millis)));
+        pace
+    }
+
+    #[test]
+    fn a_node_lags_until_it_responds_quickly_or_its_response_is_forgotten() {
+        let mut pace = usually(2);
+        pace.note(SLOW, at(0), at(300));
+        assert_eq!(pace.lag(SLOW, at(300)), Duration::from_millis(300));
+        assert_eq!((pace.lag(FAST, at(300)), pace.lag(SLOW, at(2300))), (Duration::ZERO, Duration::ZERO));
+        pace.note(SLOW, at(300), at(310));
+        assert_eq!(pace.lag(SLOW, at(310)), Duration::ZERO);
+        pace.note_timeout(SLOW, at(400), at(2400));
+        assert_eq!(pace.lag(SLOW, at(2400)), Duration::from_secs(2));
+    }
+
+    #[test]
+    fn no_node_lags_if_all_are_far_away() {
+        let mut pace = usually(200);
+        pace.note(SLOW, at(0), at(300));
+        assert_eq!((pace.lag(SLOW, at(300)), pace.patience()), (Duration::ZERO, PATIENCE_MAX));
+    }
+
+    #[test]
+    fn a_distant_node_is_swamped_only_once_it_takes_longer_than_before() {
+        let mut pace = usually(2);
+        pace.note(SLOW, at(0), at(300));
+        assert!(!pace.is_swamped(SLOW, at(300)));
+        pace.note(SLOW, at(300), at(750));
+        assert!(pace.is_swamped(SLOW, at(750)) && !pace.is_swamped(FAST, at(750)));
+    }
+
+    #[test]
+    fn a_straggler_counts_until_it_is_answered_or_overtaken() {
+        let mut pace = usually(2);
+        pace.note_straggler(SLOW, OpId(5), at(100));
+        pace.note_straggler(SLOW, OpId(6), at(200));
+        pace.note_late(SLOW, OpId(4), at(350));
+        assert_eq!(pace.lag(SLOW, at(400)), Duration::from_millis(300));
+        let mut lost = pace.clone();
+        lost.note_late(SLOW, OpId(6), at(500));
+        pace.note_late(SLOW, OpId(5), at(500));
+        assert_eq!([&pace, &lost].map(|it| it.lag(SLOW, at(900)).as_millis()), [400, 0]);
+        pace.note_straggler(SLOW, OpId(7), at(500));
+        pace.note_late(SLOW, OpId(8), at(3000));
+        assert_eq!(pace.lag(SLOW, at(3000)), Duration::from_millis(400));
+    }
+
+    #[test]
+    fn a_request_counts_as_queued_only_while_the_node_works_through_older_requests() {
+        let mut pace = usually(2);
+        pace.note(SLOW, at(0), at(300));
+        assert!(pace.is_queued(SLOW, at(290), at(310)));
+        assert!(!pace.is_queued(SLOW, at(301), at(320)), "the node has not responded since");
+        assert!(!pace.is_queued(SLOW, at(290), at(890)), "the request has waited twice as long");
+        pace.note(SLOW, at(310), at(312));
+        assert!(!pace.is_queued(SLOW, at(290), at(320)), "a later request has overtaken it");
+        pace.note_timeout(SLOW, at(0), at(2000));
+        assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "the node may not receive any frames");
+    }
+}

@@ -1,0 +1,73 @@
+//! The settings of a process that runs several members (`members = N`), each on a thread of its own.
+
+use std::format;
+use std::net::SocketAddr;
+use std::string::ToString;
+
+use super::field::{Field, name, refuse, whole};
+use crate::base::id::Address;
+use crate::file::Problem;
+use crate::member::gossip::Join;
+use crate::node::config::Config;
+
+const MEMBERS_MAX: i64 = 64;
+
+/// Returns the number of members, and sets the host of `node`. The first member listens on `peer` and `http`, and the
+/// other members on the ports that follow.
+pub fn read(
+    members: &Option<Field>,
+    host: &Option<Field>,
+    node: &mut Config,
+    (client, peer, http): (SocketAddr, SocketAddr, Option<SocketAddr>),
+) -> Result<u16, Problem> {
+    node.site.host = host.as_ref().map(name).transpose()?.map(Into::into);
+    let Some(field) = members else { return Ok(1) };
+    let count = whole(field, 1..=MEMBERS_MAX)?;
+    if count == 1 {
+        return Ok(1);
+    }
+    if node.node.is_some() || node.join == Join::Spare {
+        return refuse(field, "1 if `node` is set or `join` is \"spare\"");
+    }
+    let firsts = || [peer].into_iter().chain(http);
+    let mut ports = firsts().map(|first| first.port()).chain(port_of(&node.address));
+    if ports.any(|port| port == 0 || port.checked_add(count - 1).is_none()) {
+        return refuse(field, "a number small enough that the ports of all members are between 1 and 65535");
+    }
+    let mut later = firsts().flat_map(|first| (1..count).map(move |by| later_socket(first, by)));
+    if let Some(twice) = later.find(|&own| firsts().chain([client]).any(|other| collide(own, other))) {
+        let message =
+            format!("the members use consecutive ports, so port {} would be used twice", twice.port());
+        return Err(Problem::at(
+            field.span(),
+            message,
+            format!("{count} free ports from `peer` and from `http` on"),
+        ));
+    }
+    node.site.host.get_or_insert_with(|| node.address.0.clone());
+    Ok(count)
+}
+
+fn collide(one: SocketAddr, other: SocketAddr) -> bool {
+    let is_same_interface =
+        one.ip() == other.ip() || one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() == other.port() && is_same_interface
+}
+
+fn port_of(address: &Address) -> Option<u16> {
+    address.0.rsplit_once(':')?.1.parse().ok()
+}
+
+/// Returns the address whose port is `by` higher.
+pub fn later_socket(address: SocketAddr, by: u16) -> SocketAddr {
+    SocketAddr::new(address.ip(), address.port() + by)
+}
+
+/// Returns the address whose port is `by` higher.
+pub fn later_address(address: &Address, by: u16) -> Address {
+    let text = match (address.0.rsplit_once(':'), port_of(address)) {
+        (Some((machine, _)), Some(port)) if by > 0 => format!("{machine}:{}", port + by),
+        _ => address.to_string(),
+    };
+    Address(text.into())
+}

@@ -1,0 +1,28 @@
+//! The limit on the open files of the process.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tracing::warn;
+
+/// The number of descriptors that a member may need for its files and its peers.
+const PER_MEMBER: u64 = 1024;
+
+/// Raises the limit so that it suffices for these numbers of clients and members. Many systems have a default of 1,024,
+/// at which clients could use up the descriptors that a node needs for its next log. Returns the number of clients that
+/// the limit allows.
+pub fn reserve(clients: usize, members: u16) -> usize {
+    let own = PER_MEMBER * u64::from(members);
+    let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));
+    let Some(current) = current.filter(|&current| current < wanted) else { return clients };
+    let raised = maximum.map_or(wanted, |maximum| maximum.min(wanted));
+    let limit =
+        setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(current, |()| raised);
+    if limit == wanted {
+        return clients;
+    }
+    let allowed = clients.min(limit.saturating_sub(own).max(limit / 4) as usize);
+    warn!(
+        "the process may open only {limit} files, so it accepts {allowed} clients: raise the limit to {wanted} \
+         (`ulimit -n`, or LimitNOFILE in systemd)"
+    );
+    allowed
+}

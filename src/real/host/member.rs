@@ -1,0 +1,122 @@
+//! [`Member`]: one running node of a process, with its ports and its threads.
+
+use std::io;
+use std::thread;
+
+use rand::rand_core::TryRng;
+use rand::rngs::SysRng;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tracing::info;
+
+use crate::base::id::NodeId;
+use crate::base::map::Map;
+use crate::node::input::Env;
+use crate::node::outbox::Outbox;
+use crate::node::{Node, identity};
+use crate::real::config::NodeConfig;
+use crate::real::host::clock::Clock;
+use crate::real::host::disk::RealDisk;
+use crate::real::host::error::ServeError;
+use crate::real::host::inbox::{self, Inbox};
+use crate::real::host::info::Counters;
+use crate::real::host::owner::Owner;
+use crate::real::host::socket::{ListenError, Listener};
+use crate::real::host::usage::Gauges;
+use crate::real::host::{jobs, sync};
+use crate::real::peers::link::Links;
+
+/// The runtime whose thread runs a member and handles its sockets.
+#[derive(Debug)]
+pub struct Seat {
+    pub runtime: Handle,
+    /// The thread ends when this sender is dropped.
+    _keeps_running: Option<oneshot::Sender<()>>,
+}
+
+impl Seat {
+    pub fn on_this_thread() -> Seat {
+        Seat { runtime: Handle::current(), _keeps_running: None }
+    }
+
+    pub fn on_new_thread() -> io::Result<Seat> {
+        let (keep, dropped) = oneshot::channel();
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let seat = Seat { runtime: runtime.handle().clone(), _keeps_running: Some(keep) };
+        thread::Builder::new().name("member".into()).spawn(move || {
+            let _dropped = runtime.block_on(dropped);
+            runtime.shutdown_background();
+        })?;
+        Ok(seat)
+    }
+}
+
+/// The ports of a member. The port for clients belongs to the whole process.
+#[derive(Debug)]
+pub struct Ports {
+    pub peers: Listener,
+    pub http: Option<Listener>,
+}
+
+impl Ports {
+    pub async fn open(config: NodeConfig) -> Result<Ports, ListenError> {
+        let peers = Listener::open("peers", config.peer).await?;
+        let http = match config.http {
+            Some(address) => Some(Listener::open("HTTP requests", address).await?),
+            None => None,
+        };
+        Ok(Ports { peers, http })
+    }
+}
+
+/// A node that has been opened. It handles its inbox once its owner runs.
+#[derive(Debug)]
+pub struct Member {
+    pub node: NodeId,
+    pub inbox: Inbox,
+    pub owner: Owner,
+}
+
+impl Member {
+    /// Opens the node and starts its threads. Must be called in the runtime of the member.
+    pub fn open(config: &NodeConfig, mut disk: RealDisk) -> Result<Member, ServeError> {
+        let clock = Clock::start();
+        let mut out = Outbox::default();
+        let seed = SysRng.try_next_u64().map_err(io::Error::other)?;
+        let mut env = Env::new(clock.now(), &mut disk, &mut out);
+        let node = Node::open(config.node.clone(), seed, &mut env).map_err(|error| {
+            let identity = identity::read(&mut disk).ok().flatten().filter(|_| config.members == 1);
+            ServeError::Open {
+                error,
+                folder: config.data.clone(),
+                node: identity.map(|identity| identity.node),
+            }
+        })?;
+        let sender = node.sender();
+        info!(node = %sender.node, generation = sender.generation.count, "opened");
+
+        let (inbox, outlet) = inbox::new();
+        let owner = Owner {
+            links: Links::new(
+                config.node.cluster,
+                config.trust.clone(),
+                config.node.value_max,
+                Handle::current(),
+            ),
+            syncs: sync::spawn(disk.clone(), inbox.clone())?,
+            jobs: jobs::spawn(&disk, &inbox)?,
+            node,
+            disk,
+            out,
+            clock,
+            outlet,
+            counters: Counters::default(),
+            waiting: Map::default(),
+            next_tag: 0,
+            founding: None,
+            gauges: Gauges::spawn(config.data.clone())?,
+            forwards_ended: None,
+        };
+        Ok(Member { node: sender.node, inbox, owner })
+    }
+}

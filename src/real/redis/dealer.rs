@@ -1,0 +1,65 @@
+//! [`Dealer`]: distributes the client connections of a process among the threads of its members.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::vec::Vec;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::real::host::listen::Serve;
+use crate::real::host::socket::Stream;
+use crate::real::host::strangers::Proof;
+use crate::real::redis::client::Clients;
+
+/// The server for the client port. It gives each new connection to the next member.
+#[derive(Clone, Debug)]
+pub struct Dealer {
+    /// The runtime and the server of each member.
+    members: Arc<[(Handle, Clients)]>,
+    dealt: Arc<AtomicUsize>,
+}
+
+impl Dealer {
+    pub fn new(members: Vec<(Handle, Clients)>) -> Dealer {
+        assert!(!members.is_empty(), "a process has at least one member");
+        Dealer { members: members.into(), dealt: Arc::default() }
+    }
+}
+
+impl Serve for Dealer {
+    fn max(&self) -> usize {
+        self.members[0].1.0.settings.clients_max
+    }
+
+    fn serve(
+        self,
+        stream: Stream,
+        proof: Proof,
+        stop: watch::Receiver<bool>,
+    ) -> impl Future<Output = ()> + Send {
+        let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
+        let (runtime, clients) = self.members[turn].clone();
+        // This happens before the first `await`, so that a connection that needs no proof is never closed to make room
+        // for another.
+        let proof = clients.demand(proof);
+        async move {
+            let Ok(stream) = stream.into_std() else { return };
+            // If this future is dropped, the set cancels the task, which closes the connection.
+            let mut task = JoinSet::new();
+            let conversation = async move {
+                if let Ok(stream) = Stream::from_std(stream) {
+                    clients.converse(stream, proof, stop).await;
+                }
+            };
+            task.spawn_on(conversation, &runtime);
+            task.join_next().await;
+        }
+    }
+
+    fn refusal(&self) -> &'static [u8] {
+        self.members[0].1.0.traffic.refused.add(1);
+        b"-ERR max number of clients reached\r\n"
+    }
+}

@@ -1,0 +1,80 @@
+use std::io::Read;
+use std::process::Command;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
+
+fn node(scratch: &Scratch, more: &str) -> Node {
+    let ports = free_ports(2);
+    Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], &format!("sync = false\n{more}"))
+}
+
+/// Replaces `command` with a shell that sets a limit, and then runs the command.
+fn limit(command: &mut Command, limit: &str) {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("ulimit {limit} && exec \"$@\""), "sh"]);
+    shell.arg(command.get_program()).args(command.get_args());
+    *command = shell;
+}
+
+#[test]
+fn a_node_serves_a_thousand_busy_connections_beside_five_thousand_idle_ones() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(8192), maximum });
+    raised.expect("this test needs 8,192 open files: raise `ulimit -Hn`");
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "limits.clients_max = 6100");
+    // The node has to raise the usual limit by itself.
+    node.start_with(|command| limit(command, "-Sn 1024"));
+    node.connect().insist(&["SET", "k", "v"]);
+    let open = |_| {
+        let mut client = node.connect();
+        assert_eq!(client.call(&["PING"]), Value::from("PONG"));
+        client
+    };
+    let (mut idle, mut busy): (Vec<Client>, Vec<Client>) =
+        ((0..5000).map(open).collect(), (0..1000).map(open).collect());
+    for (number, client) in busy.iter_mut().enumerate() {
+        let key = number.to_string();
+        client.send(&["KV.WITH", "TIMEOUT", "30000", "DO", "SET", &key, &key]);
+        client.send(&["GET", &key]);
+    }
+    for (number, client) in busy.iter_mut().enumerate() {
+        let replies = [(); 2].map(|()| client.receive().expect("a reply"));
+        assert_eq!(replies, [Value::from("OK"), Value::Text(number.to_string())]);
+    }
+    assert_eq!(idle[0].call(&["GET", "k"]), Value::from("v"));
+}
+
+#[test]
+fn a_low_limit_on_open_files_reduces_the_number_of_clients() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "");
+    node.start_with(|command| limit(command, "-n 200"));
+    node.connect().insist(&["SET", "k", "v"]);
+    assert!(node.log().contains("only 200 files, so it accepts 50 clients"), "{}", node.log());
+    let mut clients: Vec<Client> = (0..60).map(|_| node.connect()).collect();
+    assert_eq!(clients[59].receive().ok(), Some(Value::from("-ERR max number of clients reached")));
+}
+
+#[test]
+fn a_client_that_does_not_read_its_replies_holds_up_only_itself() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "");
+    node.start();
+    let (mut other, large) = (node.connect(), "x".repeat(100_000));
+    other.insist(&["SET", "large", &large]);
+    let mut slow = node.connect();
+    (0..1000).for_each(|_| slow.send(&["GET", "large"]));
+    // The node stops executing the commands long before their replies would fill 100 MB of its memory.
+    let mut before = 0;
+    let answered = eventually("a standstill", || {
+        let now = node.info("ops_ok");
+        (now > 1 && std::mem::replace(&mut before, now) == now).then_some(now)
+    });
+    assert!(answered < 500, "{answered}");
+    assert_eq!(other.call(&["SET", "k", "v"]), Value::from("OK"));
+    let all = 1000 * "$100000\r\n\r\n".len() as u64 + 100_000_000;
+    assert_eq!(std::io::copy(&mut slow.stream.take(all), &mut std::io::sink()).ok(), Some(all));
+}

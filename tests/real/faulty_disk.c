@@ -1,0 +1,27 @@
+// A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes and syncs do
+// not return. While the file $FULL exists, writes fail for lack of space.
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static int exists(const char *variable) { return access(getenv(variable), F_OK) == 0; }
+
+static void hang(void) {
+    while (exists("HANG")) usleep(10000);
+}
+
+int fdatasync(int file) {
+    hang();
+    return syscall(SYS_fdatasync, file);
+}
+
+ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {
+    hang();
+    if (exists("FULL") && at + (off64_t)count > lseek(file, 0, SEEK_END)) {
+        errno = ENOSPC;
+        return -1;
+    }
+    return syscall(SYS_pwrite64, file, bytes, count, at);
+}

@@ -1,0 +1,134 @@
+use std::fs;
+use std::net::TcpListener;
+use std::process::Stdio;
+
+use crate::kit::{Node, Scratch, Value, eventually, free_ports, held, kvnode};
+use crate::members::turn;
+
+const KEYS: usize = 100;
+
+/// Returns processes with two members each.
+fn processes(scratch: &Scratch, count: usize) -> Vec<Node> {
+    let pair = || {
+        let mut pairs = std::iter::repeat_with(|| free_ports(2));
+        pairs.find(|pair| pair[1] == pair[0] + 1).expect("the search is endless")[0]
+    };
+    let peers: Vec<u16> = (0..count).map(|_| pair()).collect();
+    let process = |(number, &peer): (usize, &u16)| {
+        Node::new(scratch.0.join(format!("p{number}")), free_ports(1)[0], peer, &peers[..1], "members = 2")
+    };
+    peers.iter().enumerate().map(process).collect()
+}
+
+fn json(args: &[&str]) -> serde_json::Value {
+    let output = kvnode(args).arg("--json").stdout(Stdio::piped()).output().expect("kvnode starts");
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice(&output.stdout).expect("one JSON object")
+}
+
+/// Waits until this many members have their slots, and returns the state of the cluster.
+fn settled(process: &Node, members: usize) -> serde_json::Value {
+    process.connect();
+    eventually("a settled layout", || {
+        let status = json(&["cluster", "status", "--node", &process.client.to_string()]);
+        let listed = status["members"].as_array()?.iter();
+        let owners = listed.filter(|member| member["slots"].as_u64() > Some(0) && member["state"] == "up");
+        (owners.count() == members && status["changing"] == false).then_some(status)
+    })
+}
+
+fn write_all(process: &Node) {
+    let mut clients = [process.connect(), process.connect()];
+    for number in 0..KEYS {
+        clients[number % 2].insist(&["SET", &format!("k{number}"), &number.to_string()]);
+    }
+}
+
+fn read_all(process: &Node) {
+    let mut client = process.connect();
+    for number in 0..KEYS {
+        assert_eq!(client.insist(&["GET", &format!("k{number}")]), Value::Text(number.to_string()));
+    }
+}
+
+#[test]
+fn each_process_has_one_replica_so_that_a_kill_loses_no_key() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut processes = processes(&scratch, 3);
+    processes.iter_mut().for_each(Node::start);
+    processes.iter().for_each(|process| assert_eq!(settled(process, 6)["replicas_now"], 3));
+    write_all(&processes[0]);
+    for mut client in processes.iter().map(Node::connect) {
+        for key in (0..KEYS).map(|number| format!("k{number}")) {
+            eventually("a copy in each process", || held(&mut client, &key).pop());
+        }
+    }
+    let nodes = processes[1].connect().call(&["CLUSTER", "NODES"]);
+    let nodes = String::from_utf8_lossy(nodes.bytes());
+    assert_eq!((nodes.lines().count(), nodes.matches("myself").count()), (3, 1), "{nodes}");
+    processes[0].kill();
+    read_all(&processes[1]);
+    write_all(&processes[2]);
+    assert!(processes[1].terminate().success());
+}
+
+#[test]
+fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut process = processes(&scratch, 1).remove(0);
+    process.start();
+    let status = settled(&process, 2);
+    assert_eq!(status["replicas_now"], 1);
+    write_all(&process);
+    // Both members have received requests, and neither had to forward any.
+    for member in status["members"].as_array().expect("a list") {
+        let node = member["node"].as_str().expect("an identifier");
+        let info = process.connect().call(&["INFO", "DEFAULT", node]);
+        let info = String::from_utf8_lossy(info.bytes());
+        assert!(info.contains("fact_request_forwarded:0\r") && !info.contains("ops_ok:0\r"), "{info}");
+    }
+    // Consecutive connections belong to different members, which share their scripts.
+    let script = process.connect().call(&["SCRIPT", "LOAD", "return 1"]);
+    let known = process.connect().call(&[b"SCRIPT", b"EXISTS", script.bytes()]);
+    assert_eq!(known, Value::Array(vec![Value::Integer(1)]));
+
+    let (backup, config) = (scratch.0.join("backup"), process.folder.join("node.toml"));
+    let (backup, config) = (backup.to_str().expect("UTF-8"), config.to_str().expect("UTF-8"));
+    json(&["backup", backup, "--node", &process.client.to_string()]);
+    assert_eq!(json(&["data", "verify", backup])["other_members"].as_object().map(|all| all.len()), Some(1));
+    assert!(process.terminate().success());
+    fs::remove_dir_all(process.data()).expect("it exists");
+    json(&["restore", backup, "--config", config]);
+    process.start();
+    read_all(&process);
+}
+
+/// The layout describes the first member as having no host, and no node changes a layout by itself.
+#[test]
+fn a_member_that_an_operator_adds_to_a_process_does_not_count_as_a_second_replica() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut process = processes(&scratch, 1).remove(0);
+    let path = process.folder.join("node.toml");
+    let config = format!("join = 'manual'\n{}", fs::read_to_string(&path).expect("it exists"));
+    fs::write(&path, config.replace("members = 2", "")).expect("it is writable");
+    process.start();
+    write_all(&process);
+    assert!(process.terminate().success());
+    fs::write(&path, config).expect("it is writable");
+    process.start();
+    let second = format!("127.0.0.1:{}", process.peer.port() + 1);
+    process.connect().insist(&["KV.CLUSTER", "ADD", &second]);
+    assert_eq!(settled(&process, 2)["replicas_now"], 1);
+    read_all(&process);
+}
+
+#[test]
+fn a_busy_port_of_a_later_member_prevents_the_start() {
+    let scratch = Scratch::new();
+    let process = processes(&scratch, 1).remove(0);
+    let taken = TcpListener::bind((process.peer.ip(), process.peer.port() + 1)).expect("the port is free");
+    let error = String::from_utf8_lossy(&crate::kit::refused(&process).stderr).into_owned();
+    let address = taken.local_addr().expect("the port is open");
+    assert!(error.contains(&format!("cannot listen for peers on {address}")), "{error}");
+    assert!(!process.data().exists());
+}
