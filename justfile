@@ -50,6 +50,15 @@ bench-storage entries="200000" value="100" rounds="3":
 fuzz *args:
     tests/fuzz/run {{args}}
 
+# Upgrade a cluster under load from the previous version (or from a git revision) to the working tree, and back.
+upgrade *revision:
+    tests/upgrade/run {{revision}}
+
+# Record the frames and the files of a new version for the tests.
+record-formats:
+    cargo build --release --bin kvnode
+    tests/upgrade/record.py target/release/kvnode
+
 # `just mutants hint-counted-as-acknowledgement` tries only the named bug.
 # Apply each planted bug in tests/mutants to a copy of the source, and show which scenario and seed find the bug.
 mutants *names:

@@ -19,7 +19,7 @@ import tempfile
 import time
 
 KVNODE = os.environ.get("KVNODE", "target/release/kvnode")
-PORT = 7600
+PORT = int(os.environ.get("KVNODE_TEST_PORT", 7600))
 running = {}
 
 
@@ -90,6 +90,13 @@ def result(process):
     return json.loads(process.communicate()[0])
 
 
+def p99(seconds):
+    values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
+    errors = sum(sum(second["errors"].values()) for second in seconds)
+    median = values[len(values) // 2]
+    return f"p99 of reads in the median second {median:.1f} ms, in the worst {values[-1]:.1f} ms, {errors} errors"
+
+
 def restart(keys=1_000_000):
     form(1)
     result(bench("--keys", keys, "--pipeline", 16, "--duration", "100ms"))
@@ -112,12 +119,6 @@ def join(keys=300_000):
     result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
     time.sleep(10)
     load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
-
-    def p99(seconds):
-        values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
-        errors = sum(sum(second["errors"].values()) for second in seconds)
-        return f"p99 of reads in the median second {values[len(values) // 2]:.1f} ms, {errors} errors"
-
     for number, has_clients in [(3, False), (4, True)]:
         if has_clients:
             print("before:", p99([result(bench(*load)) for _ in range(10)]))
@@ -143,16 +144,26 @@ def repair(keys=1_000_000):
     os.environ["KVNODE_LIMITS_HINTS_BYTES_MAX"] = "0"  # leaves all the work to Merkle repair
     form(3)
     result(bench("--keys", keys, "--pipeline", 4, "--duration", "100ms"))
-    for missed in [0, 1, 100, 10_000]:
+    load = ["--keys", keys, "--node", address(1), "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
+    for missed, has_clients in [(0, False), (1, False), (100, False), (10_000, False), (10_000, True)]:
         until(lambda: status(2).get("repair_age_seconds") in (0, 1, 2, 3))
+        if has_clients:
+            print("before:", p99([result(bench(*load)) for _ in range(5)]))
         end(2, "terminate")
         if missed:
             result(bench("--keys", missed, "--mix", "get", "--duration", "100ms"))
         time.sleep(3)
         start(2)
-        seconds = until(lambda: status(2).get("repair_age_seconds") is not None)
+        during = []
+
+        def is_equal():
+            during.extend([result(bench(*load))] if has_clients else [])
+            return status(2).get("repair_age_seconds") is not None
+
+        seconds = until(is_equal)
         print(f"{missed} of {keys} keys differ: equal after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired,",
-              f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received", flush=True)
+              f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received;",
+              p99(during) if has_clients else "no clients", flush=True)
 
 
 def stop(stops=20):

@@ -61,9 +61,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, storage, fuzz]
+        part: [tests, storage, fuzz, upgrade]
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the upgrade test builds an earlier revision
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4

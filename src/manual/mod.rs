@@ -31,5 +31,6 @@ pages! {
     simulation,
     simulation_figures,
     storage_figures,
+    upgrades,
     wire_protocol,
 }

@@ -157,6 +157,12 @@ pub struct Gossip {
 }
 
 impl Gossip {
+    /// Returns a message that describes only its sender, and requests no reply.
+    pub fn of(sender: News, layout: LayoutId) -> Gossip {
+        let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
+        Gossip { sender, others, accusations, layout, wants_reply: false, wanted }
+    }
+
     /// Returns whether a correct node could have sent this message.
     pub fn is_valid(&self) -> bool {
         self.others.len() <= NEWS_MAX

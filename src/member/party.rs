@@ -306,7 +306,7 @@ fn two_starts_with_the_same_count_are_both_outdated() {
         // lower heartbeat.
         let me = ClusterView::new(second, EVERY, SUSPECT_AFTER, GossipLimits::default(), Instant::ZERO);
         let gossip = Gossip { others: [news(first.clone(), 0).sender].into(), ..news(card(2, 1), 1) };
-        assert_eq!(me.other_life(&gossip), Some((first.generation, false)));
+        assert_eq!(me.other_life(&gossip), Some((&first, false)));
         assert!(!me.is_told_of(&gossip));
         assert_eq!(told(&mut party, &start(4, 1), 1), [Change::Joined(start(4, 1))]);
     }

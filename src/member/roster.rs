@@ -29,12 +29,14 @@ pub struct Peer {
     pub advanced: Instant,
     /// Whether this node has seen no new heartbeat from the member for too long. Only watched members can be suspected.
     pub suspected: bool,
+    /// The version of the member's build; `None` until this generation of the member has gossiped with this node.
+    pub version: Option<u8>,
 }
 
 impl Peer {
     pub fn new(news: &News, now: Instant) -> Peer {
         let News { card, heartbeat, keeps_for, standing } = news.clone();
-        Peer { card, heartbeat, keeps_for, standing, advanced: now, suspected: false }
+        Peer { card, heartbeat, keeps_for, standing, advanced: now, suspected: false, version: None }
     }
 
     pub fn news(&self) -> News {

@@ -262,6 +262,10 @@ impl ClusterView {
         self.me.standing = standing;
     }
 
+    pub fn own_news(&self) -> &News {
+        &self.me
+    }
+
     pub fn own_standing(&self) -> Standing {
         self.me.standing
     }
@@ -279,18 +283,29 @@ impl ClusterView {
         self.members.get(node).map(|member| member.card.generation)
     }
 
+    /// Returns the version of the build that `node` runs, if it is known.
+    pub fn version(&self, node: NodeId) -> Option<u8> {
+        self.members.get(node)?.version
+    }
+
+    pub fn note_version(&mut self, node: NodeId, version: u8) {
+        if let Some(member) = self.members.get_mut(node) {
+            member.version = Some(version);
+        }
+    }
+
     /// Looks for another life of this node in `gossip`: a later generation, a different generation with the same count,
-    /// or a higher heartbeat in the same generation. Returns the generation of the other life, and whether that life
+    /// or a higher heartbeat in the same generation. Returns the card of the other life, and whether that life
     /// must still be running. If the other life has ended (because its disk was lost or replaced by an old copy), this
     /// node overtakes it by raising its own generation a few times, however many peers remember that life. A node that
     /// has to raise its generation again and again is competing with a running copy of itself.
-    pub fn other_life(&self, gossip: &Gossip) -> Option<(Generation, bool)> {
+    pub fn other_life<'a>(&self, gossip: &'a Gossip) -> Option<(&'a Card, bool)> {
         let (me, heartbeat) = (self.me.card.generation, self.me.heartbeat);
         let of_me = |news: &&News| news.card.node == self.me.card.node;
-        let told = gossip.others.iter().filter(of_me).map(|news| (news.card.generation, news.heartbeat));
-        let told = told.max()?;
-        let is_other = told.0.outdates(me) || told > (me, heartbeat);
-        is_other.then_some((told.0, self.raises >= RAISES_MAX))
+        let sign = |news: &&News| (news.card.generation, news.heartbeat);
+        let told = gossip.others.iter().filter(of_me).max_by_key(sign)?;
+        let is_other = told.card.generation.outdates(me) || sign(&told) > (me, heartbeat);
+        is_other.then_some((&told.card, self.raises >= RAISES_MAX))
     }
 
     /// Returns whether the sender of `gossip` knows this node, but knows of no [other life](ClusterView::other_life) of
@@ -448,15 +463,9 @@ impl ClusterView {
 
     /// Builds a message that tells `node` about its own later life. The message describes no other members.
     pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
-        let member = self.members.get(node)?;
-        let (sender, others) = (self.me.clone(), [member.news()].into());
         Some(Gossip {
-            sender,
-            others,
-            accusations: Vec::new(),
-            layout,
-            wants_reply: false,
-            wanted: Vec::new(),
+            others: [self.members.get(node)?.news()].into(),
+            ..Gossip::of(self.me.clone(), layout)
         })
     }
 

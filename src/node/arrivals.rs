@@ -82,7 +82,13 @@ mod tests {
     use proptest::prelude::*;
 
     fn sender(node: u64, generation: u32) -> Sender {
-        Sender { node: NodeId(node), generation: Generation::nth(generation), layout: Default::default() }
+        let generation = Generation::nth(generation);
+        Sender {
+            node: NodeId(node),
+            generation,
+            layout: Default::default(),
+            version: crate::node::wire::VERSION,
+        }
     }
 
     #[test]

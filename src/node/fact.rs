@@ -113,6 +113,8 @@ facts! {
     AccusationWithheld = "accusation_withheld",
     /// A node with a new disk, or with an old copy of its disk, raised its generation above that of its earlier life.
     GenerationRaised = "generation_raised",
+    /// A node received gossip from another running process that has the same identity.
+    DuplicateMet = "duplicate_met",
     /// A node recovered all its data from the other replicas, because its disk had been lost or was an old copy.
     Recalled = "recalled",
     /// A frame was refused because it came from an outdated generation of its sender.
@@ -254,8 +256,11 @@ facts! {
     /// A message that belonged to a Merkle tree comparison or a refetch was ignored, because its sender had a different
     /// layout.
     LayoutDiffered = "layout_differed",
-    /// A Merkle tree comparison covered the maximum number of slots. Later comparisons cover the remaining slots.
+    /// A Merkle tree comparison covered the maximum number of slots. Further batches or later comparisons cover the
+    /// remaining slots.
     ExchangeFull = "exchange_full",
+    /// A Merkle tree comparison went on to a further batch of slots without waiting for the next round.
+    ExchangeContinued = "exchange_continued",
     /// The keys of a Merkle leaf did not fit on one page.
     LeafContinued = "leaf_continued",
     /// The data that a replica had lost did not fit on one page.
@@ -327,7 +332,7 @@ facts! {
     TreesLoaded = "trees_loaded",
     /// A node finished computing its Merkle trees while it was already serving requests.
     TreesCounted = "trees_counted",
-    /// A transfer began to pause longer between its pages, because clients or the disk had slowed down.
+    /// A transfer or a large repair began to pause longer, because clients or the disk had slowed down.
     TransferSlowed = "transfer_slowed",
     /// An operator forced a new layout without a majority of the members.
     LayoutForced = "layout_forced",

@@ -34,7 +34,7 @@ chosen_limits! {
     /// If the values of a key take up to this many bytes, a replica sends all siblings even if only a fingerprint was
     /// requested. This saves a round trip if the replicas differ, and costs little if they agree.
     whole_bytes: usize = 128, 0 to 1 << 20;
-    /// Slots whose leaves are compared in one round of Merkle repair.
+    /// Slots whose leaves are compared in one batch of Merkle repair.
     exchange_slots: usize = COMPARED_SLOTS_MAX, 8 to COMPARED_SLOTS_MAX;
     /// Keys in one page of a leaf that is compared.
     exchange_keys: usize = KEYS_MAX, 1 to KEYS_MAX;

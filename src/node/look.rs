@@ -6,6 +6,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::Shared;
+use crate::node::duplicate::DuplicateCheck;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::repair::surplus::Surplus;
 use crate::repair::merkle::LEAVES;
@@ -18,6 +19,7 @@ pub struct Look<'a> {
     pub(in crate::node) shared: &'a Shared,
     pub(in crate::node) cluster: &'a Cluster,
     pub(in crate::node) at: &'a Mechanisms,
+    pub duplicates: &'a DuplicateCheck,
 }
 
 impl<'a> Look<'a> {

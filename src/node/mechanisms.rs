@@ -98,7 +98,7 @@ impl Mechanisms {
                 coordinator.listings.on_listed(op, from, page.map(|page| *page), ctx);
             }
             Message::Stopping => ctx.note_stopping(from, sender.generation),
-            Message::Exchange(exchange) => repair.on_exchange(from, *exchange, replica, ctx),
+            Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
             Message::Gossip(_) | Message::LayoutWanted | Message::Layouts(_) | Message::Decision(_) => {
                 debug_assert!(false, "messages for the cluster must not reach the mechanisms");
             }
@@ -123,7 +123,7 @@ impl Mechanisms {
                     self.hints.find(&range, &mut self.replica, ctx);
                 }
             }
-            Timer::Transfer => self.repair.rebuild.ask(&self.replica, ctx),
+            Timer::Transfer => self.repair.resume(&self.replica, ctx),
             Timer::Op(op) => self.expire(op, ctx),
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
             Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
@@ -203,6 +203,7 @@ impl Mechanisms {
 
     /// Asks the driver to run the syncs and jobs that are due.
     pub fn request_work(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
+        self.replica.carry_notes(ctx.disk);
         self.replica.request_syncs(ctx)?;
         self.repair.table.advance(&mut self.replica, ctx);
         self.replica.request_jobs(ctx);
@@ -246,6 +247,7 @@ mod tests {
     use crate::base::id::{Generation, Slot};
     use crate::node::repair::tombstones::Sweep;
     use crate::node::testing::Bench;
+    use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
 
     /// The node that reads the key might otherwise count the replies of former replicas.
@@ -272,7 +274,7 @@ mod tests {
         };
         let mut reply = |key: &Bytes, layout| {
             let fetch = Message::Fetch { op: OpId(9), key: key.clone(), digest: false };
-            let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout };
+            let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
             bench.act(|_, ctx| at.on_message(sender, fetch, ctx));
             bench.sent().pop().expect("a reply").1
         };

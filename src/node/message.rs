@@ -140,6 +140,15 @@ impl Message {
         Message::Exchange(Box::new(exchange))
     }
 
+    /// Returns the version that introduced this kind of message; `None` if all supported versions know it. An older
+    /// node closes the connection on which it receives such a message.
+    pub fn since(&self) -> Option<u8> {
+        match self {
+            Message::Exchange(exchange) if matches!(**exchange, Exchange::Compared { .. }) => Some(16),
+            _ => None,
+        }
+    }
+
     /// Returns whether the message responds to a request from its recipient.
     pub fn is_response(&self) -> bool {
         matches!(

@@ -21,6 +21,7 @@ pub mod config;
 pub mod consistency;
 pub mod context;
 pub mod coordinate;
+pub mod duplicate;
 pub mod expiry;
 pub mod fact;
 pub mod hints;

@@ -59,6 +59,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         repair: Repair::new(recovery.is_tail_uncertain(), damage, sweep),
         expiry: ExpiredKeys::default(),
     };
+    at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
         // The node gossips at once, so that the other members can confirm that its disk is not an old copy.

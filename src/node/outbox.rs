@@ -74,4 +74,6 @@ pub enum Halt {
     Storage(DiskError),
     /// Another process with a newer generation is running under this node's identity.
     Superseded,
+    /// Another process has replied under this node's identity, from [another address](crate::node::duplicate).
+    Duplicate,
 }

@@ -1,14 +1,15 @@
 //! [`Node`]: a total function from inputs to effects. The node routes each message and each timer to the mechanism that
 //! owns it, and passes results from one mechanism to the next.
 
-use crate::base::id::NodeId;
+use crate::base::id::{Generation, NodeId};
 use crate::base::time::Instant;
 use crate::disk::DiskError;
 use crate::member::gossip::Gossip;
 use crate::member::view::Audience;
-use crate::node::cluster::Cluster;
+use crate::node::cluster::{Cluster, acquaintances};
 use crate::node::config::Config;
 use crate::node::context::{Context, Shared};
+use crate::node::duplicate::{DuplicateCheck, Encounter};
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::{Env, Input};
@@ -16,11 +17,12 @@ use crate::node::look::Look;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::open::{self, OpenError};
-use crate::node::outbox::Halt;
+use crate::node::outbox::{Halt, Reply};
 use crate::node::replica::queue::Pending;
 use crate::node::replica::store::Store;
+use crate::node::request::{Outcome, Rejection};
 use crate::node::timer::Timer;
-use crate::node::wire::Sender;
+use crate::node::wire::{self, Sender};
 use crate::node::{layouts, life};
 
 /// One node: its whole state, as a plain value.
@@ -29,6 +31,7 @@ pub struct Node {
     shared: Shared,
     cluster: Cluster,
     at: Mechanisms,
+    duplicates: DuplicateCheck,
     /// Whether the node has stopped for good. A stopped node ignores all inputs.
     halted: bool,
 }
@@ -37,8 +40,10 @@ impl Node {
     /// Starts a node: recovers its state from the disk, and durably records a new generation. `seed` determines all
     /// random choices of the node, and must differ between starts.
     pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<Node, OpenError> {
-        let (shared, cluster, at) = open::open(config, seed, env)?;
-        Ok(Node { shared, cluster, at, halted: false })
+        let (shared, cluster, mut at) = open::open(config, seed, env)?;
+        let duplicates =
+            DuplicateCheck::open(&cluster.view().own_news().card, &mut at.replica.store, env.disk);
+        Ok(Node { shared, cluster, at, duplicates, halted: false })
     }
 
     /// Processes one input. This never fails, whatever a peer, a client or the disk does.
@@ -48,6 +53,7 @@ impl Node {
         }
         let mut stepped = self.take(input, env);
         while stepped.is_ok()
+            && !self.halted
             && let Some(timer) = self.shared.timers.pop_due(env.now.mono)
         {
             self.on_timer(timer, env);
@@ -63,6 +69,9 @@ impl Node {
     fn take(&mut self, input: Input, env: &mut Env) -> Result<(), DiskError> {
         match input {
             Input::Wake => {}
+            Input::Client { tag, .. } | Input::List { tag, .. } if self.is_in_doubt() => {
+                env.out.replies.push(Reply { tag, outcome: Outcome::Rejected(Rejection::Forming) });
+            }
             Input::Peer { from, message } => self.on_peer(from, message, env),
             Input::PeerClosed { node } => self.act(env, |_, ctx| ctx.note_closed(node)),
             Input::Client { tag, request } => self.act(env, |at, ctx| at.begin(tag, request, ctx)),
@@ -106,12 +115,10 @@ impl Node {
     }
 
     fn on_peer(&mut self, from: Sender, message: Message, env: &mut Env) {
-        let Identity { node, generation, .. } = self.shared.identity;
-        if from.node == node {
-            // The sender is an earlier run of this node, or a later process that uses a copy of its directory.
-            if from.generation.count > generation.count {
-                self.halt(Halt::Superseded, env);
-            }
+        if from.node == self.shared.identity.node {
+            self.on_own_identity(from, &message, env);
+        } else if self.is_in_doubt() {
+            // The frame is lost, as if this node had not started yet.
         } else if self.cluster.is_outdated(from) {
             self.cluster.on_stale(from.node, &message, env.out);
         } else {
@@ -120,10 +127,49 @@ impl Node {
         }
     }
 
+    /// Returns whether this node is still finding out if it is a duplicate of a running node.
+    fn is_in_doubt(&self) -> bool {
+        self.duplicates.asking().is_some()
+    }
+
+    /// Handles a frame from this node itself, from an earlier run, or from a second process with the same identity.
+    fn on_own_identity(&mut self, from: Sender, message: &Message, env: &mut Env) {
+        let own = self.shared.identity.generation;
+        match message {
+            Message::Gossip(gossip) if gossip.sender.card.address != self.shared.config.address => {
+                let encounter = self.duplicates.meet(gossip, &self.cluster, env.out);
+                if encounter != Encounter::Continue {
+                    // The other process has acknowledged writes that this disk lacks.
+                    self.begin_after_loss(own, gossip, env);
+                }
+                if encounter == Encounter::Halt && !self.halted {
+                    // With this card, the node checks again if it is restarted.
+                    acquaintances::save(&gossip.sender.card, &mut self.at.replica.store, env.disk);
+                    self.close(env);
+                    env.out.halt.get_or_insert(Halt::Duplicate);
+                }
+            }
+            _ if from.generation.count > own.count => self.halt(Halt::Superseded, env),
+            _ => {}
+        }
+    }
+
+    fn begin_after_loss(&mut self, known: Generation, gossip: &Gossip, env: &mut Env) {
+        // The highest possible generation is ignored, because only a faulty sender reports it.
+        if known.count < u32::MAX {
+            self.follow(env, |shared, cluster, at, env| {
+                life::begin_after_loss(known, gossip.newest_series(), shared, cluster, at, env)
+            });
+        }
+    }
+
     fn on_message(&mut self, sender: Sender, message: Message, env: &mut Env) {
         let from = sender.node;
         match message {
-            Message::Gossip(gossip) => self.on_gossip(from, &gossip, env),
+            Message::Gossip(gossip) => {
+                self.on_gossip(from, &gossip, env);
+                self.cluster.note_version(sender);
+            }
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),
@@ -146,13 +192,14 @@ impl Node {
     fn on_gossip(&mut self, from: NodeId, gossip: &Gossip, env: &mut Env) {
         match self.cluster.view().other_life(gossip) {
             Some((_, true)) => return self.halt(Halt::Superseded, env),
-            // The highest possible generation is ignored, because only a faulty sender reports it.
-            Some((known, false)) if known.count < u32::MAX => {
-                self.follow(env, |shared, cluster, at, env| {
-                    life::begin_after_loss(known, gossip.newest_series(), shared, cluster, at, env)
-                });
+            Some((other, false)) => {
+                self.duplicates.doubt(other, &self.cluster.view().own_news().card);
+                if self.is_in_doubt() {
+                    return;
+                }
+                self.begin_after_loss(other.generation, gossip, env);
             }
-            _ => {}
+            None => {}
         }
         if self.cluster.view().is_told_of(gossip) {
             self.at.replica.numbering.confirm_by_gossip(from);
@@ -164,7 +211,11 @@ impl Node {
     }
 
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
+        if timer == Timer::Gossip {
+            self.duplicates.round(&self.cluster, &mut self.at.replica.store, env);
+        }
         match timer {
+            Timer::Gossip | Timer::Handoff | Timer::Exchange if self.is_in_doubt() => {}
             Timer::Gossip => {
                 self.cluster.beat(self.at.hints.targets(), env);
                 self.follow(env, life::begin_due_series);
@@ -231,12 +282,12 @@ impl Node {
     /// Returns this node as the sender of a frame.
     pub fn sender(&self) -> Sender {
         let Identity { node, generation, .. } = self.shared.identity;
-        Sender { node, generation, layout: self.cluster.layout() }
+        Sender { node, generation, layout: self.cluster.layout(), version: wire::VERSION }
     }
 
     /// Returns a read-only view of the node's state, for reports and checkers.
     pub fn look(&self) -> Look<'_> {
-        Look { shared: &self.shared, cluster: &self.cluster, at: &self.at }
+        Look { shared: &self.shared, cluster: &self.cluster, at: &self.at, duplicates: &self.duplicates }
     }
 
     /// Returns the store with the data on this node's own disk, for checkers and tools.

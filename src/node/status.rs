@@ -10,6 +10,7 @@ use crate::member::load::Load;
 use crate::node::cluster::plan::{self, Orders};
 use crate::node::cluster::{force, scaling};
 use crate::node::look::Look;
+use crate::node::wire;
 use crate::ring::layout::{Layout, LayoutError};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -56,6 +57,9 @@ pub struct MemberStatus {
     pub standing: Standing,
     /// The number of hints that the reporting node keeps for the node.
     pub hints: u64,
+    /// The [version](wire::VERSION) of the node's build; `None` if the node has not gossiped with the reporting node
+    /// yet.
+    pub version: Option<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -79,7 +83,7 @@ impl Reachability {
 
 impl Look<'_> {
     pub fn status(self) -> Status {
-        let Look { shared, cluster, at } = self;
+        let Look { shared, cluster, at, .. } = self;
         let (owned, slots_short) = self.count_slots();
         let hints: BTreeMap<NodeId, u64> =
             at.hints.kept().map(|kept| (kept.target, kept.hints as u64)).collect();
@@ -103,6 +107,10 @@ impl Look<'_> {
             is_awaited: self.placement().is_some_and(|placement| plan::is_awaited(card.node, placement)),
             standing: cluster.view().standing(card.node),
             hints: hints.get(&card.node).copied().unwrap_or(0),
+            version: match card.node == shared.identity.node {
+                true => Some(wire::VERSION),
+                false => cluster.view().version(card.node),
+            },
         });
         Status {
             node: shared.identity.node,

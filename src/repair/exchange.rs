@@ -9,15 +9,16 @@
 //!   Leaves of slots that differ  ----->
 //!                                <-----   Keys: one page per leaf that differs
 //!   Want keys; send keys; More   ----->   send the wanted keys; the next page
+//!                                <-----   Compared: after the keys of many leaves
+//!   Leaves of further slots      ----->
 //! ```
 //!
-//! Neither side keeps state between messages: each message contains everything that the recipient needs for its
-//! response. For this reason, a lost message, a repeated message or a restart costs at most one round. Writes that
-//! arrive during a round can look like differences. The repair of such a false difference does no harm: one node sends
-//! a value, and the other node merges it without effect.
+//! The only state between messages is the list of the slots that are still to be compared, and every round makes a new
+//! list. For this reason, a lost message, a repeated message or a restart costs at most one round. Writes that arrive
+//! during a round can look like differences. The repair of such a false difference does no harm: one node sends a
+//! value, and the other node merges it without effect.
 //!
-//! The size of every message is limited, and data that does not fit is left for the next round. The frame that carries
-//! a message contains the format version.
+//! The size of every message is limited, and data that does not fit is left for the next round.
 
 use alloc::vec::Vec;
 
@@ -65,6 +66,9 @@ pub enum Exchange {
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
     /// One page of the response to `Transfer`.
     Transferred { layout: u64, page: TransferPage },
+    /// Follows the keys of the `Leaves` that end with the slot `last`, and invites the leaves of further slots.
+    /// `is_strained` asks for a pause.
+    Compared { last: Slot, is_strained: bool },
 }
 
 /// A page of a transfer, and the state of the replica that sent it.
@@ -98,6 +102,10 @@ pub enum Action {
     Supply { pass: OpId, part: Part, wanted: Wanted },
     /// Store a page of a transfer.
     Receive(TransferPage),
+    /// Keep the peer's roots of these slots, which differ but did not fit into the message, for [`next_leaves`].
+    Postpone(Vec<(Slot, u64)>),
+    /// Compare further slots that were postponed.
+    Proceed { last: Slot, is_strained: bool },
 }
 
 /// The response to a message: replies to the peer, and work for the node.
@@ -160,7 +168,12 @@ pub fn respond(
             response.messages.extend(roots_of_differing(forest, shared, &hashes));
         }
         Exchange::Slots(roots) => {
-            response.messages.extend(leaves_of_differing(forest, shared, slots_max, rng, &roots));
+            let mut left = differing_slots(forest, shared, rng, roots);
+            response.messages.extend(next_leaves(forest, slots_max, &mut left));
+            response.actions.extend((!left.is_empty()).then_some(Action::Postpone(left)));
+        }
+        Exchange::Compared { last, is_strained } => {
+            response.actions.push(Action::Proceed { last, is_strained });
         }
         Exchange::Leaves(theirs) => {
             for (slot, theirs) in theirs.into_iter().filter(|&(slot, _)| shared(slot)) {
@@ -206,26 +219,36 @@ fn roots_of_differing(
     (!roots.is_empty()).then_some(Exchange::Slots(roots))
 }
 
-fn leaves_of_differing(
+/// Returns those of the peer's `roots` that differ, beginning with a random one.
+fn differing_slots(
     forest: &Forest,
     shared: &dyn Fn(Slot) -> bool,
-    slots_max: usize,
     rng: &mut Stream,
-    roots: &[(Slot, u64)],
-) -> Option<Exchange> {
-    let differs = |&(slot, theirs): &(Slot, u64)| shared(slot) && forest.root(slot) != theirs;
-    let mut slots: Vec<Slot> = roots.iter().copied().filter(differs).map(|(slot, _)| slot).collect();
-    if slots.is_empty() {
-        return None;
+    mut roots: Vec<(Slot, u64)>,
+) -> Vec<(Slot, u64)> {
+    roots.retain(|&(slot, theirs)| shared(slot) && forest.root(slot) != theirs);
+    if !roots.is_empty() {
+        let start = rng.below(roots.len() as u64) as usize;
+        roots.rotate_left(start);
     }
-    let start = rng.below(slots.len() as u64) as usize;
-    slots.rotate_left(start);
-    slots.truncate(slots_max);
-    slots.sort_unstable();
-    Some(Exchange::Leaves(slots.into_iter().map(|slot| (slot, forest.leaves(slot))).collect()))
+    roots
+}
+
+/// Takes up to `max` slots that still differ from the end of the peer's `roots`, and returns their leaves.
+pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) -> Option<Exchange> {
+    let differing = core::iter::from_fn(|| roots.pop()).filter(|&(slot, theirs)| forest.root(slot) != theirs);
+    let mut leaves: Vec<_> = differing.take(max).map(|(slot, _)| (slot, forest.leaves(slot))).collect();
+    leaves.sort_unstable_by_key(|&(slot, _)| slot);
+    (!leaves.is_empty()).then_some(Exchange::Leaves(leaves))
 }
 
 impl Exchange {
+    /// Returns the last slot of `Leaves`; `None` for all other messages.
+    pub fn last_slot(&self) -> Option<Slot> {
+        let Exchange::Leaves(leaves) = self else { return None };
+        leaves.last().map(|&(slot, _)| slot)
+    }
+
     /// Returns whether the recipient needs its Merkle trees to respond.
     pub fn needs_trees(&self) -> bool {
         matches!(
@@ -262,7 +285,7 @@ impl Exchange {
             }
             Exchange::Refetch { part, .. } => part.is_well_formed(),
             Exchange::Content { content, .. } => content.is_well_formed(),
-            Exchange::Agreed { .. } => true,
+            Exchange::Agreed { .. } | Exchange::Compared { .. } => true,
             Exchange::Transfer { part, wanted, .. } => {
                 part.is_well_formed() && wanted.is_well_formed(part.from.0)
             }

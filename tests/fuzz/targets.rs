@@ -129,7 +129,12 @@ fn frames(mut data: &[u8]) {
             member.wait(Duration::from_millis(u64::from(from) * 20));
         } else if let Ok(message) = kvsim::base::codec::decode::<Message>(frame) {
             let layout = LayoutId { founding: 0, version: 1 };
-            let sender = Sender { node: NodeId(u64::from(from % 8)), generation: Generation::nth(1), layout };
+            let sender = Sender {
+                node: NodeId(u64::from(from % 8)),
+                generation: Generation::nth(1),
+                layout,
+                version: wire::VERSION,
+            };
             // A connection checks each message in the same way.
             let (cluster, mut buffer) = (ClusterId::of_name(CLUSTER), Vec::new());
             wire::encode(cluster, sender, &message, &mut buffer);

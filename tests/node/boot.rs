@@ -1,8 +1,9 @@
 //! Tests for node startup: the checks of the data directory, and restarts with an intact, empty or full disk.
 
-use kvsim::base::id::{ClusterId, Generation, NodeId};
+use kvsim::base::id::{Address, ClusterId, Generation, NodeId};
 use kvsim::base::time::Duration;
 use kvsim::disk::{Disk, FileKind, FileName};
+use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
@@ -11,6 +12,7 @@ use kvsim::node::request::{Outcome, Rejection};
 use kvsim::node::status::Reachability;
 use kvsim::node::wire::Sender;
 use kvsim::ring::strong::StrongPrefixes;
+use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::{Table, config};
 
@@ -288,17 +290,17 @@ fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
 fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     let mut table = Table::new(3);
     table.advance(Duration::from_secs(5));
-    let asked = |table: &mut Table| {
-        table.delivered.clear();
-        table.advance(Duration::from_secs(5));
-        let at_two = |sent: &&(u64, u64, Message)| sent.0 == 1 && sent.1 == 2;
-        table.delivered.iter().filter(at_two).count()
-    };
-    let before = asked(&mut table);
-    let mut config = table.crash(2);
-    config.address = kvsim::base::id::Address("n9".into());
-    table.boot(config).expect("it starts");
-    assert!(asked(&mut table) > before, "its old address is no longer contacted");
+    let moved = Config { address: Address("n9".into()), ..table.crash(2) };
+    table.disks.insert(9, table.disks[&2].clone());
+    table.boot(moved).expect("it starts");
+    table.advance(Duration::from_secs(5));
+    // A new node at the old address knows no other node, and only node 1 can reach it.
+    table.cut.extend([(3, 2), (9, 2)]);
+    table.disks.insert(2, SimDisk::new());
+    let own = config(2, 3);
+    table.boot(Config { node: Some(NodeId(7)), seeds: vec![own.address.clone()], ..own }).expect("it starts");
+    table.advance(Duration::from_secs(5));
+    assert!(table.nodes[&1].look().knows(NodeId(7)), "its old address is no longer contacted");
 }
 
 /// While the disk is full, the pauses between attempts to flush or compact get longer. Immediate retries would write

@@ -5,6 +5,8 @@ mod bounds;
 mod changes;
 mod costs;
 mod damage;
+mod duplicates;
+mod formats;
 mod hints;
 mod knobs;
 mod lifetime;

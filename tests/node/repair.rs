@@ -3,6 +3,7 @@
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
 use kvsim::node::message::Message;
+use kvsim::node::wire::{OLDEST, VERSION};
 
 use crate::table::{Table, put, strict};
 
@@ -60,7 +61,7 @@ fn a_merkle_exchange_repairs_keys_that_no_client_reads() {
     assert!(table.count(Fact::Repaired) >= 1);
 }
 
-/// If a Merkle leaf has more keys than a page may list, it is compared page by page. Each round of exchanges compares
+/// If a Merkle leaf has more keys than a page may list, it is compared page by page. Each message lists the leaves of
 /// only some of the slots.
 #[test]
 fn an_exchange_beyond_its_limits_continues_until_all_keys_are_repaired() {
@@ -82,6 +83,51 @@ fn an_exchange_beyond_its_limits_continues_until_all_keys_are_repaired() {
     table.advance(Duration::from_secs(30));
     assert!(table.count(Fact::LeafContinued) > 0 && table.count(Fact::ExchangeFull) > 0);
     assert!(keys.iter().all(|key| !table.peek(3, key).is_empty()));
+}
+
+/// Returns a cluster in which node 3 has missed the returned keys. They are in about 25 batches of slots.
+fn far_behind() -> (Table, Vec<String>) {
+    let mut table =
+        Table::with(3, |config| (config.limits.exchange_slots, config.limits.hints_bytes_max) = (8, 0));
+    table.partition(&[3]);
+    let keys = table.fill(200, "value");
+    table.heal();
+    (table, keys)
+}
+
+fn missing(table: &mut Table, keys: &[String]) -> usize {
+    keys.iter().filter(|key| table.peek(3, key).is_empty()).count()
+}
+
+#[test]
+fn a_large_repair_does_not_wait_for_further_rounds() {
+    let (mut table, keys) = far_behind();
+    table.advance(Duration::from_secs(1));
+    assert_eq!(missing(&mut table, &keys), 0);
+    assert!((20..30).contains(&table.count(Fact::ExchangeContinued)));
+}
+
+#[test]
+fn a_full_disk_receives_only_one_batch_in_each_comparison() {
+    let (mut table, _) = far_behind();
+    let disk = table.disks.get_mut(&3).expect("a disk");
+    disk.set_capacity(Some(0));
+    table.advance(Duration::from_secs(3));
+    assert!(table.count(Fact::DiskFull) > 0);
+    table.facts.clear();
+    table.advance(Duration::from_secs(5));
+    assert!(table.count(Fact::ExchangeFull) > 0 && table.count(Fact::ExchangeContinued) == 0);
+}
+
+#[test]
+fn a_node_of_the_previous_version_is_repaired_without_new_messages() {
+    let (mut table, keys) = far_behind();
+    table.old_builds.extend([1, 2, 3]);
+    table.advance(Duration::from_secs(30));
+    assert_eq!(missing(&mut table, &keys), 0);
+    assert!(table.delivered.iter().all(|(.., message)| message.since().is_none()));
+    let versions = table.nodes[&1].look().status().members.into_iter().map(|member| member.version);
+    assert!(versions.eq([VERSION, OLDEST, OLDEST].map(Some)));
 }
 
 /// The cost of an exchange depends on how much the replicas differ. While they agree, each replica sends one message

@@ -2,6 +2,7 @@
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
+use kvsim::disk::{Disk, FileKind};
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
@@ -47,6 +48,32 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     table.put(3, "key", "again");
     for node in 1..=3 {
         assert_eq!(table.get(node, "key").0, ["again"]);
+    }
+}
+
+/// No other replica can restore a floor.
+#[test]
+fn the_floor_survives_a_crash_that_follows_the_loss_of_all_tables() {
+    let mut table =
+        Table::with(3, |config| (config.sweep_every, config.storage.memtable_bytes) = (EVERY, 4096));
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    table.advance(Duration::from_secs(30));
+    let floor = table.nodes[&1].look().floor();
+    table.fill(100, "value");
+    assert!(floor > 0 && table.facts.contains(&(1, Fact::MemtableFlushed)));
+    // The first start moves the log to a table as well.
+    for _ in 0..2 {
+        table.advance(Duration::from_secs(1));
+        let config = table.crash(1);
+        let disk = table.disks.get_mut(&1).expect("a disk");
+        for file in disk.list().expect("it works").into_iter().filter(|file| file.kind == FileKind::Table) {
+            let last = 8 * disk.len(file).expect("it exists") - 1;
+            assert!(disk.flip_bit(file, last));
+        }
+        table.boot(config).expect("it starts");
+        assert!(table.nodes[&1].look().status().damaged_tables > 0);
+        assert_eq!(table.nodes[&1].look().floor(), floor);
     }
 }
 

@@ -17,7 +17,7 @@ use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
 use kvsim::node::outbox::{Halt, Outbox, Target};
 use kvsim::node::request::{Command, Options, Outcome, Request};
-use kvsim::node::wire::Sender;
+use kvsim::node::wire::{OLDEST, Sender};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::Level;
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
@@ -31,14 +31,19 @@ pub struct Table {
     pub nodes: BTreeMap<u64, Node>,
     pub disks: BTreeMap<u64, SimDisk>,
     boots: u64,
-    wire: VecDeque<(Sender, u64, Message)>,
+    /// The frames in flight, each with the numbers of its sender and its receiver.
+    wire: VecDeque<(u64, u64, Sender, Message)>,
+    /// The address that each node has last learned for each peer.
+    addresses: BTreeMap<(u64, NodeId), u64>,
+    /// Nodes whose frames claim that they have the previous version.
+    pub old_builds: BTreeSet<u64>,
     /// The links on which all frames are lost, as pairs of sender and receiver.
     pub cut: BTreeSet<(u64, u64)>,
     /// Nodes whose syncs are held until `release_syncs` or `end_syncs` completes them.
     pub slow_disks: BTreeSet<u64>,
     /// Nodes that are paused. Frames for them wait in `unread`.
     asleep: BTreeSet<u64>,
-    unread: Vec<(Sender, u64, Message)>,
+    unread: Vec<(u64, u64, Sender, Message)>,
     /// How far the wall clock of each node is ahead of `now`.
     pub ahead: BTreeMap<u64, Duration>,
     held: Vec<(u64, SyncRequest)>,
@@ -61,6 +66,11 @@ pub fn config(node: u64, nodes: u64) -> Config {
     config.seeds = (1..=nodes).map(address).collect();
     config.founders = nodes as u16;
     config
+}
+
+/// Returns the number under which the table keeps the process at this address.
+fn number(address: &Address) -> u64 {
+    address.0[1..].parse().expect("addresses are n1, n2, ...")
 }
 
 impl Table {
@@ -89,6 +99,8 @@ impl Table {
             disks: (1..=nodes).map(|node| (node, SimDisk::new())).collect(),
             boots: 0,
             wire: VecDeque::new(),
+            addresses: BTreeMap::new(),
+            old_builds: BTreeSet::new(),
             cut: BTreeSet::new(),
             slow_disks: BTreeSet::new(),
             asleep: BTreeSet::new(),
@@ -117,6 +129,9 @@ impl Table {
         let first = self.nodes.values().next().expect("a node").look().config().clone();
         self.disks.insert(node, SimDisk::new());
         self.boot(Config { node: id, address, ..first }).expect("a new node starts");
+        // Even a slow disk completes the sync of the start.
+        self.step(node, Input::Wake);
+        self.end_syncs(node);
     }
 
     /// Returns the members according to `node`; `None` while data is moving.
@@ -133,7 +148,7 @@ impl Table {
     }
 
     pub fn boot(&mut self, config: Config) -> Result<(), OpenError> {
-        let id = config.node.expect("nodes in tests have numbers").0;
+        let id = number(&config.address);
         self.boots += 1;
         let mut out = Outbox::default();
         let now = Now { mono: self.now, wall: WallTime(self.now.0) };
@@ -209,15 +224,15 @@ impl Table {
 
     /// Delivers frames until none is in flight.
     pub fn deliver(&mut self) {
-        while let Some((from, to, message)) = self.wire.pop_front() {
-            if self.cut.contains(&(from.node.0, to)) || !self.nodes.contains_key(&to) {
+        while let Some((source, to, from, message)) = self.wire.pop_front() {
+            if self.cut.contains(&(source, to)) || !self.nodes.contains_key(&to) {
                 continue;
             }
             if self.asleep.contains(&to) {
-                self.unread.push((from, to, message));
+                self.unread.push((source, to, from, message));
                 continue;
             }
-            self.delivered.push((from.node.0, to, message.clone()));
+            self.delivered.push((source, to, message.clone()));
             self.step(to, Input::Peer { from, message });
         }
     }
@@ -267,15 +282,18 @@ impl Table {
 
     fn drain(&mut self, id: u64, out: Outbox) {
         let Some(sender) = self.nodes.get(&id).map(Node::sender) else { return };
+        let sender =
+            if self.old_builds.contains(&id) { Sender { version: OLDEST, ..sender } } else { sender };
+        self.addresses.extend(out.addresses.iter().map(|(node, address)| ((id, *node), number(address))));
         for send in out.sends {
             let to = match send.to {
-                Target::Node(node) => node.0,
-                Target::Address(address) => address.0[1..].parse().expect("addresses are n1, n2, ..."),
+                Target::Node(node) => self.addresses.get(&(id, node)).copied().unwrap_or(node.0),
+                Target::Address(address) => number(&address),
             };
             if let Message::Fetch { op, .. } = send.message {
                 self.sent.push((id, op));
             }
-            self.wire.push_back((sender, to, send.message));
+            self.wire.push_back((id, to, sender, send.message));
         }
         self.facts.extend(out.facts.into_iter().map(|fact| (id, fact)));
         self.replies.extend(out.replies.into_iter().map(|reply| (reply.tag.0, reply.outcome)));

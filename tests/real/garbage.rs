@@ -20,6 +20,22 @@ fn thrown_at(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+fn a_peer_with_a_distant_version_causes_a_warning() {
+    let scratch = Scratch::new();
+    let ports = free_ports(2);
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    node.start();
+    node.await_members(1);
+    thrown_at(node.peer, &[&b"kvp\x01\x00"[..], &[48, 0, 0, 0, b'k', b'v', 98, 99], &[0; 40]].concat());
+    eventually("the warning", || {
+        let log = std::fs::read_to_string(node.folder.join("log")).expect("a log");
+        log.lines()
+            .any(|line| line.contains("WARN") && line.contains("the peer has version 99"))
+            .then_some(())
+    });
+}
+
+#[test]
 fn garbage_closes_only_its_own_connection() {
     let scratch = Scratch::new();
     let ports = free_ports(2);

@@ -4,6 +4,7 @@
 //! - `locks`: a lock that clients take turns holding while nodes are killed, paused and replaced.
 //! - `members`: nodes that join, leave and return without their data while a client writes.
 //! - `lost_disk`: a node that starts again with an empty directory.
+//! - `duplicate`: a second process with the identity of a running node.
 //! - `refusals`: failed starts, which must not change anything.
 //! - `knobs`: the consistency options of requests, connections and configuration files. These tests start no processes.
 //! - `types`: counters, sets, registers and maps.
@@ -24,6 +25,7 @@ mod backup;
 mod bench;
 mod cluster;
 mod deploy;
+mod duplicate;
 mod garbage;
 mod kit;
 mod knobs;

@@ -8,6 +8,7 @@ use source::{sources, words};
 
 mod circles;
 mod documents;
+mod encoded;
 mod source;
 
 /// The top-level modules of `src` (`src/NAME` or `src/NAME.rs`): the name of each module, its layer, and the other

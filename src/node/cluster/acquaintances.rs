@@ -1,6 +1,8 @@
 //! The stored record of the members that this node has met. After a restart, the node uses this record to contact the
 //! members at once, even if no seed responds. The record also contains the generations of these members. Without these
 //! generations, a restarted node would not notice that another member had been started from an old copy of its disk.
+//!
+//! The node's own description records the address at which the disk last ran ([`duplicate`](crate::node::duplicate)).
 
 use alloc::vec::Vec;
 
@@ -28,6 +30,12 @@ pub fn load(store: &mut Store, is_member: impl Fn(NodeId) -> bool, disk: &mut dy
         }
     }
     known
+}
+
+/// Returns the stored description of `node`, if it can be read.
+pub fn find(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Option<Card> {
+    let value = store.engine.get(&keyspace::member_key(node), disk).ok()??;
+    keyspace::decode_value(&value).ok().filter(Card::is_valid)
 }
 
 /// Stores the description of a member. If the disk does not accept the description, this node has to learn it again

@@ -116,7 +116,7 @@ impl Cluster {
             met: Vec::new(),
             forming: 0,
         };
-        let is_member = |node| members.binary_search(&node).is_ok();
+        let is_member = |node| node == identity.node || members.binary_search(&node).is_ok();
         for card in acquaintances::load(store, is_member, env.disk) {
             let changes = cluster.view.restore(card, env.now.mono);
             cluster.note_changes(&changes, env.out);
@@ -229,6 +229,11 @@ impl Cluster {
         }
     }
 
+    /// Records the version of the build that has sent gossip.
+    pub fn note_version(&mut self, from: Sender) {
+        self.view.note_version(from.node, from.version);
+    }
+
     /// Returns whether a frame is from an outdated generation of its sender.
     pub fn is_outdated(&self, from: Sender) -> bool {
         self.view.generation(from.node).is_some_and(|known| known.outdates(from.generation))
@@ -238,13 +243,16 @@ impl Cluster {
     /// Either the frame was delayed in the network, or the sender has a new disk or an old copy of its disk, and does
     /// not know of its own later generation. The content of the frame is ignored. But if the frame requests gossip,
     /// this node replies with the sender's later generation. Without this reply, the sender might never learn of its
-    /// later generation, and its frames would be refused forever.
+    /// later generation, and its frames would be refused forever. The reply goes to the address in the request, because
+    /// the later generation may have had another address.
     pub fn on_stale(&self, from: NodeId, message: &Message, out: &mut Outbox) {
         out.facts.push(Fact::StaleFrame);
-        if matches!(message, Message::Gossip(gossip) if gossip.wants_reply)
+        if let Message::Gossip(request) = message
+            && request.wants_reply
             && let Some(gossip) = self.view.tell_of_itself(from, self.layout())
         {
-            out.sends.push(Send { to: Target::Node(from), message: Message::Gossip(Box::new(gossip)) });
+            let to = Target::Address(request.sender.card.address.clone());
+            out.sends.push(Send { to, message: Message::Gossip(Box::new(gossip)) });
         }
     }
 

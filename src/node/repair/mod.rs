@@ -3,7 +3,7 @@
 //!
 //! | what happened | found by | mechanism |
 //! |---|---|---|
-//! | a replica missed a write | a periodic comparison of Merkle trees | [`merkle`] |
+//! | a replica missed a write | a periodic comparison of Merkle trees | [`merkle`], and [`catch_up`] if it missed many |
 //! | a table is damaged | a checksum | [`table`]: refetches the damaged ranges and rewrites the table |
 //! | the damage is gone | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
 //! | the disk was lost, or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
@@ -17,23 +17,26 @@
 //! is not part of this module: the coordinator of each read performs it.
 
 pub mod agreement;
+pub mod catch_up;
 pub mod merkle;
 pub mod misfits;
 pub mod rebuild;
 pub mod recount;
 pub mod surplus;
 pub mod table;
+pub mod throttle;
 pub mod tombstones;
 pub mod transfer;
 
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId, Slot};
+use crate::base::id::{OpId, Slot};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
+use crate::node::repair::catch_up::CatchUp;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
@@ -41,15 +44,22 @@ use crate::node::repair::surplus::SurplusRemoval;
 use crate::node::repair::table::TableRepair;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::{Replica, pages, promises};
+use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
 use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
-use crate::storage::{KeyRange, Suspect};
+use crate::storage::{KeyRange, Position, Suspect};
 
 /// The repair mechanisms of a node.
 #[derive(Clone, Debug, Hash)]
 pub struct Repair {
     merkle: MerkleRepair,
+    catch_up: CatchUp,
+    /// The end of the log in the last round.
+    logged: Position,
+    /// Whether a sync has taken a whole round, because the disk is slow or inputs are piling up. No comparison begins
+    /// then: it would find the same differences again, and could keep the node overloaded for good.
+    is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
     pub(in crate::node) table: TableRepair,
@@ -64,6 +74,9 @@ impl Repair {
     pub fn new(is_tail_uncertain: bool, damage: Vec<Suspect>, sweep: Sweep) -> Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
+            catch_up: CatchUp::default(),
+            logged: Position::default(),
+            is_lagging: false,
             agreement: Agreement::default(),
             recount: Recount::new(damage),
             table: TableRepair::default(),
@@ -76,12 +89,22 @@ impl Repair {
     /// Runs one round of repair. Damaged tables are repaired before Merkle trees are compared, because unreadable data
     /// is worse than stale data. Returns the ranges whose damage has disappeared since the last round.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
+        self.catch_up.throttle.adapt(ctx);
+        // A full disk syncs nothing, but may have data that other replicas lack.
+        self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
+        self.logged = replica.store.appended();
         let ended = self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
-        if self.compares_trees(replica) {
+        if self.compares_trees(replica) && !self.is_lagging {
             self.merkle.round(replica, ctx);
         }
         ended
+    }
+
+    /// Sends the requests whose pause has ended.
+    pub fn resume(&mut self, replica: &Replica, ctx: &mut Context) {
+        self.rebuild.ask(replica, ctx);
+        self.catch_up.ask(replica, ctx);
     }
 
     /// Returns whether this node takes part in Merkle comparisons now. During a large copy, nearly all leaves differ,
@@ -93,18 +116,18 @@ impl Repair {
     /// Handles a peer's message that belongs to a Merkle comparison or to a refetch.
     pub fn on_exchange(
         &mut self,
-        from: NodeId,
+        sender: Sender,
         exchange: Exchange,
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
         let Some(placement) = ctx.placement else { return };
-        let (me, layout) = (ctx.me(), placement.id().number());
+        let (from, me, layout) = (sender.node, ctx.me(), placement.id().number());
         let shared = |slot: Slot| placement.owns(from, slot) && placement.owns(me, slot);
-        if exchange.needs_trees() && !self.compares_trees(replica) {
+        let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.last_slot());
+        if exchange.needs_trees() && !self.compares_trees(replica) || is_opening && self.is_lagging {
             return;
         }
-        let is_opening = matches!(exchange, Exchange::Groups { .. });
         let slots_max = ctx.config.limits.exchange_slots;
         let response =
             exchange::respond(&replica.store.forest, layout, &shared, slots_max, ctx.rng, exchange);
@@ -115,6 +138,7 @@ impl Repair {
         }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));
+        let (sent, work) = (messages.first().and_then(Exchange::last_slot), actions.len());
         messages.into_iter().for_each(|message| ctx.send(from, Message::exchange(message)));
         for action in actions {
             match action {
@@ -137,7 +161,18 @@ impl Repair {
                 }
                 Action::Take(_) => ctx.fact(Fact::ContentIgnored),
                 Action::Agree { series, groups } => self.sweep.on_agreed(from, series, groups),
+                Action::Postpone(roots) => {
+                    if let Some(last) = sent {
+                        self.catch_up.postpone(from, last, roots, ctx.now.mono);
+                    }
+                }
+                Action::Proceed { last, is_strained } => {
+                    self.catch_up.proceed(from, last, is_strained, replica, ctx);
+                }
             }
+        }
+        if let Some(last) = received {
+            catch_up::invite(sender, last, work, replica, ctx);
         }
     }
 
@@ -213,11 +248,12 @@ fn missing(covered: &Part, replica: &Replica, ctx: &Context) -> Vec<Part> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::Generation;
+    use crate::base::id::{Generation, NodeId};
     use crate::disk::{Disk, FileKind, FileName};
     use crate::node::identity::Memory;
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
+    use crate::node::wire::VERSION;
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 
@@ -248,7 +284,9 @@ mod tests {
         let part = Part { from: place(slot.0), to: place(slot.0 + 2) };
         let question = Exchange::Refetch { layout: bench.placement.id().number(), part };
         let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
-        bench.act(|replica, ctx| repair.on_exchange(NodeId(2), question, replica, ctx));
+        let (generation, layout) = (Generation::nth(1), bench.placement.id());
+        let sender = Sender { node: NodeId(2), generation, layout, version: VERSION };
+        bench.act(|replica, ctx| repair.on_exchange(sender, question, replica, ctx));
         let [(_, Message::Exchange(reply))] = &bench.sent()[..] else { panic!("expected one reply") };
         let Exchange::Content { content, .. } = &**reply else { panic!("{reply:?}") };
         let is_unknown = |slot| content.unknown.iter().any(|part| part.touches(Slot(slot)));

@@ -55,6 +55,8 @@ pub struct Rebuild {
     task: Option<RebuildTask>,
     /// The bytes per second of the latest large transfer; zero if there was none.
     pub pace: u64,
+    /// Whether this node started with an empty disk, and has not completed a rebuild since.
+    pub is_new_disk: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -62,6 +64,8 @@ struct RebuildTask {
     /// The ID of the newest layout in force, and the version of the oldest. They determine the replicas.
     layouts: (LayoutId, u32),
     why: Why,
+    /// Whether this node has no data from earlier times, so that it can continue with the floor of its sources.
+    is_fresh: bool,
     transfer: Transfer,
     /// The unusable replicas, as of the last check of all slots. Together with the received data, they determine which
     /// slots are complete.
@@ -80,6 +84,7 @@ impl Rebuild {
     /// Requests the next page from each replica that has not sent all its data yet. The node calls this function in
     /// every gossip round, because requests and replies may be lost.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        self.is_new_disk &= ctx.identity.loss().is_some();
         // Without its Merkle trees, the node would fetch data that it already has.
         let Some(placement) = ctx.placement.filter(|_| !replica.store.is_counting()) else { return };
         let why = match ctx.identity.loss() {
@@ -94,9 +99,13 @@ impl Rebuild {
             let is_missing =
                 |slot| placement.fetches(me, slot) && !replica.completeness.received().contains(slot);
             let transfer = Transfer::new(|slot| why == Why::DiskLost || is_missing(slot), placement, ctx);
-            RebuildTask { layouts, why, transfer, checked: None, received: None }
+            let is_fresh = match why {
+                Why::DiskLost => self.is_new_disk,
+                Why::SlotsGained => placement.history().layouts()[0].member(me).is_none(),
+            };
+            RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
         });
-        job.transfer.adapt(ctx);
+        job.transfer.throttle.adapt(ctx);
         let absent: Vec<NodeId> = placement.partners(me).filter(|&node| !ctx.usable(node)).collect();
         if job.checked.as_ref() != Some(&absent) {
             // More slots may now be complete, because a replica that this node was waiting for may have failed.
@@ -131,7 +140,7 @@ impl Rebuild {
         page.is_strained |= replica.store.engine.delay() > Duration::ZERO;
         let Some(entries) = job.transfer.take(from, page, ctx) else { return ctx.fact(Fact::ContentIgnored) };
         let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
-            && (job.why == Why::DiskLost || adopt_floor(swept, replica, ctx).is_ok())
+            && (!job.is_fresh || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| replica.merge(key, siblings, ctx).is_ok());
         if !is_stored {
             // The disk is full or damaged. The next round restarts the rebuild.
@@ -177,13 +186,11 @@ impl Rebuild {
     }
 }
 
-/// Lets a new member continue with the floor of its sources. Without a floor, its replies would not cover the writes to
-/// keys whose tombstones have been removed. Other members must not do so: the transfer proves nothing about the slots
-/// that they already had.
+/// Lets a new member or an empty disk continue with the floor of its sources. Without a floor, its replies would not
+/// cover the writes to keys whose tombstones have been removed. Other members must not do so: the transfer proves
+/// nothing about the data that they already had.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
-    let is_new =
-        ctx.placement.is_some_and(|placement| placement.history().layouts()[0].member(ctx.me()).is_none());
-    if is_new && series > replica.store.floor.series() {
+    if series > replica.store.floor.series() {
         let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
         floor.record(&mut replica.store.engine, ctx.disk)?;
         replica.store.floor = floor;
@@ -210,9 +217,7 @@ impl RebuildTask {
                 }
         };
         let slots: Vec<Slot> = part.slots().filter(is_new).collect();
-        if self.why == Why::SlotsGained {
-            replica.store.floor.extend(slots.iter().copied());
-        }
+        replica.store.floor.extend(slots.iter().copied());
         if replica.completeness.add(slots.into_iter(), &mut replica.store, ctx) {
             ctx.fact(Fact::SlotsRebuilt);
         }

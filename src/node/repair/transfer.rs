@@ -23,8 +23,8 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
-use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::repair::throttle::Throttle;
 use crate::node::timer::Timer;
 use crate::repair::exchange::{Exchange, TransferPage};
 use crate::repair::merkle::Forest;
@@ -33,8 +33,6 @@ use crate::repair::wanted::Wanted;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 
-/// The longest pause after a page, as a multiple of the time that the page took.
-const REST_MAX: u64 = 15;
 /// The share of the reported progress that the copy accounts for, in percent.
 const COPY_PERCENT: u64 = 95;
 /// The number of bytes from which a transfer counts as large.
@@ -52,10 +50,7 @@ pub struct Transfer {
     /// Whether the node fetches slots that it already has, because they will have fewer replicas. It then offers no
     /// roots: merging every key reveals damage on its disk before the other copies are deleted.
     rereads: bool,
-    /// The pause after a page, as a multiple of the time that the page took.
-    rest: u64,
-    /// Whether clients have slowed down in this gossip round, here or on a source.
-    is_strained: bool,
+    pub throttle: Throttle,
     began: Instant,
     /// The time at which the last page arrived.
     advanced: Instant,
@@ -125,8 +120,7 @@ impl Transfer {
             layout: placement.id().number(),
             copy: (!rereads).then(|| Pass::new(one, ctx)),
             comparison: Pass::new(all, ctx),
-            rest: 0,
-            is_strained: false,
+            throttle: Throttle::default(),
             began: ctx.now.mono,
             advanced: ctx.now.mono,
             bytes: 0,
@@ -146,16 +140,6 @@ impl Transfer {
     /// Stops waiting for a source.
     pub fn give_up(&mut self, node: NodeId) {
         self.comparison.refetch.give_up(node);
-    }
-
-    /// Adapts the pauses to the last gossip round: they grow quickly, and shrink slowly.
-    pub fn adapt(&mut self, ctx: &mut Context) {
-        if core::mem::take(&mut self.is_strained) {
-            self.rest = (2 * self.rest + 3).min(REST_MAX);
-            ctx.fact(Fact::TransferSlowed);
-        } else {
-            self.rest = self.rest * 3 / 4;
-        }
     }
 
     /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
@@ -193,11 +177,10 @@ impl Transfer {
         let bytes: usize = entries.iter().map(|(key, siblings)| key.len() + siblings.value_bytes()).sum();
         self.bytes += bytes as u64;
         self.advanced = now;
-        self.is_strained |= page.is_strained | ctx.clients.note_transfer();
         source.took = now.since(source.asked);
         let is_light = bytes < ctx.config.limits.refetch_bytes / 16;
-        let rest = if is_light { 0 } else { self.rest };
-        source.due = now + source.took.saturating_mul(rest).min(ctx.config.gossip_every.divided(4));
+        let pause = self.throttle.pause(source.took, page.is_strained, ctx);
+        source.due = if is_light { now } else { now + pause };
         if source.due > now {
             ctx.timers.set(source.due, Timer::Transfer);
         }

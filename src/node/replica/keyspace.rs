@@ -34,6 +34,8 @@ const FORMAT: u8 = 9;
 /// The engine key of the note that lists the slots whose data other replicas have sent to this node.
 pub const SENT: &[u8] = &[NOTE, b's', b'e', b'n', b't'];
 
+/// The notes that no other replica can restore.
+pub const IRREPLACEABLE: [&[u8]; 3] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT];
 /// The engine key of the note that contains the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 

@@ -49,12 +49,14 @@ pub struct Replica {
     jobs: JobPace,
     /// Whether the disk was full after the last step.
     was_full: bool,
+    /// Whether the newest log contains the notes that no other replica can restore.
+    are_notes_logged: bool,
 }
 
 impl Replica {
     pub fn new(store: Store, numbering: Numbering, completeness: Completeness) -> Replica {
         let (queue, jobs) = (DurableQueue::default(), JobPace::default());
-        Replica { store, numbering, completeness, queue, jobs, was_full: false }
+        Replica { store, numbering, completeness, queue, jobs, was_full: false, are_notes_logged: false }
     }
 
     /// Merges a sibling set from a peer, and replies once the set is on disk. If `early` is set, the node sends an
@@ -255,9 +257,22 @@ impl Replica {
         Ok(())
     }
 
+    /// Copies the notes that no other replica can restore to each new log. If they were only in a table, damage could
+    /// remove them for good, whereas a damaged log makes the node fetch all its data again.
+    pub fn carry_notes(&mut self, disk: &mut dyn Disk) {
+        let engine = &mut self.store.engine;
+        if !self.are_notes_logged && !engine.is_full() {
+            self.are_notes_logged = keyspace::IRREPLACEABLE.iter().all(|key| match engine.get(key, disk) {
+                Ok(Some(note)) => engine.put(key, Some(&note), disk).is_ok(),
+                Ok(None) | Err(_) => true,
+            });
+        }
+    }
+
     /// Hands the driver the jobs that are due.
     pub fn request_jobs(&mut self, ctx: &mut Context) {
         while let Some(job) = self.store.engine.poll_job() {
+            self.are_notes_logged &= !self.store.engine.is_flush(job.0);
             ctx.out.jobs.push(job);
         }
         let engine = &self.store.engine;

@@ -198,6 +198,11 @@ impl Store {
         self.floor.of(slot_of(key))
     }
 
+    /// Returns the series of the floor, whatever slots it applies to.
+    pub fn floor_series(&self) -> u32 {
+        self.floor.series()
+    }
+
     /// Returns the stored siblings of a key, or an empty set if nothing is stored.
     pub fn load(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Siblings, StoreError> {
         let found = self.with_key(data_key(key), |store, engine_key| {

@@ -60,6 +60,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "clients": member.clients.as_ref().map(ToString::to_string),
                 "zone": member.zone.to_string(),
                 "state": member.state.name(),
+                "version": member.version,
                 "slots": member.slots,
                 "moving": member.is_fetching,
                 "awaited": member.is_awaited,

@@ -415,7 +415,12 @@ mod tests {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
         let layout = LayoutId { founding: 0, version: 1 };
-        let from = Sender { node: NodeId(2), generation: Generation::nth(1), layout };
+        let from = Sender {
+            node: NodeId(2),
+            generation: Generation::nth(1),
+            layout,
+            version: crate::node::wire::VERSION,
+        };
         let store = |op| {
             let (key, siblings) = (Bytes::from("key"), Arc::new(Siblings::default()));
             inbox.offer_peer(from, Message::Store { op, key, siblings, early: false }, 1 << 20)

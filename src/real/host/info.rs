@@ -190,6 +190,7 @@ mod tests {
     #[test]
     fn info_shows_members_and_every_fact() {
         let member = |id, state| MemberStatus {
+            version: None,
             node: NodeId(id),
             address: Address("a:1".into()),
             clients: None,

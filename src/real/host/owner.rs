@@ -80,9 +80,11 @@ impl fmt::Display for Ended {
                 "the disk failed: {error}. The node stopped, because it no longer knows which writes are durable; \
                  restart it to recover"
             ),
-            Ended::Halted(Halt::Superseded) => {
-                f.write_str("another process is running as this node, with a newer generation")
-            }
+            Ended::Halted(Halt::Superseded | Halt::Duplicate) => f.write_str(
+                "another process is running as this node, so this process has stopped. To run both, start this one \
+                 with an empty data directory and a `node` setting of its own. To replace the other process, stop it \
+                 first",
+            ),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
         }
     }
@@ -233,6 +235,14 @@ impl Owner {
     /// the clients do not have to wait until their requests time out.
     fn drain(&mut self) -> Option<Ended> {
         self.drain_replies();
+        if self.out.facts.contains(&Fact::DuplicateMet)
+            && let Some(address) = self.node.look().duplicates.met()
+        {
+            let node = self.node.sender().node;
+            warn!(
+                "the process at {address} also runs as {node}: check for a copied data directory or `node` setting"
+            );
+        }
         if let Some(halt) = self.out.halt {
             return Some(Ended::Halted(halt));
         }

@@ -63,7 +63,7 @@ impl Report {
 
 /// Returns the number of slots for which the node `me` can serve requests.
 fn slots_served(look: Look, me: NodeId) -> u32 {
-    let Some(placement) = look.placement() else { return 0 };
+    let Some(placement) = look.placement().filter(|_| look.duplicates.asking().is_none()) else { return 0 };
     let write = look.config().consistency;
     // A read makes the same demands as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };

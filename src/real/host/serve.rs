@@ -145,7 +145,10 @@ fn start(config: &NodeConfig, mut disk: RealDisk) -> Result<Started, ServeError>
         ServeError::Open { error, node: identity.map(|identity| identity.node) }
     })?;
     let sender = node.sender();
-    info!(node = %sender.node, generation = sender.generation.count, "opened");
+    info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");
+    if let Some(address) = node.look().duplicates.asking() {
+        info!("this node last ran at {address}: making sure that it no longer runs there");
+    }
 
     let (inbox, outlet) = inbox::new();
     let owner = Owner {

@@ -254,6 +254,7 @@ mod tests {
         node: NodeId(1),
         generation: Generation::nth(2),
         layout: LayoutId { founding: 0, version: 0 },
+        version: wire::VERSION,
     };
 
     fn frame() -> Vec<u8> {

@@ -61,11 +61,15 @@ impl Serve for Peers {
         };
         tokio::select! {
             received = serving => {
-                // A peer that stops does not announce it, which TLS reports as an unexpected end.
-                if let Err(error) = received
-                    && error.kind() != io::ErrorKind::UnexpectedEof
-                {
-                    info!(?from, "closed a peer connection: {error}");
+                match received {
+                    Err(error) if error.kind() == io::ErrorKind::Unsupported => {
+                        warn!(?from, "closed a peer connection: {error}");
+                    }
+                    // A peer that stops does not announce it, which TLS reports as an unexpected end.
+                    Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                        info!(?from, "closed a peer connection: {error}");
+                    }
+                    _ => {}
                 }
             }
             _ = stop.wait_for(|&stop| stop) => {}
@@ -96,6 +100,17 @@ enum Refused {
 impl From<WireError> for Refused {
     fn from(error: WireError) -> Refused {
         Refused::Wire(error)
+    }
+}
+
+impl From<Refused> for io::Error {
+    fn from(why: Refused) -> io::Error {
+        match why {
+            Refused::Wire(WireError::Version(_)) => {
+                io::Error::new(io::ErrorKind::Unsupported, why.to_string())
+            }
+            _ => io::Error::other(why.to_string()),
+        }
     }
 }
 
@@ -137,7 +152,7 @@ impl Peers {
             if bytes == 0 {
                 return Ok(());
             }
-            let took = self.take(&mut input, pinned).map_err(|why| io::Error::other(why.to_string()))?;
+            let took = self.take(&mut input, pinned)?;
             deadline = match deadline {
                 _ if input.is_empty() && stream.is_empty() => None,
                 // More bytes of the same frame do not extend its deadline.
@@ -194,6 +209,7 @@ mod tests {
         node: NodeId(1),
         generation: Generation::nth(2),
         layout: LayoutId { founding: 0, version: 0 },
+        version: wire::VERSION,
     };
 
     fn frame(cluster: ClusterId) -> Vec<u8> {

@@ -86,12 +86,13 @@ fn span(seconds: u64) -> String {
 }
 
 fn table(members: &[Value]) -> String {
-    let row = |[node, address, zone, state, busy, disk, data, slots]: [&str; 8]| {
+    let row = |[node, address, zone, state, version, busy, disk, data, slots]: [&str; 9]| {
         format!(
-            "{node:<16}  {address:<22}  {zone:<10}  {state:<11}  {busy:>4}  {disk:>4}  {data:>9}  {slots}\n"
+            "{node:<16}  {address:<22}  {zone:<10}  {state:<11}  {version:>7}  {busy:>4}  {disk:>4}  \
+             {data:>9}  {slots}\n"
         )
     };
-    let mut out = row(["node", "address", "zone", "state", "busy", "disk", "data", "slots"]);
+    let mut out = row(["node", "address", "zone", "state", "version", "busy", "disk", "data", "slots"]);
     for member in members {
         let mut slots = match () {
             () if member["awaited"] == true => "leaving".into(),
@@ -109,7 +110,9 @@ fn table(members: &[Value]) -> String {
             ["node", "address", "zone", "state"].map(|name| text(&member[name]));
         let known = |text| if is_up { text } else { String::from("-") };
         let [busy, disk] = ["busy_percent", "disk_percent"].map(|name| known(format!("{}%", member[name])));
-        out += &row([&node, &address, &zone, &state, &busy, &disk, &known(size(&member["bytes"])), &slots]);
+        let version = member["version"].as_u64().map_or("-".into(), |version| version.to_string());
+        let data = known(size(&member["bytes"]));
+        out += &row([&node, &address, &zone, &state, &version, &busy, &disk, &data, &slots]);
     }
     out
 }

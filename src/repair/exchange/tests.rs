@@ -91,7 +91,9 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
                     (send, messages)
                 }
                 Action::Send { keys, .. } => (keys, vec![]),
+                Action::Postpone(_) => (vec![], vec![]),
                 Action::Gather(_)
+                | Action::Proceed { .. }
                 | Action::Supply { .. }
                 | Action::Receive(_)
                 | Action::Take(_)

@@ -237,6 +237,7 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
     match exchange {
         Exchange::Groups { .. } | Exchange::Slots(_) | Exchange::Leaves(_) => "compares hashes",
         Exchange::Keys(_) => "lists keys whose data may differ",
+        Exchange::Compared { .. } => "asks for more hashes",
         Exchange::More(_) => "asks for more keys",
         Exchange::Want { .. } => "asks for data that differs",
         Exchange::Refetch { .. } => "asks for lost data",

@@ -118,6 +118,16 @@ impl Audit {
         // itself shows this. Also, while the layout changes, the coordinator and the node to which the client sent the
         // write may disagree about the replicas. So the disks of all hosts are read.
         left.extend((0..hosts.len()).filter(|&number| stable.read(number, hosts, key).covers(*dot)));
+        if promise.broken(now, &left, zone).is_some() {
+            // The repair of a table bypasses the log, so a disk can contain more than its log has shown.
+            let has = |number: &usize| {
+                let remains = hosts[disk_of(*number, hosts)].after_power_loss();
+                remains
+                    .and_then(|mut remains| remains.load(key))
+                    .is_some_and(|held| held.clock().covers(*dot))
+            };
+            left.extend((0..hosts.len()).filter(has));
+        }
         if let Some(broken) = promise.broken(now, &left, zone) {
             self.broken += 1;
             self.findings.add(|| broken_promise(broken, promise, &left, now));
@@ -166,8 +176,9 @@ impl Audit {
         for promise in &*promises {
             let (key, hinted) = (&promise.key, hinted(promise, hosts));
             let copies = known.entry((key, hinted.clone())).or_insert_with(|| {
-                let copies = remains.iter_mut().map(|(harmed, remains)| {
-                    let held = remains.as_mut().and_then(|remains| held(remains, key, &hinted));
+                let copies = remains.iter_mut().enumerate().map(|(host, (harmed, remains))| {
+                    let is_replica = || is_replica(host, key, hosts);
+                    let held = remains.as_mut().and_then(|remains| held(remains, key, &hinted, is_replica));
                     (*harmed, held.unwrap_or_default())
                 });
                 copies.collect()
@@ -230,9 +241,24 @@ fn hinted(promise: &Promise, hosts: &[Host]) -> Vec<NodeId> {
     promise.hinted.iter().chain(replicas).copied().collect()
 }
 
-/// Returns the versions of a key on a disk, including those in hints for `targets`.
-fn held(remains: &mut Remains, key: &Bytes, targets: &[NodeId]) -> Option<Siblings> {
+/// Returns whether any running node regards `host` as a replica of the key.
+fn is_replica(host: usize, key: &Bytes, hosts: &[Host]) -> bool {
+    let nodes = hosts.iter().filter_map(|host| host.node.as_ref());
+    nodes.flat_map(|node| node.replicas(key)).any(|&replica| host_of(replica) == Some(host))
+}
+
+/// Returns the versions of a key on a disk, including those in hints for `targets`. The recorded floor of a replica
+/// does not list the slots that the replica has gained since the last sweep, but it applies to them too.
+fn held(
+    remains: &mut Remains,
+    key: &Bytes,
+    targets: &[NodeId],
+    is_replica: impl Fn() -> bool,
+) -> Option<Siblings> {
     let mut held = remains.load(key)?;
+    if held.is_empty() && remains.floor() > 0 && is_replica() {
+        held.raise_floor(remains.floor());
+    }
     held.merge(&remains.load_hints(key, targets));
     Some(held)
 }

@@ -8,8 +8,9 @@
 //!
 //! A replica may forget an accepted state after the layout has changed, or after the register has been deleted and
 //! swept. A replica removes the tombstone as soon as another replica has told it of the sweep, so what counts is the
-//! highest floor that any replica has reported. If a fault makes a replica lose data and the replica does not notice,
-//! its earlier replies do not count.
+//! highest floor that any replica has reported. The replica may have received the tombstone through repair instead of
+//! voting for it, so every proposed tombstone counts. If a fault makes a replica lose data and the replica does not
+//! notice, its earlier replies do not count.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -33,6 +34,8 @@ pub struct VoteLedger {
     words: BTreeMap<(usize, Bytes), Word>,
     /// The highest floor that any replica has reported. Tombstones from older series may have been removed everywhere.
     floor: u32,
+    /// The series of each proposed tombstone, by register and ballot.
+    deletes: BTreeMap<Bytes, BTreeMap<RegisterBallot, u32>>,
     count: u64,
     findings: Findings,
 }
@@ -43,14 +46,19 @@ struct Word {
     /// The highest ballot that the replica has promised, and the ballot of the state that it reported at the time.
     promised: RegisterBallot,
     reported: Option<RegisterBallot>,
-    /// The highest ballot under which the replica has accepted a state, and the series of the delete if this state is a
-    /// tombstone.
-    accepted: Option<(RegisterBallot, Option<u32>)>,
+    /// The highest ballot under which the replica has accepted a state.
+    accepted: Option<RegisterBallot>,
 }
 
 impl VoteLedger {
     /// Records a question. A proposer sends the same question to each replica, and may repeat it.
     pub fn asked(&mut self, proposer: usize, op: OpId, key: &Bytes, ask: &RegisterAsk) {
+        if let RegisterAsk::Accept(state) = ask
+            && let (Some(ballot), [version]) = (state.ballot(), state.versions())
+            && version.value.is_none()
+        {
+            self.deletes.entry(key.clone()).or_default().insert(ballot, version.dot.series());
+        }
         let questions = self.questions.entry(proposer).or_default();
         questions.entry(op).or_insert_with(|| (key.clone(), ask.clone()));
         if questions.len() > QUESTIONS_MAX {
@@ -76,7 +84,9 @@ impl VoteLedger {
         let word = self.words.entry((replica, key.clone())).or_default();
         let broken = match (ask, answer) {
             (RegisterAsk::Promise(ballot), RegisterAnswer::Holds { state, .. }) => {
-                word.promise(*ballot, state.ballot(), self.floor)
+                let deletes = self.deletes.get(key).into_iter().flatten();
+                let swept = deletes.rev().find(|(_, series)| **series < self.floor);
+                word.promise(*ballot, state.ballot(), swept.map(|(ballot, _)| *ballot))
             }
             (RegisterAsk::Accept(state), RegisterAnswer::Accepted) => word.accept(state),
             _ => return,
@@ -104,14 +114,15 @@ impl VoteLedger {
 type Broken = (&'static str, &'static str);
 
 impl Word {
+    /// `swept` is the highest ballot of a tombstone that may have been removed.
     fn promise(
         &mut self,
         ballot: RegisterBallot,
         reported: Option<RegisterBallot>,
-        floor: u32,
+        swept: Option<RegisterBallot>,
     ) -> Option<Broken> {
-        let is_forgotten = self.accepted.is_some_and(|(accepted, deleted)| {
-            let is_swept = reported.is_none() && deleted.is_some_and(|series| series < floor);
+        let is_forgotten = self.accepted.is_some_and(|accepted| {
+            let is_swept = reported.is_none() && swept >= Some(accepted);
             let is_same_layout = (accepted.newest, accepted.oldest) == (ballot.newest, ballot.oldest);
             reported < Some(accepted) && is_same_layout && !is_swept
         });
@@ -122,10 +133,8 @@ impl Word {
     }
 
     fn accept(&mut self, state: &Siblings) -> Option<Broken> {
-        let (ballot, version) = (state.ballot()?, state.versions().first()?);
-        if self.accepted.is_none_or(|(accepted, _)| accepted < ballot) {
-            self.accepted = Some((ballot, version.value.is_none().then(|| version.dot.series())));
-        }
+        let ballot = state.ballot()?;
+        self.accepted = self.accepted.max(Some(ballot));
         // A replica may confirm again that it has accepted the state that it reported.
         let is_broken = ballot < self.promised && self.reported != Some(ballot);
         is_broken.then_some(("promise-broken", "accepted a state that it had promised to ignore"))

@@ -19,6 +19,7 @@ mod draft;
 pub mod draws;
 mod faults;
 mod members;
+mod spares;
 
 use std::string::String;
 
@@ -36,12 +37,14 @@ pub fn is_drawn(text: &str) -> bool {
 pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut given: Table = file::read(text)?;
     given.remove("draw");
+    let has_clients = given.contains_key("clients");
     let mut draft = Draft::new(seed, given);
     let duration = cluster::draw_run(&mut draft);
     let size = cluster::draw_cluster(&mut draft);
     cluster::draw_machines(&mut draft, &size);
     clients::draw(&mut draft, duration, &size);
     members::draw(&mut draft, duration, &size);
+    spares::draw(&mut draft, duration, &size, has_clients);
     faults::draw(&mut draft, duration);
     Ok(draft.text())
 }
@@ -95,6 +98,25 @@ mod tests {
             };
             assert_eq!(without(&free), without(&fixed));
         }
+    }
+
+    #[test]
+    fn spares_only_add_to_a_world() {
+        let mut with_spares = 0;
+        for seed in 0..50 {
+            let [mut free, mut fixed]: [Table; 2] = ["", "[cluster]\nspares = 0"]
+                .map(|more| drawn(&format!("draw = true\n{more}"), seed).parse().expect("a valid file"));
+            if free["cluster"].get("spares").is_some() {
+                with_spares += 1;
+                free["clients"].as_array_mut().expect("groups of clients").pop();
+            }
+            for table in [&mut free, &mut fixed] {
+                let cluster = table["cluster"].as_table_mut().expect("a table");
+                cluster.retain(|key, _| !["spares", "step", "grow_after", "shrink_after"].contains(&key));
+            }
+            assert_eq!(free, fixed, "seed {seed}");
+        }
+        assert!(with_spares > 0);
     }
 
     #[test]

@@ -226,6 +226,11 @@ impl Remains {
         self.store.appended()
     }
 
+    /// Returns the floor on the disk. At its next start, the node applies this floor to all its slots.
+    pub fn floor(&self) -> u32 {
+        self.store.floor_series()
+    }
+
     /// Returns the newest layout on the disk, if the disk contains a layout.
     pub fn layout(&mut self) -> Option<Layout> {
         notes::layout(&mut self.disk)

@@ -55,10 +55,13 @@ pub struct Writes {
 }
 
 /// Returns whether this node has to coordinate a write itself, although it is not a replica of the key. This is the
-/// case if no replica responds and the client accepts stand-ins.
+/// case if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for
+/// other nodes that are down, so the writes in their hints could count as deleted.
 pub fn is_stand_in_write(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
     let mut replicas = route.placement.replicas(route.slot).iter();
-    consistency.sloppy && replicas.all(|&node| !ctx.responds(node))
+    consistency.sloppy
+        && replicas.all(|&node| !ctx.responds(node))
+        && route.placement.layout().member(ctx.me()).is_some()
 }
 
 impl Writes {

@@ -31,17 +31,35 @@ const ACTIONS: [(&str, u32); 13] = [
 ];
 /// The maximum number of operations planned for one group of clients.
 const OPERATIONS_MAX: u64 = 6_000;
+const GROUPS_MAX: u64 = 3;
 
 /// Draws all groups of clients, unless the file describes the clients.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("clients") {
         return;
     }
-    let count = 1 + draft.stream("clients", "groups", 0).below(3);
+    let count = 1 + draft.stream("clients", "groups", 0).below(GROUPS_MAX);
     let groups = (0..count)
         .map(|number| Value::Table(Group { draft, number, table: Table::new() }.drawn(duration, size)));
     let groups: Vec<Value> = groups.collect();
     draft.made.insert("clients".into(), Value::Array(groups));
+}
+
+/// Draws a further group, whose clients send requests without a pause during a part of the run.
+pub fn wave(draft: &Draft, duration: Duration, size: &Size) -> Table {
+    let mut table = Group { draft, number: GROUPS_MAX, table: Table::new() }.drawn(duration, size);
+    let mut draws = draft.stream("clients", "wave", 0);
+    let start = log_span(&mut draws, duration.divided(20), duration.divided(3));
+    let stop = Duration(start.0 + log_span(&mut draws, duration.divided(6), duration.divided(2)).0);
+    table.retain(|key, _| !["rate", "nodes", "value_bytes"].contains(&key));
+    let pace = [
+        ("start", span(start)),
+        ("stop", span(stop)),
+        ("count", number(8 + draws.below(8))),
+        ("think", between(span(Duration::from_millis(1)), span(Duration::from_millis(5)))),
+    ];
+    table.extend(pace.map(|(key, value)| (String::from(key), value)));
+    table
 }
 
 struct Group<'a> {

@@ -1,0 +1,136 @@
+//! [`CatchUp`]: continues a Merkle comparison in which more slots differ than one message can list.
+//!
+//! The node that began the comparison sends the leaves of one batch of slots at a time. If the peer finds many
+//! differences in a batch, it invites the next one. Without an invitation, the remaining slots wait for the next round.
+//! Writes in flight therefore cause no further traffic, although they make many slots differ for a moment.
+
+use alloc::vec::Vec;
+
+use crate::base::id::{NodeId, Slot};
+use crate::base::time::{Duration, Instant};
+use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::message::Message;
+use crate::node::repair::throttle::Throttle;
+use crate::node::replica::Replica;
+use crate::node::timer::Timer;
+use crate::node::wire::Sender;
+use crate::repair::exchange::{self, Exchange};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct CatchUp {
+    postponed: Option<Postponed>,
+    pub throttle: Throttle,
+}
+
+/// The slots that the latest large comparison has not reached yet.
+#[derive(Clone, Debug, Hash)]
+struct Postponed {
+    peer: NodeId,
+    roots: Vec<(Slot, u64)>,
+    batch: Batch,
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+enum Batch {
+    Sent { last: Slot, at: Instant },
+    Due(Instant),
+}
+
+impl CatchUp {
+    /// Keeps the `roots` of a peer, to which this node has just sent a batch that ends with the slot `last`.
+    pub fn postpone(&mut self, peer: NodeId, last: Slot, roots: Vec<(Slot, u64)>, now: Instant) {
+        self.postponed = Some(Postponed { peer, roots, batch: Batch::Sent { last, at: now } });
+    }
+
+    /// Handles the invitation that follows the batch with the last slot `slot`.
+    pub fn proceed(
+        &mut self,
+        from: NodeId,
+        slot: Slot,
+        is_strained: bool,
+        replica: &Replica,
+        ctx: &mut Context,
+    ) {
+        let Some(postponed) = self.postponed.as_mut().filter(|it| it.peer == from) else { return };
+        let Batch::Sent { last, at } = postponed.batch else { return };
+        if last != slot || !may_hurry(replica, ctx) {
+            return;
+        }
+        let now = ctx.now.mono;
+        let due = now + self.throttle.pause(now.since(at), is_strained || is_behind(replica), ctx);
+        postponed.batch = Batch::Due(due);
+        if due > now {
+            ctx.timers.set(due, Timer::Transfer);
+        }
+        self.ask(replica, ctx);
+    }
+
+    /// Sends the next batch if it is due.
+    pub fn ask(&mut self, replica: &Replica, ctx: &mut Context) {
+        let now = ctx.now.mono;
+        let is_due = |it: &mut Postponed| matches!(it.batch, Batch::Due(due) if due <= now);
+        let Some(Postponed { peer, mut roots, .. }) = self.postponed.take_if(is_due) else { return };
+        let leaves =
+            exchange::next_leaves(&replica.store.forest, ctx.config.limits.exchange_slots, &mut roots);
+        let Some((last, leaves)) = leaves.and_then(|leaves| Some((leaves.last_slot()?, leaves))) else {
+            return;
+        };
+        ctx.fact(Fact::ExchangeContinued);
+        ctx.send(peer, Message::exchange(leaves));
+        self.postpone(peer, last, roots, now);
+    }
+}
+
+/// Invites the next batch if many leaves were `differing` in the batch that ends with the slot `last`.
+pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
+    if 2 * differing >= ctx.config.limits.exchange_slots && may_hurry(replica, ctx) {
+        let is_strained = ctx.clients.note_transfer() || is_behind(replica);
+        let invitation = Message::exchange(Exchange::Compared { last, is_strained });
+        if invitation.since().is_none_or(|since| since <= peer.version) {
+            ctx.send(peer.node, invitation);
+        }
+    }
+}
+
+/// Returns whether a quick repair is of use to this node. A full disk would refuse the same values again and again, and
+/// a transfer brings the missing values by itself.
+fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
+    !replica.store.engine.is_full() && replica.is_whole(ctx)
+}
+
+/// Returns whether flushes or compactions are falling behind.
+fn is_behind(replica: &Replica) -> bool {
+    replica.store.engine.delay() > Duration::ZERO
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    const PEER: NodeId = NodeId(2);
+    const TOOK: Duration = Duration::from_millis(10);
+
+    #[test]
+    fn each_invitation_brings_one_batch_and_a_strained_peer_gets_pauses() {
+        let (mut bench, mut catch_up) = (Bench::new(3), CatchUp::default());
+        bench.shared.config.limits.exchange_slots = 1;
+        catch_up.postpone(PEER, Slot(9), (0..9).map(|slot| (Slot(slot), 1)).collect(), bench.now.mono);
+        let mut batches = |catch_up: &mut CatchUp, last: u16| {
+            bench.pass(TOOK);
+            bench.act(|replica, ctx| {
+                catch_up.proceed(PEER, Slot(last), true, replica, ctx);
+                catch_up.ask(replica, ctx);
+                if last == 9 {
+                    catch_up.throttle.adapt(ctx);
+                }
+            });
+            bench.sent().len()
+        };
+        assert_eq!(batches(&mut catch_up, 7), 0, "the invitation follows another batch");
+        assert_eq!(batches(&mut catch_up, 9), 1);
+        // The pause is three times as long as the batch took.
+        assert_eq!([8; 5].map(|last| batches(&mut catch_up, last)), [0, 0, 0, 1, 0]);
+    }
+}

@@ -1,0 +1,104 @@
+//! Tests with two processes that have the same identity.
+
+use kvsim::base::time::Duration;
+use kvsim::node::config::Config;
+use kvsim::node::fact::Fact;
+use kvsim::node::outbox::Halt;
+use kvsim::node::request::{Outcome, Rejection};
+use kvsim::sim::world::disk::SimDisk;
+
+use crate::table::{self, Table};
+
+const LONG: Duration = Duration::from_secs(20);
+const NEVER: Duration = Duration::from_secs(100_000);
+
+/// Starts a second process with the identity of node 3, at the address `n4`.
+fn start_duplicate(table: &mut Table, disk: SimDisk) {
+    table.disks.insert(4, disk);
+    let address = table::config(4, 1).address;
+    let config = Config { address, exchange_every: NEVER, ..table::config(3, 3) };
+    table.boot(config).expect("the disk is intact");
+}
+
+/// Returns a cluster, and a copy of the disk of node 3 that lacks the last write.
+fn with_a_copy() -> (Table, SimDisk) {
+    let mut table = Table::with(3, |config| config.exchange_every = NEVER);
+    table.put(3, "key", "old");
+    let copy = table.disks[&3].clone();
+    table.put(3, "key", "new");
+    (table, copy)
+}
+
+fn address_of_node_3(table: &Table) -> String {
+    table.nodes[&1].look().status().members[2].address.to_string()
+}
+
+/// A supervisor restarts the duplicate, so its generation soon exceeds that of the original.
+#[test]
+fn a_duplicate_halts_at_every_start_and_does_not_disturb_the_original() {
+    for is_copy in [true, false] {
+        let (mut table, copy) = with_a_copy();
+        let (mut disk, original) = (if is_copy { copy } else { SimDisk::new() }, table.nodes[&3].sender());
+        for _ in 0..3 {
+            start_duplicate(&mut table, disk);
+            assert_eq!(table.put(4, "key", "lost"), Some(Outcome::Rejected(Rejection::Forming)));
+            table.advance(LONG);
+            assert_eq!(std::mem::take(&mut table.halts), [(4, Halt::Duplicate)].into());
+            assert_eq!((table.nodes[&3].sender(), address_of_node_3(&table)), (original, "n3".into()));
+            table.crash(4);
+            disk = table.disks[&4].clone();
+        }
+        assert!(table.facts.contains(&(3, Fact::DuplicateMet)));
+        assert_eq!(table.get(3, "key").0, ["new"]);
+
+        // The operator keeps the duplicate instead, which knows by now that its disk lacks writes.
+        table.crash(3);
+        start_duplicate(&mut table, disk);
+        table.advance(LONG);
+        assert_eq!(table.peek(4, "key"), table.peek(1, "key"));
+    }
+}
+
+#[test]
+fn a_node_can_move_to_another_address_with_or_without_its_disk() {
+    for has_disk in [true, false] {
+        let (mut table, _) = with_a_copy();
+        table.crash(3);
+        let disk = if has_disk { table.disks[&3].clone() } else { SimDisk::new() };
+        start_duplicate(&mut table, disk);
+        table.advance(LONG);
+        assert_eq!((table.halts.len(), address_of_node_3(&table)), (0, "n4".into()));
+        assert_eq!(table.peek(4, "key"), table.peek(1, "key"));
+        assert_eq!(table.count(Fact::GenerationRaised), usize::from(!has_disk));
+
+        let config = table.crash(4);
+        table.boot(config).expect("the disk is intact");
+        assert_eq!(table.nodes[&4].look().duplicates.asking(), None, "the node remembers its new address");
+    }
+}
+
+/// The cluster has worked with the copy for some time, so the copy stays. But it lacks writes of the original.
+#[test]
+fn an_original_that_was_cut_off_halts_and_its_copy_fetches_what_it_lacks() {
+    let (mut table, copy) = with_a_copy();
+    table.advance(LONG);
+    start_duplicate(&mut table, copy);
+    table.partition(&[3]);
+    table.advance(Duration::from_secs(10));
+    assert_eq!(address_of_node_3(&table), "n4");
+    assert_ne!(table.peek(4, "key"), table.peek(1, "key"));
+    table.heal();
+    table.advance(LONG);
+    assert_eq!(table.halts, [(3, Halt::Duplicate)].into());
+    assert_eq!(table.peek(4, "key"), table.peek(1, "key"));
+}
+
+#[test]
+fn a_duplicate_halts_if_the_original_is_its_only_seed() {
+    let (mut table, _) = with_a_copy();
+    let [own, seed] = [4, 3].map(|node| table::config(node, 1).address);
+    table.disks.insert(4, SimDisk::new());
+    table.boot(Config { address: own, seeds: vec![seed], ..table::config(3, 3) }).expect("a new node starts");
+    table.advance(LONG);
+    assert_eq!(table.halts, [(4, Halt::Duplicate)].into());
+}

@@ -1,0 +1,101 @@
+//! Tests with the frames and the files that a real node of each supported version has written (`tests/upgrade`).
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kvsim::base::id::{Address, ClusterId};
+use kvsim::base::time::{Instant, Now, WallTime};
+use kvsim::disk::{Disk, FileKind, FileName};
+use kvsim::node::Node;
+use kvsim::node::config::Config;
+use kvsim::node::fact::Fact;
+use kvsim::node::input::Env;
+use kvsim::node::outbox::Outbox;
+use kvsim::node::wire::{self, HEADER, OLDEST, VERSION};
+use kvsim::sim::world::disk::SimDisk;
+
+const CLUSTER: &str = "upgrade";
+const ADVICE: &str = "A format has changed, so a rolling upgrade would fail. Do not record it again: follow the rules \
+                      for developers in src/manual/upgrades.md";
+
+fn recorded(version: u8, name: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/upgrade/{version}/{name}"));
+    assert!(path.exists(), "{} is missing: run `just record-formats`", path.display());
+    path
+}
+
+#[test]
+fn the_frames_of_each_supported_version_are_understood_and_written_alike() {
+    let cluster = ClusterId::of_name(CLUSTER);
+    for version in OLDEST..=VERSION {
+        let bytes = fs::read(recorded(version, "frames")).expect("readable");
+        let (mut rest, mut count) = (&bytes[..], 0);
+        while let Some(length) = wire::frame_length(rest).expect(ADVICE) {
+            let frame = rest.split_off(..length).expect("a whole frame");
+            let (sender, message) = wire::decode(cluster, frame).expect(ADVICE);
+            assert_eq!(sender.version, version);
+            let mut again = Vec::new();
+            wire::encode(cluster, sender, &message, &mut again);
+            // The headers of two versions differ in the version and the checksum.
+            let from = if version == VERSION { 0 } else { HEADER };
+            assert_eq!(again[from..], frame[from..], "{ADVICE}: {message:?}");
+            count += 1;
+        }
+        assert!(count > 50, "only {count} frames of version {version}");
+    }
+}
+
+/// Starts a node from a recorded directory, optionally without one kind of file.
+fn open(version: u8, without: Option<FileKind>) -> (Node, SimDisk, Vec<Fact>) {
+    let mut disk = SimDisk::new();
+    for entry in fs::read_dir(recorded(version, "data")).expect("a directory") {
+        let path = entry.expect("an entry").path();
+        let name = path.file_name().and_then(|name| FileName::parse(name.to_str()?)).expect(ADVICE);
+        if Some(name.kind) != without {
+            disk.append(name, &fs::read(path).expect("readable")).expect("there is space");
+        }
+    }
+    let config = Config::new(ClusterId::of_name(CLUSTER), Address("n1".into()));
+    let (now, mut out) = (Now { mono: Instant::ZERO, wall: WallTime(0) }, Outbox::default());
+    let node = Node::open(config, 1, &mut Env::new(now, &mut disk, &mut out)).expect(ADVICE);
+    (node, disk, out.facts)
+}
+
+/// A node treats most notes that it cannot read as missing, so a successful start proves little.
+#[test]
+fn the_files_of_each_supported_version_are_understood() {
+    for version in OLDEST..=VERSION {
+        let (mut node, mut disk, facts) = open(version, None);
+        let status = node.look().status();
+        let members = status.members.iter().filter(|member| member.slots.is_some()).count();
+        assert_eq!((status.node.0, members, status.damaged_tables), (1, 3, 0), "{ADVICE}");
+        assert!(
+            status.hints > 0 && node.look().floor() > 0 && facts.contains(&Fact::TreesLoaded),
+            "{ADVICE}"
+        );
+
+        let mut stored = |key: &str| node.store().load(key.as_bytes(), &mut disk).expect(ADVICE);
+        for (key, expected) in [
+            ("plain", &["value"][..]),
+            ("expiring", &["value"]),
+            ("strong:key", &["value"]),
+            ("logged", &["value"]),
+            ("siblings", &["one", "two"]),
+            ("deleted", &[]),
+        ] {
+            let siblings = stored(key);
+            let values = siblings.versions().iter().filter_map(|version| version.value.as_deref());
+            let mut values: Vec<_> = values.map(String::from_utf8_lossy).collect();
+            values.sort();
+            assert!(!siblings.is_empty() && values == expected, "{ADVICE}: {key} is {siblings:?}");
+        }
+        assert!(["counter", "set", "map"].iter().all(|key| stored(key).parts().len() == 1), "{ADVICE}");
+
+        // If the fingerprints changed, the replicas of two versions would never agree.
+        let (mut counted, ..) = open(version, Some(FileKind::Trees));
+        assert_eq!(
+            counted.store().exact_forest().expect("few keys"),
+            node.store().exact_forest().expect("saved")
+        );
+    }
+}
