@@ -5,6 +5,7 @@
 //! - `members`: nodes that join, leave and return without their data while a client writes.
 //! - `many_cores`: processes that run several members.
 //! - `lost_disk`: a node that starts again with an empty directory.
+//! - `duplicate`: a second process with the identity of a running node.
 //! - `refusals`: failed starts, which must not change anything.
 //! - `knobs`: the consistency options of requests, connections and configuration files. These tests start no processes.
 //! - `types`: counters, sets, registers and maps.
@@ -28,6 +29,7 @@ mod bench;
 mod cluster;
 mod crowds;
 mod deploy;
+mod duplicate;
 mod faulty_disk;
 mod garbage;
 mod kit;

@@ -61,6 +61,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "zone": member.site.zone.to_string(),
                 "host": member.site.host.as_ref().map(ToString::to_string),
                 "state": member.state.name(),
+                "version": member.version,
                 "slots": member.slots,
                 "moving": member.is_fetching,
                 "awaited": member.is_awaited,

@@ -93,7 +93,10 @@ impl Member {
             }
         })?;
         let sender = node.sender();
-        info!(node = %sender.node, generation = sender.generation.count, "opened");
+        info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");
+        if let Some(address) = node.look().duplicates.asking() {
+            info!("this node last ran at {address}: making sure that it no longer runs there");
+        }
 
         let (inbox, outlet) = inbox::new();
         let owner = Owner {
