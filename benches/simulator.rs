@@ -12,6 +12,9 @@
 //!   so that its peak memory can be measured separately.
 //! - `oracles [seeds]` measures how much time is spent on audits, on copies of the world in which all faults end, and
 //!   on final checks. It also measures a run with a twin, which is a second world with the same seed.
+//! - `small [seeds]` measures a tiny world (3 nodes, 1 key, 100 ms of requests), on which searches depend, and the
+//!   `partition` scenario with 1,000 actions per second.
+//! - `back` measures how long the debugger takes to go back to random moments of `partition`.
 //! - `clone` measures how long it takes to copy a world with five nodes and 10,000 keys.
 //! - `jobs [seeds]` compares the speed of two threads with that of one thread.
 //!
@@ -29,16 +32,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant as RealInstant;
 
 use kvsim::base::checksum::checksum;
-use kvsim::base::rng::Ppm;
+use kvsim::base::rng::{Ppm, Stream};
 use kvsim::base::time::{Duration, Instant};
+use kvsim::sim::debug::session::Session;
 use kvsim::sim::drive::run;
 use kvsim::sim::drive::simulation::Simulation;
 use kvsim::sim::scenario::Scenario;
+use kvsim::sim::scenario::verdict::Verdict;
 use kvsim::sim::world::World;
 use kvsim::sim::world::event::Event;
 use kvsim::sim::world::network::{Fate, Network, NetworkPlan, Shape};
 use kvsim::sim::world::queue::Queue;
 use kvsim::sim::world::trace::Trace;
+
+/// The allocator of `kvsim`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
@@ -51,13 +60,19 @@ fn main() {
         Some("scenarios") => scenarios(number(5)),
         Some("scenario") => scenario(Path::new(&arguments[2]), number(5)),
         Some("oracles") => oracles(number(5)),
+        Some("small") => small(number(1_000)),
+        Some("back") => back(),
         Some("clone") => clone(),
         Some("jobs") => jobs(number(12)),
-        Some(other) => panic!("unknown part {other}; the parts are loop, scenarios, oracles, clone and jobs"),
+        Some(other) => {
+            panic!("unknown part {other}; the parts are loop, scenarios, oracles, small, back, clone and jobs")
+        }
         None => {
             (0..3).for_each(|_| event_loop(1_000_000));
             scenarios(5);
             oracles(5);
+            small(1_000);
+            back();
             clone();
             jobs(12);
         }
@@ -296,6 +311,59 @@ fn oracles(seeds: u64) {
         let [world, audits, heals, checks, twin] = sums.map(|sum| sum / whole * 100.0);
         let name = &scenario.name;
         println!("{name:<22}{world:>7.0} %{audits:>7.1} %{heals:>7.1} %{checks:>7.1} %{twin:>7.0} %");
+    }
+}
+
+// --- Small runs, and the debugger ---
+
+const PARTITION: &str = include_str!("../scenarios/partition.toml");
+/// The clients begin once the cluster has formed.
+const TINY: &str =
+    "[cluster]\nnodes = 3\n[run]\nduration = \"3100ms\"\n[clients]\ncount = 2\nkeys = 1\nstart = \"3s\"\n";
+
+/// Runs a scenario with all checks. Returns the mean CPU time, simulated time and number of events of a run.
+fn mean_run(text: &str, seeds: u64) -> [f64; 3] {
+    let scenario = Arc::new(Scenario::read(text, "small").expect("a scenario"));
+    let (mut simulated, mut events) = (0, 0);
+    let ((), seconds) = timed(|| {
+        for seed in 1..=seeds {
+            let ended = run::run(scenario.clone(), seed, false, &mut |_| {});
+            assert_eq!(ended.verdict, Verdict::Pass, "seed {seed}: {:?}", ended.reasons);
+            simulated += ended.world.now().0;
+            events += ended.world.events();
+        }
+    });
+    [seconds, simulated as f64 / 1e9, events as f64].map(|sum| sum / seeds as f64)
+}
+
+fn small(seeds: u64) {
+    let [seconds, _, events] = mean_run(TINY, seeds);
+    println!("\ntiny world: {:.2} ms and {events:.0} events per run", seconds * 1e3);
+    let open = |line| if str::starts_with(line, "think = ") { "rate = 1000" } else { line };
+    let [seconds, simulated, events] = mean_run(&PARTITION.lines().map(open).collect::<Vec<_>>().join("\n"), 2);
+    println!(
+        "partition with rate = 1000: {:.1} times as fast as real time, {seconds:.2} s and {events:.0} events per run",
+        simulated / seconds
+    );
+}
+
+fn back() {
+    const JUMPS: u32 = 200;
+    let mut session = Session::new(Arc::new(Scenario::read(PARTITION, "partition").expect("a scenario")), 42);
+    session.go_to_end();
+    let (events, mut draws) = (session.events(), Stream::new(1, "moments", 0));
+    let (mut jumps, mut steps) = (Vec::new(), Vec::new());
+    let mut moments: Vec<u64> = (0..JUMPS).map(|_| 1 + draws.below(events)).collect();
+    moments.sort_unstable();
+    for moment in moments.into_iter().rev() {
+        jumps.push(timed(|| session.go_to(moment)).1 * 1e3);
+        steps.push(timed(|| session.go_to(moment - 1)).1 * 1e3);
+    }
+    println!();
+    for (what, mut times) in [("a jump back", jumps), ("one more step back", steps)] {
+        times.sort_by(f64::total_cmp);
+        let (mean, most) = (times.iter().sum::<f64>() / f64::from(JUMPS), times[times.len() - 1]);
+        println!("{what} in a run of {events} events: {mean:.1} ms on average, at most {most:.0} ms");
     }
 }
 

@@ -146,6 +146,14 @@ pub trait Disk {
     /// durable until the file is synced.
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError>;
 
+    /// Like [`Disk::append`], but for `len` bytes that only occupy space and are never read. `seed` determines the
+    /// bytes. They look random, so that no file system can compress them.
+    fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
+        let mut bytes = alloc::vec![0; len];
+        crate::base::checksum::fill_with_noise(seed, &mut bytes);
+        self.append(file, &bytes)
+    }
+
     /// Truncates the file to `len` bytes, which must not exceed its current length.
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError>;
 

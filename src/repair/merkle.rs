@@ -10,6 +10,7 @@
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use core::ops::Range;
 
 use crate::base::checksum::{checksum, mix};
 use crate::base::codec::{Decode, Encode};
@@ -70,9 +71,11 @@ impl Forest {
         }
     }
 
-    /// Removes all entries from the tree of a slot, so that the caller can add them again.
-    pub fn forget(&mut self, slot: Slot) {
-        Arc::make_mut(&mut self.slots).remove(&slot);
+    /// Removes all entries from the trees of these slots, so that the caller can add them again.
+    pub fn forget(&mut self, slots: Range<u16>) {
+        while let Some((&slot, _)) = self.slots.range(Slot(slots.start)..Slot(slots.end)).next() {
+            Arc::make_mut(&mut self.slots).remove(&slot);
+        }
     }
 
     /// Returns the non-empty slots, sorted.

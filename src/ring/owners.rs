@@ -6,9 +6,10 @@
 //! NetworkTopologyStrategy). For this reason, if there are at least N zones, the loss of a zone costs each slot at most
 //! one replica. A node that joins takes over at most one replica per slot, and no other node gains a replica.
 //!
-//! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and 8 × N
-//! bytes per slot. For 1000 members, this is 2.4 MB, and the computation takes 60 ms in an unoptimised build. With
-//! three replicas per slot, the load of a node relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90
+//! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and at most
+//! 8 × N + 4 bytes per slot. For 1000 members, this is 2.5 MB.
+//!
+//! With three replicas, the load of a node relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90
 //! to 1.12 for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49
 //! slots, which is too few to balance the load. To find the replicas of a slot, the computation walks around the ring.
 //! This walk is long only if one zone has far fewer tokens than the other zones. On average, the number of steps is the
@@ -20,7 +21,7 @@ use alloc::vec::Vec;
 use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 use crate::ring::layout::{Layout, Member};
-use crate::ring::token::{Token, node_tokens, slot_token};
+use crate::ring::token::{Token, node_tokens, slot_token, slots_up_to};
 
 /// A virtual node: a token, and the index of its member in the layout.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +35,11 @@ pub struct Owners {
     layout: Layout,
     /// The virtual nodes, sorted by token and then by member, so that the order is unique.
     ring: Vec<VirtualNode>,
-    /// The replicas of slot 0, then those of slot 1, and so on. There are `width` replicas per slot.
+    /// The first slot of each arc. An arc consists of the slots between two tokens, which have the same replicas.
+    firsts: Vec<u16>,
+    /// For each slot, the number of its arc.
+    arcs: Vec<u16>,
+    /// The replicas of arc 0, then those of arc 1, and so on. There are `width` replicas per arc.
     replicas: Vec<NodeId>,
     width: usize,
 }
@@ -52,19 +57,22 @@ impl Owners {
         ring.sort_unstable();
         let (zones, zone_count) = number_zones(layout.members());
         let width = layout.members().len().min(usize::from(layout.n));
-        let mut replicas = Vec::with_capacity(usize::from(SLOTS) * width);
-        // Slots between the same two tokens have the same replicas.
-        let (mut chosen, mut chosen_from) = (Vec::new(), None);
-        for slot in (0..SLOTS).map(Slot) {
-            let from = first_after(&ring, slot);
-            if chosen_from != Some(from) {
-                chosen = choose(walk(&ring, from), &zones, zone_count, width);
-                chosen_from = Some(from);
-                assert_eq!(chosen.len(), width, "every member has a token, so the walk finds enough members");
+        let (mut firsts, mut arcs, mut replicas) = (Vec::new(), Vec::with_capacity(SLOTS.into()), Vec::new());
+        // The slots after the last token belong to the first token.
+        let ends = ring.iter().map(|virtual_node| slots_up_to(virtual_node.token)).chain([SLOTS]);
+        let mut first = 0;
+        for (from, end) in ends.enumerate() {
+            if end == first {
+                continue;
             }
+            let chosen = choose(walk(&ring, from), &zones, zone_count, width);
+            assert_eq!(chosen.len(), width, "every member has a token, so the walk finds enough members");
             replicas.extend(chosen.iter().map(|&member| layout.members()[member as usize].node));
+            arcs.resize(end.into(), firsts.len() as u16);
+            firsts.push(first);
+            first = end;
         }
-        Owners { layout: layout.clone(), ring, replicas, width }
+        Owners { layout: layout.clone(), ring, firsts, arcs, replicas, width }
     }
 
     pub fn layout(&self) -> &Layout {
@@ -75,8 +83,13 @@ impl Owners {
     /// first, in ring order, followed by nodes in zones that already have a replica.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
         assert!(slot.0 < SLOTS, "no such slot");
-        let start = usize::from(slot.0) * self.width;
+        let start = usize::from(self.arcs[usize::from(slot.0)]) * self.width;
         &self.replicas[start..start + self.width]
+    }
+
+    /// Returns the slots whose replicas may differ from those of the previous slot, sorted. The first is slot 0.
+    pub fn boundaries(&self) -> &[u16] {
+        &self.firsts
     }
 
     /// Returns the indexes of the members in token order, clockwise from the position of `slot` and once around the

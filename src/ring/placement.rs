@@ -254,15 +254,18 @@ impl SlotRun {
     fn all(owners: &[Arc<Owners>]) -> Option<Vec<SlotRun>> {
         let sets = |slot| owners.iter().rev().map(move |owners| owners.replicas(Slot(slot)));
         let mut runs: Vec<SlotRun> = Vec::new();
-        for slot in 0..SLOTS {
+        let mut boundaries: Vec<u16> = owners.iter().flat_map(|owners| owners.boundaries()).copied().collect();
+        boundaries.sort_unstable();
+        boundaries.dedup();
+        for (&slot, &end) in boundaries.iter().zip(boundaries.iter().skip(1).chain(&[SLOTS])) {
             if let Some(run) = runs.last_mut().filter(|run| sets(run.slots.start).eq(sets(slot))) {
-                run.slots.end += 1;
+                run.slots.end = end;
                 continue;
             }
             let sets: ArrayVec<&[NodeId], LIVE_MAX> = sets(slot).collect();
             let is_moved = sets.iter().any(|set| !is_same(set, sets[0]));
             let moved = if is_moved { Some(Moved::between(&sets)?) } else { None };
-            runs.push(SlotRun { slots: slot..slot + 1, moved });
+            runs.push(SlotRun { slots: slot..end, moved });
         }
         Some(runs)
     }

@@ -45,6 +45,11 @@ pub fn slot_token(slot: Slot) -> Token {
     Token(u64::from(slot.0) << (64 - SLOTS.trailing_zeros()))
 }
 
+/// Returns the number of slots whose positions are at or before `token`.
+pub fn slots_up_to(token: Token) -> u16 {
+    (token.0 >> (64 - SLOTS.trailing_zeros())) as u16 + 1
+}
+
 /// Returns the positions of a node. A higher capacity adds positions, but does not move the existing positions.
 pub fn node_tokens(node: NodeId, capacity: u16) -> impl Iterator<Item = Token> {
     let count = u64::from(capacity) * u64::from(TOKENS_PER_CAPACITY);

@@ -11,7 +11,6 @@
 //! If a compaction needs more space than is available, it fails again each time the reserve has been restored. So the
 //! node waits before each retry, and doubles the waiting time after each failure ([`super::Engine::pause_jobs`]).
 
-use crate::base::checksum::fill_with_noise;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
 pub const FILE: FileName = FileName::new(FileKind::Reserve, 0);
@@ -108,13 +107,11 @@ impl Reserve {
         self.state == State::Whole
     }
 
-    /// Adds a piece to the reserve. The bytes of the piece look random, so that no file system can compress them.
+    /// Adds a piece to the reserve.
     fn lay_by(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert!(self.len < self.target, "the reserve is already complete");
         let piece = (self.target - self.len).min(PIECE) as usize;
-        let mut bytes = alloc::vec![0; piece];
-        fill_with_noise(self.len, &mut bytes);
-        disk.append(FILE, &bytes)?;
+        disk.pad(FILE, piece, self.len)?;
         self.len += piece as u64;
         Ok(())
     }

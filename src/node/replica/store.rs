@@ -368,7 +368,7 @@ impl Store {
                     left = Some(slot);
                     return false;
                 }
-                (next..=slot.0).for_each(|slot| forest.forget(Slot(slot)));
+                forest.forget(next..slot.0 + 1);
                 next = slot.0 + 1;
             }
             add_to_forest(forest, engine_key, value);
@@ -376,7 +376,7 @@ impl Store {
             true
         })?;
         let end = left.map_or(last.0 + 1, |left| left.0);
-        (next..end).for_each(|slot| self.forest.forget(Slot(slot)));
+        self.forest.forget(next..end.max(next));
         Ok(left)
     }
 

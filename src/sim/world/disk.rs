@@ -343,6 +343,35 @@ impl SimDisk {
         self.alive()
     }
 
+    /// Appends `len` bytes, or fewer if a fault strikes. `write` receives the number of bytes to append.
+    fn extend(
+        &mut self,
+        file: FileName,
+        len: usize,
+        write: impl FnOnce(&mut Content, usize),
+    ) -> Result<u64, DiskError> {
+        self.alive()?;
+        let fate = self.mutate().and_then(|()| self.faulty.ask(Asked::Write));
+        if fate.is_ok() && self.inode(file).is_err() {
+            self.next_inode += 1;
+            self.inodes.insert(self.next_inode, Inode::default());
+            self.change_names(std::vec![(file, Some(self.next_inode))]);
+        }
+        let room = self.room(len);
+        let fate = if fate.is_ok() && room < len { Err(DiskError::Full) } else { fate };
+        let len = match fate {
+            Ok(()) => len,
+            Err(DiskError::Full) => room,
+            Err(_) => len / 2,
+        };
+        self.cost.appends += 1;
+        self.cost.append_bytes += len as u64;
+        let content = self.content_mut(file).map_err(|_| DiskError::Io)?;
+        let offset = content.len();
+        write(content, len);
+        fate.map(|()| offset)
+    }
+
     fn change_names(&mut self, change: NameChange) {
         apply(&mut self.names, change.clone());
         self.name_changes.push(change);
@@ -382,29 +411,12 @@ impl Disk for SimDisk {
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
-        self.alive()?;
-        let fate = self.mutate().and_then(|()| self.faulty.ask(Asked::Write));
-        if fate.is_ok() && self.inode(file).is_err() {
-            self.next_inode += 1;
-            self.inodes.insert(self.next_inode, Inode::default());
-            self.change_names(std::vec![(file, Some(self.next_inode))]);
-        }
-        let room = self.room(data.len());
-        let fate = if fate.is_ok() && room < data.len() { Err(DiskError::Full) } else { fate };
-        let data = match fate {
-            Ok(()) => data,
-            Err(DiskError::Full) => &data[..room],
-            Err(_) => &data[..data.len() / 2],
-        };
-        self.cost.appends += 1;
-        self.cost.append_bytes += data.len() as u64;
-        if let Ok(content) = self.content_mut(file) {
-            let offset = content.len();
-            content.append(data);
-            fate.map(|()| offset)
-        } else {
-            Err(DiskError::Io)
-        }
+        self.extend(file, data.len(), |content, len| content.append(&data[..len]))
+    }
+
+    /// Appends zeros, which need almost no memory. A simulated disk does not compress anything.
+    fn pad(&mut self, file: FileName, len: usize, _seed: u64) -> Result<u64, DiskError> {
+        self.extend(file, len, Content::append_zeros)
     }
 
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {

@@ -15,6 +15,18 @@ use crate::causal::context;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::world::operation::{End, Operation};
 
+/// Returns the successful reads, each with the clock in its response. A history without contexts does not show what its
+/// reads observed.
+pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a Operation, Clock)> {
+    let seen = |&operation: &&'a Operation| match &operation.result {
+        End::Found { context, .. } if !context.is_empty() => {
+            Some((operation, context::open(cluster, &operation.key, context).ok()?))
+        }
+        _ => None,
+    };
+    operations.iter().filter_map(seen).collect()
+}
+
 /// The sorted counters of the known writes, grouped by actor.
 #[derive(Debug, Default)]
 pub struct Dense(BTreeMap<Actor, Vec<u64>>);
@@ -22,14 +34,13 @@ pub struct Dense(BTreeMap<Actor, Vec<u64>>);
 impl Dense {
     /// Collects the known writes from the operations on one key.
     pub fn of_key(cluster: ClusterId, operations: &[&Operation]) -> Dense {
+        Dense::with_reads(operations, &reads(cluster, operations))
+    }
+
+    /// Like [`Dense::of_key`], for callers that already have the result of [`reads`].
+    pub fn with_reads(operations: &[&Operation], reads: &[(&Operation, Clock)]) -> Dense {
         let acknowledged = operations.iter().filter_map(|operation| operation.dot());
-        let seen = operations.iter().filter_map(|operation| match &operation.result {
-            End::Found { context, .. } if !context.is_empty() => {
-                context::open(cluster, &operation.key, context).ok()
-            }
-            _ => None,
-        });
-        let shown = seen.flat_map(|seen| [seen.entries(), seen.cloud()].concat());
+        let shown = reads.iter().flat_map(|(_, seen)| seen.entries().iter().chain(seen.cloud()).copied());
         Dense::of(acknowledged.chain(shown))
     }
 

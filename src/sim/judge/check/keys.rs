@@ -10,7 +10,7 @@ use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
-use crate::sim::judge::check::dense::Dense;
+use crate::sim::judge::check::dense::{self, Dense};
 use crate::sim::world::operation::{Class, End, Operation};
 
 /// Groups operations by key. The operations on each key stay in the order of the history.
@@ -45,25 +45,21 @@ pub struct Answers<'a> {
 
 impl<'a> Answers<'a> {
     pub fn of(cluster: ClusterId, operations: &[&'a Operation]) -> Answers<'a> {
-        let mut answers = Answers::default();
+        let mut answers = Answers { reads: dense::reads(cluster, operations), ..Answers::default() };
         let alone = alone(operations);
-        let dense = Dense::of_key(cluster, operations);
+        let dense = Dense::with_reads(operations, &answers.reads);
+        answers.reads.iter_mut().for_each(|(_, seen)| *seen = dense.clock(seen));
         for &operation in operations {
-            match (&operation.result, operation.end) {
-                (End::Written { dot, context, .. }, Some(end)) => {
-                    answers.writes.push((end, dense.dot(*dot), operation));
-                    let is_plain = operation.context.is_none()
-                        && !operation.kind.is_edit()
-                        && alone.contains(&operation.start);
-                    let seen = context::open(cluster, &operation.key, context).ok().filter(|_| is_plain);
-                    answers.plain.extend(seen.map(|seen| (operation, dense.clock(&seen))));
-                }
-                // A history without contexts does not show what its reads observed.
-                (End::Found { context, .. }, _) if !context.is_empty() => {
-                    let seen = context::open(cluster, &operation.key, context);
-                    answers.reads.extend(seen.ok().map(|seen| (operation, dense.clock(&seen))));
-                }
-                _ => {}
+            let (End::Written { dot, context, .. }, Some(end)) = (&operation.result, operation.end) else {
+                continue;
+            };
+            answers.writes.push((end, dense.dot(*dot), operation));
+            if operation.context.is_none()
+                && !operation.kind.is_edit()
+                && alone.contains(&operation.start)
+                && let Ok(seen) = context::open(cluster, &operation.key, context)
+            {
+                answers.plain.push((operation, dense.clock(&seen)));
             }
         }
         answers.writes.sort_by_key(|write| (write.0, write.1));

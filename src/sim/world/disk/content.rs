@@ -2,6 +2,7 @@
 //! chunk.
 
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::vec::Vec;
 
@@ -18,9 +19,23 @@ const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;
 
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Content {
     groups: Vec<Arc<Vec<Chunk>>>,
+}
+
+/// Reads a chunk only once if it occurs several times in a row.
+impl Hash for Content {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_u64(self.len());
+        let mut last: Option<(&Chunk, u64)> = None;
+        for chunk in self.groups.iter().flat_map(|group| group.iter()) {
+            let known = last.filter(|(last, _)| Arc::ptr_eq(last, chunk));
+            let sum = known.map_or_else(|| checksum(0, chunk), |(_, sum)| sum);
+            hasher.write_u64(sum);
+            last = Some((chunk, sum));
+        }
+    }
 }
 
 /// Shows each chunk as its length and checksum.
@@ -94,6 +109,17 @@ impl Content {
             }
             data = later;
         }
+    }
+
+    /// Appends zeros. All chunks that they fill completely share their memory.
+    pub fn append_zeros(&mut self, len: usize) {
+        let zeros: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
+        let head = len.min((self.len().next_multiple_of(CHUNK) - self.len()) as usize);
+        self.append(&zeros[..head]);
+        for _ in 0..(len - head) / zeros.len() {
+            *self.last_mut() = zeros.clone();
+        }
+        self.append(&zeros[..(len - head) % zeros.len()]);
     }
 
     /// Truncates the file to `len` bytes, if the file is longer.
