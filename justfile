@@ -55,6 +55,10 @@ fuzz *args:
 mutants *names:
     tests/mutants/run {{names}}
 
+# Measure how well `kvsim shrink` and `kvsim explain` do on a sample of the planted bugs, or on the named bugs.
+mutants-causes *names:
+    tests/mutants/causes {{names}}
+
 # Make small random changes to the core, and show which tests detect them. The commit hash is the random seed.
 mutants-sampled count="50":
     tests/mutants/sampled {{count}}

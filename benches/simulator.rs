@@ -65,7 +65,9 @@ fn main() {
         Some("clone") => clone(),
         Some("jobs") => jobs(number(12)),
         Some(other) => {
-            panic!("unknown part {other}; the parts are loop, scenarios, oracles, small, back, clone and jobs")
+            panic!(
+                "unknown part {other}; the parts are loop, scenarios, oracles, small, back, clone and jobs"
+            )
         }
         None => {
             (0..3).for_each(|_| event_loop(1_000_000));
@@ -340,7 +342,8 @@ fn small(seeds: u64) {
     let [seconds, _, events] = mean_run(TINY, seeds);
     println!("\ntiny world: {:.2} ms and {events:.0} events per run", seconds * 1e3);
     let open = |line| if str::starts_with(line, "think = ") { "rate = 1000" } else { line };
-    let [seconds, simulated, events] = mean_run(&PARTITION.lines().map(open).collect::<Vec<_>>().join("\n"), 2);
+    let [seconds, simulated, events] =
+        mean_run(&PARTITION.lines().map(open).collect::<Vec<_>>().join("\n"), 2);
     println!(
         "partition with rate = 1000: {:.1} times as fast as real time, {seconds:.2} s and {events:.0} events per run",
         simulated / seconds

@@ -254,7 +254,8 @@ impl SlotRun {
     fn all(owners: &[Arc<Owners>]) -> Option<Vec<SlotRun>> {
         let sets = |slot| owners.iter().rev().map(move |owners| owners.replicas(Slot(slot)));
         let mut runs: Vec<SlotRun> = Vec::new();
-        let mut boundaries: Vec<u16> = owners.iter().flat_map(|owners| owners.boundaries()).copied().collect();
+        let mut boundaries: Vec<u16> =
+            owners.iter().flat_map(|owners| owners.boundaries()).copied().collect();
         boundaries.sort_unstable();
         boundaries.dedup();
         for (&slot, &end) in boundaries.iter().zip(boundaries.iter().skip(1).chain(&[SLOTS])) {

@@ -4,8 +4,8 @@
 //! - [`words`] describes messages, and the data that a node has for a key, in a few words.
 //! - [`watched`] detects changes to the data of a node.
 //! - [`record`] lists what happened to one key during a run.
-//! - [`trial`] reruns a failing simulation with a single event left out or delayed, and finds the events on which the
-//!   failure depends.
+//! - [`trial`] reruns a failing simulation with an event left out or delayed, and [`needed`] uses such trials to find
+//!   the events on which the failure depends.
 //! - [`diagram`] shows the listed events between clients and nodes as text, and [`drawing`] shows them as SVG.
 //! - [`narrative`] tells the most important of these events in sentences.
 //! - [`explanation`] puts all of this together, as text, as a page, or as JSON.
@@ -15,6 +15,7 @@ pub mod diagram;
 pub mod drawing;
 pub mod explanation;
 pub mod narrative;
+pub mod needed;
 pub mod record;
 pub mod trial;
 pub mod watched;

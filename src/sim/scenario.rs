@@ -23,6 +23,7 @@ mod read;
 pub mod schema;
 pub mod swarm;
 mod text;
+mod timing;
 pub mod verdict;
 
 use core::fmt;
@@ -48,6 +49,7 @@ use crate::sim::world::clock::ClockPlan;
 use crate::sim::world::fault::{Action, Fault, FaultKind};
 use crate::sim::world::host::DiskPlan;
 use crate::sim::world::network::NetworkPlan;
+use crate::sim::world::timing::Timing;
 use crate::sim::world::workload::plan::ClientPlan;
 
 /// The name of every simulated cluster. A context token is valid only in a cluster with the same name as the one that
@@ -91,6 +93,7 @@ pub struct Scenario {
     pub heal: HealPlan,
     pub network: NetworkPlan,
     pub disk: DiskPlan,
+    pub timing: Timing,
     /// The CPU time of one step on every host; `None` if it is drawn for each host.
     pub step: Option<Duration>,
     pub clocks: ClockPlan,

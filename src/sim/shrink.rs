@@ -4,13 +4,16 @@
 //! - [`listing`] converts a run into a [`plan`]: a scenario without random clients or faults. A plan lists every
 //!   operation and every fault, so that they can be removed one by one.
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
-//! - [`shrinker`] tries smaller plans until none of them has the same failure.
+//! - [`focus`] proposes plans that keep only a few operations.
+//! - An [`attempt`] runs a smaller plan, and the [`shrinker`] makes attempts until no smaller plan has the same failure.
 //!
-//! Frame latencies are not listed. They are drawn from the seed, and any change to a plan also changes the latencies.
-//! Most smaller plans are therefore tried with several seeds.
+//! A plan also lists the [timing](crate::sim::world::timing) of the run, so the remaining frames keep their latencies
+//! when operations are removed.
 
+pub mod attempt;
 pub mod failure;
 pub mod faults;
+pub mod focus;
 pub mod listing;
 pub mod plan;
 pub mod rewrite;

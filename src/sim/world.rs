@@ -22,6 +22,7 @@ pub mod network;
 pub mod observation;
 pub mod operation;
 pub mod queue;
+pub mod timing;
 pub mod trace;
 pub mod workload;
 
@@ -33,7 +34,7 @@ use std::sync::Arc;
 use std::vec::Vec;
 use std::{format, vec};
 
-use crate::base::checksum::state_hash;
+use crate::base::checksum::{mix, state_hash};
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Join;
@@ -50,6 +51,7 @@ use crate::sim::world::network::Network;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
 use crate::sim::world::queue::Queue;
+use crate::sim::world::timing::Timing;
 use crate::sim::world::trace::Trace;
 use crate::sim::world::workload::Client;
 
@@ -81,6 +83,7 @@ pub struct World {
     queue: Queue<Event>,
     pub(super) hosts: Vec<Host>,
     pub(super) network: Network,
+    timing: Timing,
     pub(super) clients: Vec<Client>,
     /// The operations of all clients. Copies of a world share this list until one copy adds an operation.
     pub(super) history: Arc<Vec<Operation>>,
@@ -177,6 +180,7 @@ impl World {
             queue,
             hosts,
             network,
+            timing: scenario.timing.clone(),
             clients,
             history: Arc::default(),
             effects: vec![Effect::default(); faults.len()],
@@ -251,10 +255,32 @@ impl World {
     /// Omits or delays the next event, to show whether a failure depends on it.
     pub fn change_next(&mut self, change: Change) {
         let Some((at, event)) = self.queue.pop() else { return };
-        match change {
-            Change::Omit => {}
-            Change::Delay(by) => self.queue.schedule(at + by, event),
+        let later = match change {
+            Change::Omit => None,
+            Change::Delay(by) => Some(at + by),
+        };
+        // A host waits for these events at an exact time, and would otherwise never schedule them again.
+        let awaited = match event {
+            Event::Wake { node, .. } => Some(&mut self.hosts[node as usize].wake_at),
+            Event::Ready { node, .. } => Some(&mut self.hosts[node as usize].turn),
+            _ => None,
+        };
+        if let Some(awaited) = awaited.filter(|awaited| **awaited == Some(at)) {
+            *awaited = later;
         }
+        if let Some(later) = later {
+            self.queue.schedule(later, event);
+        }
+    }
+
+    /// Gives the world another future: from now on, the network, the disks and the clients draw from streams that also
+    /// depend on `salt`. Faults and events that are already scheduled stay as they are.
+    pub fn reseed(&mut self, salt: u64) {
+        let seed = mix(mix(self.seed, self.events), salt);
+        self.timing = Timing::default();
+        self.network.reseed(seed);
+        (1..).zip(&mut self.hosts).for_each(|(number, host)| host.reseed(seed, number));
+        self.clients.iter_mut().for_each(|client| client.reseed(seed));
     }
 
     pub fn now(&self) -> Instant {
@@ -285,6 +311,10 @@ impl World {
 
     pub fn network(&self) -> &Network {
         &self.network
+    }
+
+    pub fn timing(&self) -> &Timing {
+        &self.timing
     }
 
     pub fn history(&self) -> &[Operation] {
@@ -337,7 +367,8 @@ impl World {
         #[rustfmt::skip]
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
-            swapped, waiting_aims, troubled, facts, coverage, observations, trace, calm, placed, scratch: _,
+            swapped, waiting_aims, troubled, facts, coverage, observations, trace, calm, placed, timing,
+            scratch: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
         parts
@@ -345,8 +376,9 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 20] = [
+        let named: [(&str, &dyn Part); 21] = [
             ("network", network),
+            ("timing", timing),
             ("history", history),
             ("facts", facts),
             ("coverage", coverage),

@@ -109,7 +109,7 @@ async function compareDiagram(svg, rows, needed) {
 
 test("an explanation tells the story, and draws both runs", () => visitFailure("explain", 0, async (page, json) => {
   assert.deepEqual(await table(page, "#story li", "span, a"), json.story.map((one) => [one.text, `#${one.event}`]));
-  const needed = [...json.needed.frames, ...json.needed.late.map((late) => late.event)];
+  const needed = Object.keys(json.needed.marks).map(Number);
   await compareDiagram(page.locator("#happened svg"), json.rows, needed);
   await page.locator("#story a").last().click();
   assert.match(await page.textContent("#happened g:target text"), new RegExp(`^#${json.story.at(-1).event} `));

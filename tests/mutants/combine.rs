@@ -6,6 +6,9 @@
 //! In the combined tree, a function that is changed by one or more patches contains its original body and the changed
 //! body from each of these patches. A patch that changes anything other than function bodies gets the number 0 and has
 //! to be built separately.
+//!
+//! Each changed body also sets a mark at its first changed line. If `KVSIM_MARKS` is set, the combined program prints
+//! the number of each event during which a marked line runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,6 +19,14 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 
 mod switch;
+
+/// The statement in which a world processes an event, its file, and the statement that also reports marks.
+const STEP: [&str; 3] = [
+    "self.happen(event);",
+    "src/sim/world.rs",
+    "crate::base::mutant::watch(self.events, || self.happen(event));",
+];
+const MARK: &str = "crate::base::mutant::mark();";
 
 /// The bodies of all functions in a file, and the text around them.
 struct Functions {
@@ -73,6 +84,47 @@ fn functions(text: &str) -> Option<Functions> {
     Some(Functions { bodies: finder.0, around })
 }
 
+/// Finds the innermost place for a mark that is set when the code at the byte `at` runs.
+struct Marker {
+    at: usize,
+    /// The expression that the mark precedes, or an empty range at the beginning of a statement.
+    place: Range<usize>,
+}
+
+impl<'ast> Visit<'ast> for Marker {
+    fn visit_block(&mut self, block: &'ast syn::Block) {
+        let range = block.span().byte_range();
+        if range.start < self.at && self.at < range.end {
+            let statements: Vec<_> =
+                block.stmts.iter().map(|statement| statement.span().byte_range()).collect();
+            let statement = statements.iter().find(|range| self.at < range.end).or(statements.last());
+            let start = statement.map_or(range.start + 1, |range| range.start);
+            self.place = start..start;
+            visit::visit_block(self, block);
+        }
+    }
+
+    fn visit_arm(&mut self, arm: &'ast syn::Arm) {
+        if arm.span().byte_range().contains(&self.at) {
+            let guard = if let syn::Pat::Guard(pat) = &arm.pat { Some(&pat.guard) } else { None };
+            let changed = guard.filter(|guard| guard.span().byte_range().contains(&self.at));
+            self.place = changed.unwrap_or(&arm.body).span().byte_range();
+            visit::visit_arm(self, arm);
+        }
+    }
+}
+
+/// Returns the function body `new` with a mark where it first differs from `old`.
+fn marked(old: &str, new: &str) -> String {
+    let same = old.bytes().zip(new.bytes()).take_while(|(was, is)| was == is).count();
+    let at = same + new.bytes().skip(same).take_while(u8::is_ascii_whitespace).count();
+    let mut marker = Marker { at, place: 1..1 };
+    marker.visit_block(&syn::parse_str(new).expect("a function body is a block"));
+    let Range { start, end } = marker.place;
+    let mark = if start == end { MARK.into() } else { format!("{{ {MARK} {} }}", &new[start..end]) };
+    [&new[..start], &mark, &new[end..]].concat()
+}
+
 /// Returns the hunks of a patch: the file, the old text and the new text of each hunk.
 fn hunks(patch: &str) -> Vec<(String, String, String)> {
     let (mut hunks, mut file): (Vec<(String, String, String)>, _) = (Vec::new(), String::new());
@@ -117,8 +169,8 @@ fn changes(root: &Path, patch: &str) -> Option<Vec<(String, usize, String)>> {
             return None;
         }
         for (at, (was, is)) in before.bodies.into_iter().zip(after.bodies).enumerate() {
-            if old[was] != new[is.clone()] {
-                changes.push((file.clone(), at, new[is].to_owned()));
+            if old[was.clone()] != new[is.clone()] {
+                changes.push((file.clone(), at, marked(&old[was], &new[is])));
             }
         }
     }
@@ -140,6 +192,11 @@ fn main() {
         }
     }
     switch::copy(root, Path::new(&tree), &switch::files(root), |file| {
+        if file == STEP[1] {
+            let text = fs::read_to_string(root.join(file)).expect("a readable file");
+            assert!(text.contains(STEP[0]), "{file} no longer contains `{}`: adapt STEP", STEP[0]);
+            return Some(text.replace(STEP[0], STEP[2]));
+        }
         let changed = bodies.get(file)?;
         let mut text = fs::read_to_string(root.join(file)).expect("a readable file");
         let functions = functions(&text).expect("the tree compiles");

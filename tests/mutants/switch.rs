@@ -17,6 +17,21 @@ static CHOSEN: LazyLock<u32> = LazyLock::new(|| {
 pub fn on(number: u32) -> bool {
     *CHOSEN == number
 }
+
+static MARKS: LazyLock<bool> = LazyLock::new(|| std::env::var(\"KVSIM_MARKS\").is_ok());
+std::thread_local!(static RAN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
+
+pub fn mark() {
+    RAN.set(true);
+}
+
+pub fn watch(event: u64, step: impl FnOnce()) {
+    RAN.set(false);
+    step();
+    if *MARKS && RAN.get() {
+        std::eprintln!(\"marked {event}\");
+    }
+}
 ";
 
 /// Returns the paths of all files in the repository, relative to its root.

@@ -24,7 +24,7 @@ fn an_explanation_shows_the_events_that_a_failure_needs() {
     insta::assert_snapshot!(out(&output));
 }
 
-/// The explanation is correct: if any one of the marked frames is omitted, or any one of the reported delays is added,
+/// The explanation is correct: if any one of the marked events is omitted, or any one of the reported delays is added,
 /// the run passes.
 #[test]
 fn without_a_needed_event_the_run_passes() {
@@ -39,8 +39,9 @@ fn without_a_needed_event_the_run_passes() {
             .collect()
     };
     let (frames, late, delays) = (events("frames", ""), events("late", "event"), events("late", "delay_ns"));
-    assert!(!late.is_empty(), "{explained}");
-    let changes = frames.iter().map(|event| (event, "omit".into()));
+    let others = events("others", "");
+    assert!(!late.is_empty() && others.len() == 3, "{explained}");
+    let changes = frames.iter().chain(&others).map(|event| (event, "omit".into()));
     let delays = late.iter().zip(delays).map(|(event, delay)| (event, format!("delay {delay}ns")));
     for (event, change) in changes.chain(delays) {
         let told = debug(FAILURE, "1", &format!("goto #{}; {change}; verdict", event - 1));
@@ -58,7 +59,7 @@ fn without_a_needed_event_the_run_passes() {
         assert!(texts.iter().any(|text| text.contains(what)), "{row}");
     }
     let needed = drawing.descendants().filter(|node| node.attribute("class") == Some("needed")).count();
-    assert_eq!(needed, frames.iter().chain(late.iter().filter(|event| !frames.contains(event))).count());
+    assert_eq!(needed, explained["needed"]["marks"].as_object().expect("a map").len());
 }
 
 #[test]

@@ -36,6 +36,24 @@ fn a_failure_shrinks_to_a_few_operations_whatever_the_number_of_threads() {
     assert_eq!(shrink("3"), (object, text));
 }
 
+/// The smallest run lists its timing, so other seeds no longer change the latencies on which the failure depends.
+#[test]
+#[cfg_attr(debug_assertions, ignore = "takes long in a debug build")]
+fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
+    let folder = Folder::new("run-shrink");
+    fs::write(folder.0.join("small.toml"), include_str!("small-failure.toml")).expect("a file");
+    let inside = |arguments: &[&str]| {
+        command(arguments.iter().copied()).current_dir(&folder.0).output().expect("kvsim can be started")
+    };
+    let output = inside(&["run", "small.toml", "--seed", "1", "--shrink", "--json"]);
+    let shrunk = &json(&output)["shrunk"];
+    assert!(code(&output) == 1 && shrunk["minimal"] == true, "{shrunk}");
+    assert!(shrunk["choices"].as_u64().is_some_and(|choices| choices <= 3), "{shrunk}");
+    let saved = shrunk["saved"].as_str().expect("a path");
+    let fails = |seed: &u64| code(&inside(&["run", saved, "--seed", &seed.to_string()])) == 1;
+    assert_eq!((10..20).filter(fails).count(), 10);
+}
+
 #[test]
 fn a_run_that_passes_cannot_be_shrunk() {
     let output = command(["shrink", "tests/sim/small.toml", "--seed", "42"]).output().expect("it starts");

@@ -13,6 +13,7 @@ use crate::sim::drive::run::{self, Ended};
 use crate::sim::explain::explanation::Explanation;
 use crate::sim::report::Setting;
 use crate::sim::shrink::failure::Failure;
+use crate::sim::shrink::listing;
 
 /// A run with more operations than this is shrunk first.
 const OPERATIONS_MAX: usize = 20;
@@ -64,7 +65,7 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     let name = format!("{}-seed{seed}-smallest.toml", loaded.scenario.name).replace(['/', '\\'], "-");
     let out = typed.effort.out.clone().unwrap_or_else(|| Path::new("sim-results/runs").join(name));
     let effort = Effort { out: Some(out), ..typed.effort.clone() };
-    let loaded = load::scenario(&shrink::shrink_to_file(&loaded, &ended, &effort)?)?;
+    let loaded = load::scenario(&shrink::search(&loaded, &ended, &effort)?.1.saved)?;
     let seed = loaded.seed(None).expect("a regression contains its seed");
     let (ended, setting) = timed(&loaded, seed);
     Ok((ended, setting, Some(from)))
@@ -72,7 +73,7 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
 
 fn timed(loaded: &Loaded, seed: u64) -> (Ended, Setting) {
     let began = RealInstant::now();
-    let ended = run::run(loaded.scenario.clone(), seed, false, &mut |_| {});
+    let ended = run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {});
     let setting = loaded.setting(&ended, began);
     (ended, setting)
 }

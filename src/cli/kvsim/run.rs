@@ -43,8 +43,13 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         let page = page::render(&ended, &setting);
         fs::write(path, page).map_err(|error| load::complain(path, &error))?;
     }
+    let shrinks = typed.shrink && matches!(ended.verdict, Verdict::Safety | Verdict::Liveness);
+    // After the run, errors are only printed, because the exit code must report the verdict.
+    let complain = |complaint: String| eprintln!("{complaint}");
     if typed.json {
-        say!("{}", json::render(&ended, &setting));
+        let search = || shrink::search(&loaded, &ended, &Effort::default()).map_err(complain).ok();
+        let shrunk = shrinks.then(search).flatten().map(|(_, shrunk)| shrunk);
+        say!("{}", json::render_with(&ended, &setting, shrunk));
     } else {
         let render = if typed.verbose { text::render } else { text::short };
         terminal::show(&render(&ended, &setting));
@@ -55,14 +60,10 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         say!("\ndeterministic: the run and its twin were equal after each event");
     }
     if typed.save && !record.passed() {
-        // An error is only printed, because the exit code must report the verdict.
-        match save::save(&loaded, &record) {
-            Ok(path) => eprintln!("saved {}", path.display()),
-            Err(complaint) => eprintln!("{complaint}"),
-        }
+        save::save(&loaded, &record).map_or_else(complain, |path| eprintln!("saved {}", path.display()));
     }
-    if typed.shrink && !record.passed() {
-        shrink::shrink_run(&loaded, &ended, &Effort::default(), false)?;
+    if shrinks && !typed.json {
+        shrink::shrink_run(&loaded, &ended, &Effort::default(), false).unwrap_or_else(complain);
     }
     Ok(ended.verdict.exit_code())
 }

@@ -21,10 +21,11 @@ use super::terminal;
 use super::typed::{Effort, Shrink};
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::report::{failure, story};
+use crate::sim::shrink::attempt::{Seen, Tried};
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
 use crate::sim::shrink::plan::Plan;
-use crate::sim::shrink::shrinker::{Seen, Shrinker, TimeUp, Tried};
+use crate::sim::shrink::shrinker::{Shrinker, TimeUp};
 
 /// The maximum number of operations and faults in the comment at the beginning of a saved file.
 const TOLD: usize = 60;
@@ -39,14 +40,14 @@ pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
         )
     })?;
     let loaded = loaded.for_seed(seed)?;
-    let ended = run::run(loaded.scenario.clone(), seed, false, &mut |_| {});
+    let ended = run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {});
     shrink_run(&loaded, &ended, &typed.effort, typed.json)?;
     Ok(0)
 }
 
 /// The result of a search.
 #[derive(Serialize)]
-struct Shrunk {
+pub(super) struct Shrunk {
     /// The command that repeats the original run.
     from: String,
     verdict: &'static str,
@@ -57,13 +58,16 @@ struct Shrunk {
     operations: [usize; 2],
     faults: [usize; 2],
     events: [u64; 2],
+    /// The number of frames, syncs, requests and responses in the smallest run that are not calm, or `None` if its
+    /// timing is drawn from the seed.
+    choices: Option<usize>,
     /// The number of runs that the search performed.
     runs: u64,
     /// Whether the search has shown that removing any single part of the smallest run makes the failure disappear.
     minimal: bool,
     /// The other failures that occurred during the search, and how often each of them occurred.
     met: BTreeMap<String, u64>,
-    saved: PathBuf,
+    pub saved: PathBuf,
 }
 
 /// Shrinks a run that has failed, saves the smallest run, and prints the result.
@@ -77,13 +81,8 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
     Ok(())
 }
 
-/// Shrinks a run that has failed, saves the smallest run, and returns the path of its file.
-pub(super) fn shrink_to_file(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<PathBuf, String> {
-    search(loaded, ended, effort).map(|(_, shrunk)| shrunk.saved)
-}
-
 /// Finds the smallest run that fails in the same way, and saves it.
-fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
+pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
     let from = load::replay_line(&loaded.path, ended);
     let Some((failure, _)) = Failure::all(ended).into_iter().next() else {
         return Err(format!(
@@ -108,12 +107,21 @@ fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shr
     let bar = progress_bar();
     let tell = |plan: &Plan, runs: u64| {
         let (operations, faults) = (plan.operations(), plan.faults().len());
+        if std::env::var("TRACE").is_ok() {
+            std::eprintln!(
+                "{:.2} runs {runs} ops {operations} faults {faults} choices {:?} nodes {} dur {}",
+                began.elapsed().as_secs_f32(),
+                plan.timing.as_ref().map(|t| t.len()),
+                plan.nodes(),
+                plan.duration()
+            );
+        }
         bar.set_message(format!("operations: {operations}, faults: {faults}, after {runs} runs"));
     };
-    let mut shrinker = Shrinker::new((ended.seed, failure, seen), &search, &tell);
+    let mut shrinker = Shrinker::new((failure, seen), &search, &tell);
     let (listed, begun, minimal) = quietly(|| {
         let listed = listing::of(&loaded.scenario, &loaded.text, ended, &shrinker.failure);
-        let begun = shrinker.focus(&listed);
+        let begun = shrinker.begin(&listed);
         let minimal = matches!(begun, Ok(true)) && shrinker.shrink().is_ok();
         (listed, begun, minimal)
     });
@@ -129,6 +137,7 @@ fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shr
         operations: [ended.world.history().len(), shrinker.best.operations()],
         faults: [listed.faults().len(), shrinker.best.faults().len()],
         events: [ended.world.events(), record.events],
+        choices: shrinker.best.timing.as_ref().map(|choices| choices.len()),
         runs: shrinker.runs,
         minimal,
         met: shrinker.met.iter().map(|(failure, count)| (failure.to_string(), *count)).collect(),
@@ -179,7 +188,7 @@ fn finish(shrinker: &Shrinker, path: &Path, from: &str, minimal: bool) -> Result
 
 fn certificate(minimal: bool) -> &'static str {
     if minimal {
-        "1-minimal: if any single operation, fault or setting is removed, the failure no longer occurs."
+        "1-minimal: if any single operation, fault, setting or timing entry is removed, the failure disappears."
     } else {
         "Not 1-minimal: this is the smallest run found before the time limit."
     }
@@ -202,8 +211,8 @@ fn text(shrunk: &Shrunk) -> String {
     }
     let saved = load::quoted(saved);
     let commands = [
+        (format!("kvsim explain {saved}"), "shows what leads to the failure"),
         (format!("kvsim run {saved}"), "runs it again"),
-        (format!("kvsim run {saved} --events events.txt"), "also writes every event and message to a file"),
         (format!("kvsim replay {saved}"), "shows whether it still fails"),
     ];
     format!("{text}  saved as {saved}\n{}", failure::next(&commands, terminal::width()))
@@ -227,7 +236,7 @@ fn first_success(
                 return;
             }
             let tried = attempt(place);
-            if tried.is_success() {
+            if tried.found.is_some() {
                 end.fetch_min(place + 1, Ordering::Relaxed);
             }
             results.lock().expect("no attempt panics").insert(place, tried);

@@ -76,7 +76,7 @@ pub struct Run {
     #[arg(long)]
     pub save: bool,
     /// If the run fails, find the smallest run that fails in the same way (see `kvsim shrink`).
-    #[arg(long, conflicts_with = "json")]
+    #[arg(long)]
     pub shrink: bool,
     /// Run the scenario twice in lockstep and report the first event that differs.
     #[arg(long)]

@@ -15,6 +15,7 @@ pub fn of(session: &Session) -> String {
     let edits = session.edits().iter().map(|(at, edit)| match edit {
         Edit::Next(Change::Omit) => format!("{at}; omit; "),
         Edit::Next(Change::Delay(by)) => format!("{at}; delay {}ns; ", by.0),
+        Edit::Reseed(salt) => format!("{at}; reseed {salt}; "),
         Edit::Faults { typed, .. } => format!("{at}; fault {typed}; "),
     });
     format!("{}{}:{}", edits.collect::<String>(), session.events(), fingerprint(session.world()))
@@ -27,7 +28,7 @@ pub fn fingerprint(world: &World) -> String {
 /// Returns the commands that lead from the beginning of a run to an address.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
-        Some("omit" | "delay" | "fault" | "") => part.into(),
+        Some("omit" | "delay" | "fault" | "reseed" | "") => part.into(),
         _ => format!("goto {part}"),
     })
 }

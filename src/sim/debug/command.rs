@@ -19,7 +19,7 @@ use crate::sim::scenario::swarm::draws;
 use crate::sim::world::Change;
 
 /// The syntax of each command, and what it does.
-pub const COMMANDS: [(&str, &str); 25] = [
+pub const COMMANDS: [(&str, &str); 26] = [
     ("next [COUNT]", "process the next event, or several"),
     ("next n3", "go to the next event on a node"),
     ("back [COUNT]", "go back by one event, or by several"),
@@ -42,6 +42,7 @@ pub const COMMANDS: [(&str, &str); 25] = [
     ("omit", "leave out the next event"),
     ("delay 10ms", "delay the next event"),
     ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", on = \"now\" }"),
+    ("reseed 7", "draw other latencies and other operations from now on"),
     ("undo", "undo the last change, and return to the moment at which it was made"),
     ("verdict", "show how the run ends, both without and with the changes"),
     ("help", "list the commands and the conditions"),
@@ -111,6 +112,7 @@ impl Debugger {
                 self.change(Edit::Next(Change::Delay(by)))
             }
             ["fault", ..] => self.fault(line.trim_start().trim_start_matches("fault")),
+            ["reseed", salt] => self.change(Edit::Reseed(number(salt)?.unsigned_abs())),
             ["undo"] if self.session.undo() => Ok(self.place()),
             ["undo"] => Err("there is no change to undo".into()),
             ["verdict"] => Ok(self.verdict()),

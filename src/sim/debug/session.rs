@@ -31,6 +31,8 @@ const NEARBY: u64 = 500;
 pub enum Edit {
     /// Changes the next event.
     Next(Change),
+    /// Draws the future from other random streams, which depend on this number.
+    Reseed(u64),
     /// Injects the faults that the user described with the text `typed`.
     Faults { typed: String, faults: Vec<Fault> },
 }
@@ -213,6 +215,7 @@ impl Session {
 fn apply(world: &mut World, edit: &Edit) {
     match edit {
         Edit::Next(change) => world.change_next(*change),
+        Edit::Reseed(salt) => world.reseed(*salt),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
 }
@@ -222,6 +225,7 @@ mod tests {
     use super::*;
     use crate::base::time::Duration;
     use crate::sim::drive::run::run;
+    use crate::sim::world::event::Event;
 
     const SMALL: &str = include_str!("../../../tests/sim/small.toml");
 
@@ -279,6 +283,38 @@ mod tests {
         revisit(&mut session);
         session.undo();
         revisit(&mut session);
+    }
+
+    #[test]
+    fn each_salt_gives_the_same_past_another_future() {
+        let future = |salt: Option<u64>| {
+            let mut session = session();
+            session.go_to(1_000);
+            salt.into_iter().for_each(|salt| session.edit(Edit::Reseed(salt)));
+            let past = session.world().trace_hash();
+            session.go_to(1_200);
+            (past, session.world().trace_hash())
+        };
+        let [own, one, again, two] = [None, Some(1), Some(1), Some(2)].map(future);
+        assert!(own.0 == one.0 && one == again && own != one && one != two, "{own:?} {one:?} {two:?}");
+    }
+
+    #[test]
+    fn a_node_keeps_its_timers_after_one_of_them_was_changed() {
+        for change in [Change::Omit, Change::Delay(Duration::from_millis(1))] {
+            let mut session = session();
+            session.go_to(500);
+            let is_due = |world: &World| {
+                let next = world.next_event();
+                matches!(next, Some((at, Event::Wake { node: 0, .. })) if world.hosts()[0].wake_at == Some(at))
+            };
+            while !is_due(session.world()) {
+                assert!(session.step());
+            }
+            session.edit(Edit::Next(change));
+            session.go_to(session.events() + 500);
+            assert!(session.world().hosts()[0].wake_at >= Some(session.world().now()), "{change:?}");
+        }
     }
 
     #[test]

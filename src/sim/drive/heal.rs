@@ -10,6 +10,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::checksum::{mix, state_hash};
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::stuck;
@@ -132,7 +133,7 @@ fn turns(world: &World) -> usize {
 /// Continues a calm simulation until the cluster has recovered. Returns false if the cluster has not recovered by
 /// `end`, or if the event limit is reached.
 fn recover(simulation: &mut Simulation, end: Instant) -> bool {
-    let mut ask = simulation.world.now();
+    let (mut ask, mut recovery) = (simulation.world.now(), Recovery::default());
     loop {
         ask = (ask + ASK_EVERY).min(end);
         while simulation.world.next_at().is_some_and(|at| at <= ask) {
@@ -141,7 +142,7 @@ fn recover(simulation: &mut Simulation, end: Instant) -> bool {
             }
             simulation.step();
         }
-        if has_recovered(&simulation.world) {
+        if recovery.is_complete(&simulation.world, ask == end) {
             return true;
         }
         if ask == end {
@@ -150,9 +151,38 @@ fn recover(simulation: &mut Simulation, end: Instant) -> bool {
     }
 }
 
-/// Returns whether the cluster has recovered completely. The cheapest checks run first.
+/// Checks again and again whether a calm cluster has recovered.
+#[derive(Default)]
+pub struct Recovery {
+    /// The [`progress`] at the last check that read all keys and found that the cluster had not recovered.
+    stuck_at: Option<u64>,
+}
+
+impl Recovery {
+    /// Returns whether the cluster has recovered completely. Reading all keys is slow, so they are read again only if
+    /// a node has made progress, or if this is the last check.
+    pub fn is_complete(&mut self, world: &World, is_last: bool) -> bool {
+        if !stuck::is_at_rest(world) || (!is_last && self.stuck_at == Some(progress(world))) {
+            return false;
+        }
+        let is_complete = check::liveness(world.scenario(), &probe(world)).iter().all(|check| check.ok);
+        self.stuck_at = (!is_complete).then(|| progress(world));
+        is_complete
+    }
+}
+
+/// Returns a number that changes whenever a node starts, writes to its disk, or adopts a layout.
+fn progress(world: &World) -> u64 {
+    let hosts = world.hosts().iter().map(|host| {
+        let node = host.node.as_ref().map(|node| (node.appended(), node.placement(), node.floor()));
+        state_hash(&(host.boot, host.disk.used(), node))
+    });
+    hosts.fold(0, mix)
+}
+
+/// Returns whether the cluster has recovered completely.
 pub fn has_recovered(world: &World) -> bool {
-    stuck::is_at_rest(world) && check::liveness(world.scenario(), &probe(world)).iter().all(|check| check.ok)
+    Recovery::default().is_complete(world, true)
 }
 
 #[cfg(test)]

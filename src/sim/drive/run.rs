@@ -14,7 +14,7 @@ use std::vec::Vec;
 
 use crate::base::time::{Duration, Instant};
 use crate::sim::drive::conclude::{Stop, conclude, is_undamaged};
-use crate::sim::drive::heal::{ASK_EVERY, Heals, Unhealed, has_recovered};
+use crate::sim::drive::heal::{ASK_EVERY, Heals, Recovery, Unhealed};
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::twin::Twins;
 use crate::sim::judge::Judge;
@@ -131,7 +131,7 @@ impl<'a> Driver<'a> {
         let calm = Instant::ZERO + scenario.duration;
         let end = calm + scenario.settle;
         let mut until = Instant::ZERO;
-        let mut ask = calm + ASK_EVERY;
+        let (mut ask, mut recovery) = (calm + ASK_EVERY, Recovery::default());
         loop {
             until = (until + TELL_EVERY).min(end);
             if let Some(stop) = self.advance(until) {
@@ -145,7 +145,9 @@ impl<'a> Driver<'a> {
                 return Stop::Unhealed(unhealed);
             }
             if until >= ask || until == end {
-                if has_recovered(&self.simulation.world) && is_undamaged(&self.simulation) {
+                if recovery.is_complete(&self.simulation.world, until == end)
+                    && is_undamaged(&self.simulation)
+                {
                     return Stop::Recovered;
                 }
                 ask = until + ASK_EVERY;

@@ -4,7 +4,7 @@
 //! busy when an input arrives, the input waits. Its effects are then attributed to the event that delivered the input,
 //! and not to the event that kept the processor busy.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::vec::Vec;
 
 use crate::sim::world::World;
@@ -20,6 +20,8 @@ pub struct Causes {
     origins: BTreeSet<u64>,
     /// For each host, the events that delivered the inputs in its queue.
     waiting: Vec<VecDeque<u64>>,
+    /// The events whose inputs had to wait, each with the event in which the node processed the input.
+    steps: BTreeMap<u64, u64>,
 }
 
 impl Causes {
@@ -43,6 +45,7 @@ impl Causes {
         if matches!(event, Event::Request { .. } | Event::Wake { .. }) {
             self.origins.insert(world.events() + 1);
         }
+        self.steps.extend(delivered.map(|arrival| (arrival, world.events() + 1)));
         let place = world.next_place().unwrap_or_default();
         let by = self.scheduled.partition_point(|&before| before <= place) as u64;
         self.causes.push(delivered.or((by > 0).then_some(by)));
@@ -52,6 +55,11 @@ impl Causes {
     /// Returns the number of the event that caused this event, or `None` if the event was scheduled before the run.
     pub fn of(&self, event: u64) -> Option<u64> {
         *self.causes.get(usize::try_from(event.checked_sub(1)?).ok()?)?
+    }
+
+    /// Returns the event in which a node processed the input that this event delivered.
+    pub fn step_of(&self, event: u64) -> u64 {
+        self.steps.get(&event).copied().unwrap_or(event)
     }
 
     /// Returns the event itself, its cause, the cause of its cause, and so on, back to a client request or a node
@@ -68,7 +76,6 @@ impl Causes {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use super::*;

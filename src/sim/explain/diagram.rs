@@ -103,14 +103,15 @@ impl<'a> Diagram<'a> {
     }
 }
 
-/// Describes a row, including the resulting changes to the nodes' data.
+/// Describes a row, including the resulting changes to the nodes' data, and the facts that they reported.
 pub fn described(row: &Row) -> String {
     let lost = if row.kind == Kind::Lost { " (lost)" } else { "" };
-    match (row.changes.is_empty(), row.what.is_empty()) {
+    let text = match (row.changes.is_empty(), row.what.is_empty()) {
         (true, _) => format!("{}{lost}", row.what),
         (false, true) => row.changes.join(", "),
         (false, false) => format!("{}{lost} → {}", row.what, row.changes.join(", ")),
-    }
+    };
+    if row.facts.is_empty() { text } else { format!("{text} [{}]", row.facts.join(", ")) }
 }
 
 #[cfg(test)]

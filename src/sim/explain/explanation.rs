@@ -1,6 +1,6 @@
 //! [`Explanation`]: everything that `kvsim explain` finds out about a failure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use minijinja::context;
 use serde_json::{Value, json};
 
 use super::diagram::Diagram;
-use super::record::{Kind, Row};
-use super::trial::{Map, Nearest, Needed, Trial};
+use super::needed::{ALIKE, LATE, Map, Nearest, Needed, OMITTED, SENDER};
+use super::record::{Kind, Recorder, Row};
+use super::trial::Trial;
 use super::{drawing, narrative};
 use crate::base::time::Instant;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::report::failure::{self, Suggestion, Summary};
 use crate::sim::report::{Setting, page, story, wrap};
+use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 
-/// The maximum total number of events in all repetitions, and the cost of starting a repetition, expressed as a number
-/// of events. Together, they limit the number of repetitions.
-const EVENTS_MAX: u64 = 2_000_000;
-const EVENTS_OF_START: u64 = 3_000;
+/// The maximum total number of events in all repetitions of one sort. It limits the number of repetitions.
+const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
 
@@ -37,7 +37,6 @@ pub struct Explanation<'a> {
     key: Option<String>,
     rows: Vec<Row>,
     needed: Needed,
-    marks: BTreeMap<u64, char>,
     /// The rows of this run begin at its change.
     nearest: Option<Nearest>,
 }
@@ -47,26 +46,31 @@ impl<'a> Explanation<'a> {
     pub fn find(ended: &'a Ended, setting: &'a Setting, from: Option<String>, map: &Map) -> Option<Self> {
         let (failure, finding) = Failure::all(ended).into_iter().next()?;
         let key = finding.as_ref().and_then(|finding| finding.key.clone());
+        // If the finding names no key, the explanation follows the key of the last write.
+        let key = key
+            .or_else(|| ended.world.history().iter().rfind(|one| one.is_write()).map(|one| one.key.clone()));
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
-        let (_, mut rows) = trial.record(key.clone(), None);
-        let end = finding.as_ref().and_then(|finding| end_of(finding, ended)).or(last_change(&rows));
+        let (_, Recorder { mut rows, causes, .. }) = trial.record(key.clone(), None);
+        let end = finding.as_ref().and_then(end_of);
         rows.retain(|row| end.is_none_or(|end| row.at <= end));
         let most = EVENTS_MAX / (ended.world.events() + EVENTS_OF_START);
-        let needed = trial.needed(&rows, most.max(20) as usize, map);
-        // Some events have both marks. Leaving out a frame is the more severe change, so its mark takes precedence.
-        let late = needed.late.iter().map(|late| (late.event, '~'));
-        let marks = late.chain(needed.frames.iter().map(|event| (*event, '*'))).collect();
-        let mut nearest = trial.nearest(&needed, key.as_ref());
+        let needed = Needed::find(&trial, &rows, &causes, most.max(40) as usize, map);
+        let mut nearest = needed.nearest(&trial, key.as_ref());
+        if end.is_none() {
+            let matters = |row: &Row| !row.changes.is_empty() || needed.marks.contains_key(&row.event);
+            rows.truncate(rows.iter().rposition(matters).map_or(rows.len(), |last| last + 1));
+        }
+        show_new_facts(&mut rows);
         if let Some(Nearest { event, rows, .. }) = &mut nearest {
             rows.retain(|row| row.event >= *event && row.concerns_key);
             rows.truncate(ROWS_MAX);
         }
         let key = key.map(|key| key.escape_ascii().to_string());
-        Some(Explanation { ended, setting, from, failure: trial.failure, key, rows, needed, marks, nearest })
+        Some(Explanation { ended, setting, from, failure: trial.failure, key, rows, needed, nearest })
     }
 
     fn diagram(&self) -> Diagram<'_> {
-        Diagram::new(&self.rows, &self.marks, ROWS_MAX)
+        Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
     }
 
     pub fn text(&self) -> String {
@@ -142,7 +146,7 @@ impl<'a> Explanation<'a> {
         let row = self.rows.iter().find(|row| row.event == *event && row.kind != Kind::Lost);
         let what = row.map_or("", |row| &row.what);
         let mut text = match change {
-            Change::Omit => format!("The run passes if #{event} ({what}) is lost."),
+            Change::Omit => format!("The run passes without #{event} ({what})."),
             Change::Delay(by) => format!("The run passes if #{event} ({what}) happens {by} later."),
         };
         let mut pairs = ended.world.history().iter().zip(self.ended.world.history());
@@ -177,36 +181,34 @@ fn address(nearest: &Nearest) -> String {
 
 /// Explains the marks in the diagram.
 fn causes(needed: &Needed) -> String {
-    let meaning = match needed.frames.len() {
-        _ if needed.tried == 0 => "No frame between nodes is related to the failure.",
-        0 => "The run failed each time, so the failure does not depend on any single frame.",
-        1 => "Without the frame marked with *, the run does not fail like this.",
-        _ => "If any one of the frames marked with * is left out, the run does not fail like this.",
-    };
+    let meanings = [
+        (OMITTED, "Without an event marked with *, the run does not fail like this."),
+        (LATE, "If an event marked with ~ happens later, the run does not fail like this."),
+        (ALIKE, "A frame marked with + can be left out, but not together with all frames that say the same."),
+        (SENDER, "An event marked with ^ led to another marked event, or belongs to a marked fault."),
+    ];
+    let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
     let tried = match needed.tried {
-        0 => String::new(),
-        1 => "One frame was left out. ".into(),
-        tried => format!("{tried} frames were left out, one at a time. "),
+        1 => "One event was left out.".into(),
+        tried => format!("{tried} events were left out, one at a time."),
     };
-    let timing = match needed.late.iter().any(|late| !needed.frames.contains(&late.event)) {
-        true => " If an event marked with ~ happens later, the run does not fail like this.",
-        false => "",
-    };
-    format!("{tried}{meaning}{timing}")
+    let none = needed.marks.is_empty().then_some("The failure does not depend on any of them.");
+    used.map(|(_, meaning)| meaning).chain(none).fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
-/// Returns the time at which the failure became visible. Returns `None` if the finding contains only the time of a
+/// Returns the time at which the failure became visible. A finding of the `durable` check contains only the time of a
 /// write that was lost later.
-fn end_of(finding: &Finding, ended: &Ended) -> Option<Instant> {
-    let first = finding.operations.first();
-    let history = ended.world.history();
-    let operation = first.and_then(|first| {
-        history.iter().find(|operation| (operation.client, operation.start) == (first.client, first.start))
-    });
-    let is_write = operation.is_some_and(|operation| operation.is_write() && operation.end == finding.at);
-    finding.at.filter(|_| !is_write)
+fn end_of(finding: &Finding) -> Option<Instant> {
+    finding.at.filter(|_| finding.check != "durable")
 }
 
-fn last_change(rows: &[Row]) -> Option<Instant> {
-    rows.iter().rev().find(|row| !row.changes.is_empty()).map(|row| row.at)
+/// Shows the events at which a node first reports a fact, such as a flush or a suspicion, even if they do not concern
+/// the key. This does not apply to the start of the cluster, or to requests for other keys.
+fn show_new_facts(rows: &mut [Row]) {
+    let mut known = BTreeSet::new();
+    for row in rows.iter_mut().skip_while(|row| !matches!(row.kind, Kind::Request | Kind::Fault)) {
+        if row.is_routine || matches!(row.kind, Kind::Job | Kind::Sync | Kind::Change) {
+            row.concerns_key |= row.facts.iter().filter(|fact| known.insert((row.to, **fact))).count() > 0;
+        }
+    }
 }

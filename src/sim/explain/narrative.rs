@@ -8,6 +8,7 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::diagram::Diagram;
+use super::needed::SENDER;
 use super::record::{Kind, Row};
 
 const SENTENCES_MAX: usize = 12;
@@ -35,16 +36,17 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
 
 /// Returns the importance of a row, or `None` if it is routine.
 fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
-    let is_marked = diagram.mark(row).is_some();
+    let is_marked = diagram.mark(row).is_some_and(|mark| mark != SENDER);
     match row.kind {
         Kind::Fault => Some(4),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(3),
         // Data that changes without a message has usually been lost.
-        Kind::Change if !row.changed.is_empty() => Some(3),
+        Kind::Job | Kind::Change if !row.changed.is_empty() => Some(3),
         _ if is_marked || !row.changed.is_empty() => Some(2),
         Kind::Lost if row.carries_data => Some(2),
         Kind::Frame if row.carries_data || !row.changes.is_empty() => Some(1),
+        Kind::Job | Kind::Change if !row.changes.is_empty() => Some(1),
         _ => None,
     }
 }
@@ -60,7 +62,8 @@ fn sentence(row: &Row) -> String {
         (Kind::Lost, _) => format!("A frame from {from} to {to} is lost ({what})"),
         (Kind::Fault, _) if to.is_empty() => format!("In the cluster: {what}"),
         (Kind::Fault, _) => format!("On {to}: {what}"),
-        (Kind::Change, _) => return format!("Now {changes}."),
+        (Kind::Sync | Kind::Job | Kind::Change, _) if what.is_empty() => return format!("Now {changes}."),
+        (Kind::Sync | Kind::Job | Kind::Change, _) => format!("On {to}, {what}"),
     };
     if changes.is_empty() { format!("{event}.") } else { format!("{event}; now {changes}.") }
 }

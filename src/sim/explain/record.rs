@@ -14,6 +14,7 @@ use super::words;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::time::Instant;
+use crate::node::fact::Fact;
 use crate::node::wire;
 use crate::sim::report::story;
 use crate::sim::world::World;
@@ -53,7 +54,11 @@ pub enum Kind {
     Request,
     Response,
     Fault,
-    /// The data of a node changed for any other reason.
+    /// A sync ended.
+    Sync,
+    /// A job, such as a flush or a compaction, made progress.
+    Job,
+    /// Anything else happened on a node: for example, a timer expired.
     Change,
 }
 
@@ -69,8 +74,16 @@ pub struct Row {
     pub what: String,
     /// The effects of this event on the nodes' data for the key, such as `n2 has 1`.
     pub changes: Vec<String>,
+    /// The facts that nodes reported because of this event.
+    pub facts: Vec<&'static str>,
     /// Whether the event concerns the key.
     pub concerns_key: bool,
+    /// The indices of the faults that begin, strike or end.
+    #[serde(skip)]
+    pub faults: Vec<usize>,
+    /// Whether the event is one of the frames that nodes exchange all the time: gossip, or a comparison of hashes.
+    #[serde(skip)]
+    pub is_routine: bool,
     /// Whether the recipient may have stored data because of the event.
     #[serde(skip)]
     pub carries_data: bool,
@@ -82,8 +95,22 @@ pub struct Row {
 impl Row {
     /// Returns a row that concerns the key and has no participants.
     pub fn new(event: u64, at: Instant, kind: Kind, what: String) -> Row {
-        let (from, to, changes, changed) = Default::default();
-        Row { event, at, kind, from, to, what, changes, concerns_key: true, carries_data: false, changed }
+        let (from, to, changes, facts, faults, is_routine, carries_data, changed) = Default::default();
+        Row {
+            event,
+            at,
+            kind,
+            from,
+            to,
+            what,
+            changes,
+            facts,
+            concerns_key: true,
+            faults,
+            is_routine,
+            carries_data,
+            changed,
+        }
     }
 }
 
@@ -102,6 +129,8 @@ pub struct Recorder {
     operations: BTreeSet<(u32, OpId)>,
     /// For each fault that has had to wait for its moment, the event of its latest attempt.
     attempts: BTreeMap<usize, u64>,
+    /// How often each fact had occurred before the last event.
+    facts: Vec<u64>,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -115,6 +144,7 @@ impl Recorder {
     pub fn note(&mut self, world: &World) {
         self.note_lost(world);
         self.note_changes(world);
+        self.note_facts(world);
         self.causes.note(world);
         let row = self.next(world);
         self.rows.extend(row);
@@ -152,34 +182,51 @@ impl Recorder {
             }
             set(&mut self.unsynced, number, !node.is_durable(key));
         }
-        // If a node was busy when a message arrived, its data changed only in a later event. So the change may belong
-        // to the row of that event's cause.
-        let event = world.events();
-        let by: Vec<u64> = self.causes.chain(event).take(2).collect();
+        let (event, by) = (world.events(), self.input_of(world.events()));
         for (place, (host, what)) in changes.iter().enumerate() {
-            let row = self.add(world, *host, what, &by);
+            let row = self.add(world, *host, what, by);
             // The first changes concern the data itself, and the others concern hints.
             row.changed.extend((place < changed.len()).then_some(*host as u32 + 1));
         }
         // The end of a sync is a separate event.
         for host in synced {
-            self.add(world, host, "synced it", &[event]);
+            self.add(world, host, "synced it", event);
         }
     }
 
-    /// Adds a change to the row of one of the events in `by`, and returns the row. If there is no such row, creates a
-    /// row for the last event.
-    fn add(&mut self, world: &World, host: usize, what: &str, by: &[u64]) -> &mut Row {
+    fn note_facts(&mut self, world: &World) {
+        self.facts.resize(Fact::ALL.len(), 0);
+        let place = self.place_of(self.input_of(world.events()));
+        for ((fact, count), before) in world.facts().zip(&mut self.facts) {
+            if let Some(place) = place.filter(|_| count > *before) {
+                self.rows[place].facts.push(fact.name());
+            }
+            *before = count;
+        }
+    }
+
+    /// Returns the event that delivered the input of a step. If the node was busy, this is an earlier event.
+    fn input_of(&self, step: u64) -> u64 {
+        self.causes.of(step).filter(|cause| self.causes.step_of(*cause) == step).unwrap_or(step)
+    }
+
+    /// Returns the index of an event's row.
+    fn place_of(&self, event: u64) -> Option<usize> {
+        let first = self.rows.partition_point(|row| row.event < event);
+        self.rows.get(first).filter(|row| row.event == event && row.kind != Kind::Lost).map(|_| first)
+    }
+
+    /// Adds a change to the row of the event `by`, and returns the row. If this event has no row on the host, creates
+    /// a row for the last event.
+    fn add(&mut self, world: &World, host: usize, what: &str, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
-        let is_cause = |row: &Row| by.contains(&row.event) && row.kind != Kind::Lost && row.to == to;
-        let recent = self.rows.iter().enumerate().rev().take_while(|(_, row)| Some(&row.event) >= by.last());
-        let cause = recent.filter(|(_, row)| is_cause(row)).map(|(place, _)| place).next();
-        let place = cause.unwrap_or_else(|| {
+        let place = self.place_of(by).filter(|place| self.rows[*place].to == to).unwrap_or_else(|| {
             self.rows.push(Row { to, ..Row::new(world.events(), world.now(), Kind::Change, String::new()) });
             self.rows.len() - 1
         });
         let row = &mut self.rows[place];
         row.changes.push(format!("n{} has {what}", host + 1));
+        row.concerns_key = true;
         row
     }
 
@@ -193,11 +240,16 @@ impl Recorder {
         }
     }
 
-    /// Returns the row for the next event, or `None` for events inside a node or a client.
+    /// Returns the row for the next event, or `None` for the bookkeeping of hosts and clients.
     fn next(&mut self, world: &World) -> Option<Row> {
         let (at, event) = world.next_event()?;
         let number = world.events() + 1;
         let row = |kind, what| Row::new(number, at, kind, what);
+        let inside = |node: u32, kind, what: &str| Row {
+            to: Some(Lane::Node(node + 1)),
+            concerns_key: false,
+            ..row(kind, what.into())
+        };
         match event {
             Event::Deliver { from, to, frame, .. } => {
                 let (sender, recipient) = (*from as usize, *to as usize);
@@ -235,13 +287,19 @@ impl Recorder {
                 };
                 let whom = if to.is_none() { format!(" {}", action.whom()) } else { String::new() };
                 let what = format!("{}{whom}{ends}", action.kind());
-                let row = Row { to, ..row(Kind::Fault, what) };
+                let row = Row { to, faults: [*index].into(), ..row(Kind::Fault, what) };
                 if matches!(event, Event::Strike { .. }) {
                     self.replace_attempt(*index, row.event);
                 }
                 Some(row)
             }
-            Event::Calm => Some(row(Kind::Fault, "clients stop, and all faults end".to_string())),
+            Event::Calm => Some(Row { faults: in_force(world), ..row(Kind::Fault, calm(world)) }),
+            Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync ends")),
+            Event::Slice { node, .. } => Some(inside(*node, Kind::Job, "a background job runs")),
+            Event::Wake { node, .. } => Some(inside(*node, Kind::Change, "a timer expires")),
+            Event::Start { node } | Event::Supervise { node, .. } => {
+                Some(inside(*node, Kind::Change, "the node starts"))
+            }
             _ => None,
         }
     }
@@ -254,7 +312,9 @@ impl Recorder {
         (event, at): (u64, Instant),
     ) -> Row {
         let cluster = world.scenario().nodes[0].cluster;
-        let (what, concerns_key, carries_data) = match wire::decode(cluster, frame) {
+        let decoded = wire::decode(cluster, frame);
+        let is_routine = decoded.as_ref().is_ok_and(|(_, message)| words::is_routine(message));
+        let (what, concerns_key, carries_data) = match decoded {
             Ok((_, message)) => {
                 let operation = words::operation(&message);
                 let mut concerns = self.key.as_ref().is_some_and(|key| words::names(&message, key));
@@ -268,8 +328,24 @@ impl Recorder {
             Err(error) => (error.to_string(), false, false),
         };
         let (from, to) = (Some(Lane::Node(from)), Some(Lane::Node(to)));
-        Row { from, to, concerns_key, carries_data, ..Row::new(event, at, Kind::Frame, what) }
+        Row { from, to, concerns_key, carries_data, is_routine, ..Row::new(event, at, Kind::Frame, what) }
     }
+}
+
+/// Returns the faults that have begun, and that end when the calm phase begins.
+fn in_force(world: &World) -> Vec<usize> {
+    let faults = world.faults().iter().zip(world.effects()).enumerate();
+    let active = faults.filter(|(_, (fault, effect))| {
+        fault.action.ends() && effect.began.is_some() && effect.ended.is_none()
+    });
+    active.map(|(index, _)| index).collect()
+}
+
+/// Describes the beginning of the calm phase.
+fn calm(world: &World) -> String {
+    let down = (1..).zip(world.hosts()).filter(|(_, host)| !host.is_up());
+    let starts: String = down.map(|(number, _)| format!("; n{number} starts")).collect();
+    format!("clients stop, and all faults end{starts}")
 }
 
 fn set(numbers: &mut BTreeSet<usize>, number: usize, is_member: bool) {

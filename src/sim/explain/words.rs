@@ -105,6 +105,14 @@ pub fn carries_data(message: &Message) -> bool {
     }
 }
 
+/// Returns whether nodes send such messages even if nothing happens.
+pub fn is_routine(message: &Message) -> bool {
+    match message {
+        Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
+        message => matches!(message, Message::Gossip(_)),
+    }
+}
+
 /// Returns the node on which an event will happen. Nodes are numbered from 0.
 pub fn node(world: &World, event: &Event) -> Option<usize> {
     match *event {

@@ -19,6 +19,8 @@ use crate::sim::world::fault::Action;
 pub struct Probe {
     /// The running nodes, each with the number of hints that it stores.
     pub hints: BTreeMap<NodeId, u64>,
+    /// For each running node with hints on its disk, the key of one of these hints.
+    pub hinted: BTreeMap<NodeId, Bytes>,
     /// The numbers of the nodes that are not running. The first node has number 1.
     pub down: Vec<u32>,
     /// The numbers of the nodes that were told to leave the cluster. The first node has number 0.
@@ -117,6 +119,7 @@ pub fn probe(world: &World) -> Probe {
         floor = floor.max(node.floor());
         let remains = if hints > 0 { host.after_power_loss() } else { None };
         for (_, name, clock) in remains.map(|mut remains| remains.hints()).unwrap_or_default() {
+            probe.hinted.entry(id).or_insert_with(|| name.clone());
             probe.keys.entry(name).or_default().hinted.push(clock);
         }
     }

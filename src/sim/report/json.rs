@@ -18,7 +18,7 @@ use crate::sim::world::World;
 use crate::sim::world::operation::Kind;
 
 #[derive(Serialize)]
-struct Object<'a> {
+struct Object<'a, S> {
     scenario: &'a str,
     seed: u64,
     verdict: &'static str,
@@ -48,6 +48,8 @@ struct Object<'a> {
     facts: BTreeMap<&'static str, u64>,
     checks: Vec<Check<'a>>,
     replay: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shrunk: Option<S>,
 }
 
 #[derive(Serialize)]
@@ -212,6 +214,11 @@ fn aimed(world: &World) -> Vec<Aimed> {
 
 /// Renders the report as pretty-printed JSON.
 pub fn render(ended: &Ended, setting: &Setting) -> String {
+    render_with(ended, setting, None::<()>)
+}
+
+/// Like [`render`], but the object also describes the smallest run that fails in the same way.
+pub fn render_with(ended: &Ended, setting: &Setting, shrunk: Option<impl Serialize>) -> String {
     let world = &ended.world;
     let named = |of: percentiles::Percentiles| of.named().into();
     let kinds = stats::by_kind(world);
@@ -259,6 +266,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
             .map(|check| Check { name: check.name, ok: check.ok, detail: &check.detail, found: check.into() })
             .collect(),
         replay: &setting.replay,
+        shrunk,
     };
     serde_json::to_string_pretty(&object).expect("all keys are strings")
 }

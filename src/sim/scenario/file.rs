@@ -88,6 +88,7 @@ pub(super) struct Run {
     pub events_max: Option<u64>,
     #[serde(default)]
     pub unrestricted: bool,
+    pub timing: Option<Vec<super::timing::ListedChoice>>,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]

@@ -62,6 +62,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         heal: HealPlan { every: file.run.heal_every.map_or(HEAL_EVERY, |every| every.0) },
         network: network(&file.network)?,
         disk: disk(&file.disk)?,
+        timing: super::timing::check(file.run.timing.as_deref(), &Stage { nodes: &nodes, duration })?,
         step: file.cluster.step.as_ref().map(step).transpose()?,
         clocks: clocks(&file.clocks)?,
         clients: super::clients::check(&file.clients, &Stage { nodes: &nodes, duration })?,

@@ -1,8 +1,8 @@
 //! Converts a run into a [`Plan`], which lists all operations and faults of the run.
 //!
-//! When the plan is run, frames have the same latencies as in the original run, because these latencies depend only on
-//! the seed and on earlier frames. The plan therefore reproduces the run, with two exceptions: the order of the
-//! adversary's faults and other events at the same time may differ, and retries may go to other nodes.
+//! The plan also lists the timing of the run. It therefore reproduces the run, with three exceptions: the order of the
+//! adversary's faults and other events at the same time may differ, retries may go to other nodes, and healed copies
+//! have other latencies.
 
 use std::collections::BTreeMap;
 use std::string::{String, ToString};
@@ -22,21 +22,28 @@ use crate::sim::judge::history;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::operation::{End, Kind, Operation};
+use crate::sim::world::timing::Timing;
 
 /// The settings of a client group that also apply to listed operations.
 const KEPT: [&str; 11] =
     ["timeout", "consistency", "r", "w", "pr", "pw", "dw", "zones", "sloppy", "sessions", "retry"];
 
+/// Returns the scenario, changed so that its runs remember their timing. This does not affect the runs.
+pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
+    let timing = if scenario.timing.is_known() { scenario.timing.clone() } else { Timing::recorded() };
+    Arc::new(Scenario { timing, ..scenario.clone() })
+}
+
 /// Returns the plan of a run of `scenario`. `text` is the text of the scenario file, and `failure` is what was wrong
-/// with the run.
+/// with the run. The run is repeated unless it was [`recording`].
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
-    if !history.any(|operation| operation.lifetime.is_some()) {
+    if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
         return plan(text, ended.seed, &ended.world, failure);
     }
-    // In a history, the expiry time of a value is a range whose width depends on the assumed clock error. Therefore,
-    // the run is repeated with an assumed error of zero, so that each range contains only the exact expiry time.
-    let mut scenario = scenario.clone();
+    // In a history, the expiry time of a value is a range whose width depends on the assumed clock error. With an
+    // assumed error of zero, each range contains only the exact expiry time.
+    let mut scenario = Scenario::clone(&recording(scenario));
     scenario.clients.iter_mut().for_each(|plan| plan.clock_error = Some(Duration::ZERO));
     let again = run::run(Arc::new(scenario), ended.seed, false, &mut |_| {});
     plan(text, ended.seed, &again.world, failure)
@@ -51,6 +58,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     for drawn in ["regression", "rates", "swarm", "adversary", "fault"] {
         table.remove(drawn);
     }
+    table.get_mut("run").and_then(Value::as_table_mut).and_then(|run| run.remove("timing"));
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
         // These settings are removed, because the world's list of faults already contains their effects.
         for fault in ["corruption", "reordering", "bytes_per_second"] {
@@ -73,7 +81,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
         groups.push(group);
     }
     table.insert("clients".into(), groups.into());
-    let mut plan = Plan { table, seed };
+    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed };
     expect_only(&mut plan, failure);
     plan
 }
@@ -158,6 +166,7 @@ fn entry(operation: &Operation, client: u32, context: Option<&str>) -> Value {
 mod tests {
     use super::*;
     use crate::sim::scenario::verdict::Verdict;
+    use crate::sim::shrink::plan::Part;
 
     /// The run contains faults, and all kinds of operations and contexts.
     #[test]
@@ -173,6 +182,9 @@ mod tests {
         let ended = run(&scenario);
         let failure = Failure { verdict: Verdict::Safety, check: "none".into(), kind: "none".into() };
         let plan = of(&scenario, &text, &ended, &failure);
+        // The listed timing replaces these settings.
+        let plan = plan
+            .keeping(&|part| !matches!(part, Part::Setting(_, key) if key == "loss" || key == "duplication"));
         let listed = run(&Scenario::read(&plan.text(), "listed").expect("a scenario"));
         let (original, listed) = (ended.world.history(), listed.world.history());
         assert!(original.len() > 500 && original.iter().any(|operation| operation.lifetime.is_some()));

@@ -1,22 +1,23 @@
 //! [`Plan`]: the contents of a scenario file that lists every operation and every fault of a run.
 //!
-//! Each attempt converts the plan into the text of a scenario file, and runs the scenario that this text describes. The
-//! file that is saved at the end therefore describes exactly the run that was tried.
+//! Each attempt converts the plan into the text of a scenario file, and runs the scenario that this text describes. Only
+//! the timing bypasses the text, because a long run makes hundreds of thousands of choices.
 
 use std::format;
 use std::string::{String, ToString};
+use std::sync::Arc;
 use std::vec::Vec;
 
 use toml::{Table, Value};
 
-use crate::base::checksum::checksum;
 use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
+use crate::sim::world::timing::{self, Choice};
 
 /// The order of tables in a file, and of keys on a line. Other keys follow in alphabetical order.
-const ORDER: [&str; 19] = [
+const ORDER: [&str; 23] = [
     "name", "run", "cluster", "limits", "storage", "network", "disk", "clocks", "clients", "fault", "expect",
-    "at", "for", "client", "op", "key", "value", "bytes", "node",
+    "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes", "again",
 ];
 
 /// The tables whose settings can be removed. The settings of the cluster and of the clients' requests are kept, because
@@ -32,48 +33,85 @@ pub enum Part {
     Fault(usize),
     /// An operation, identified by the index of its group and by its index in this group.
     Operation(usize, usize),
+    /// A choice in the timing, identified by its index.
+    Choice(usize),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub table: Table,
-    /// The seed for everything that the plan does not list, such as frame latencies.
+    /// The choices that are not calm, or `None` if all choices are drawn from the seed.
+    pub timing: Option<Arc<[Choice]>>,
+    /// The seed for everything that the plan does not list, such as the random numbers of the nodes.
     pub seed: u64,
 }
 
 impl Plan {
-    /// Returns everything that can be removed: first settings, then faults, then operations.
-    pub fn parts(&self) -> Vec<Part> {
+    /// Returns the settings that can be removed.
+    pub fn setting_parts(&self) -> Vec<Part> {
         let mut parts = Vec::new();
         for name in REMOVABLE {
             let settings = self.table.get(name).and_then(Value::as_table);
             let keys = settings.into_iter().flat_map(Table::keys).filter(|key| *key != "idle");
             parts.extend(keys.map(|key| Part::Setting(name.into(), key.clone())));
         }
-        parts.extend((0..self.faults().len()).map(Part::Fault));
-        for (group, operations) in self.groups().enumerate() {
-            parts.extend((0..operations.len()).map(|index| Part::Operation(group, index)));
-        }
+        parts.sort_unstable();
         parts
     }
 
-    /// Returns the plan without these `parts`, which must be sorted.
-    pub fn without(&self, parts: &[Part]) -> Plan {
-        let is_kept = |part: &Part| parts.binary_search(part).is_err();
-        let mut plan = self.clone();
+    pub fn fault_parts(&self) -> Vec<Part> {
+        (0..self.faults().len()).map(Part::Fault).collect()
+    }
+
+    pub fn operation_parts(&self) -> Vec<Part> {
+        let groups = self.groups().enumerate();
+        groups
+            .flat_map(|(group, all)| (0..all.len()).map(move |index| Part::Operation(group, index)))
+            .collect()
+    }
+
+    pub fn choice_parts(&self) -> Vec<Part> {
+        (0..self.choices().len()).map(Part::Choice).collect()
+    }
+
+    /// Returns the plan with only the parts for which `is_kept` returns true. Operations that are not kept are never
+    /// copied, because there may be tens of thousands of them.
+    pub fn keeping(&self, is_kept: &dyn Fn(&Part) -> bool) -> Plan {
+        let others = |table: &Table, but: &str| -> Table {
+            let others = table.iter().filter(|(key, _)| *key != but);
+            others.map(|(key, value)| (key.clone(), value.clone())).collect()
+        };
+        let mut table = others(&self.table, "clients");
         for name in REMOVABLE {
-            if let Some(settings) = plan.table.get_mut(name).and_then(Value::as_table_mut) {
+            if let Some(settings) = table.get_mut(name).and_then(Value::as_table_mut) {
                 settings.retain(|key, _| is_kept(&Part::Setting(name.into(), key.into())));
             }
         }
-        let mut index = 0..;
-        plan.faults_mut().retain(|_| index.next().is_some_and(|index| is_kept(&Part::Fault(index))));
-        for (group, operations) in plan.groups_mut().enumerate() {
-            let mut index = 0..;
-            let keeps = |index| is_kept(&Part::Operation(group, index));
-            operations.retain(|_| index.next().is_some_and(keeps));
+        table.insert("fault".into(), kept(self.faults(), |index| is_kept(&Part::Fault(index))).into());
+        let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
+        for (number, (group, operations)) in groups.filter_map(Value::as_table).zip(self.groups()).enumerate()
+        {
+            let mut group = others(group, "operations");
+            let operations = kept(operations, |index| is_kept(&Part::Operation(number, index)));
+            group.insert("operations".into(), operations.into());
+            list(&mut table, "clients").push(group.into());
         }
-        plan
+        let timing = self.timing.as_ref().map(|all| kept(all, |index| is_kept(&Part::Choice(index))).into());
+        Plan { table, timing, seed: self.seed }
+    }
+
+    pub fn choices(&self) -> &[Choice] {
+        self.timing.as_deref().unwrap_or_default()
+    }
+
+    /// Replaces each listed choice with the result of `change`, or drops the choice if the result is `None`.
+    pub fn change_choices(&mut self, change: impl Fn(Choice) -> Option<Choice>) {
+        self.timing = self.timing.as_ref().map(|all| all.iter().copied().filter_map(change).collect());
+    }
+
+    pub fn nodes(&self) -> usize {
+        let nodes = self.table.get("cluster").and_then(|cluster| cluster.get("nodes")?.as_integer());
+        nodes.and_then(|nodes| usize::try_from(nodes).ok()).unwrap_or(1)
     }
 
     pub fn faults(&self) -> &[Value] {
@@ -112,13 +150,18 @@ impl Plan {
         }
     }
 
-    /// Returns a number that identifies the plan and its seed.
-    pub fn identity(&self) -> u64 {
-        checksum(self.seed, self.text().as_bytes())
+    /// Returns the plan as the text of a scenario file, with one line for each operation, fault and choice.
+    pub fn text(&self) -> String {
+        let mut plan = self.clone();
+        if let Some(choices) = &self.timing {
+            let mut choices = choices.to_vec();
+            choices.sort_by_key(|choice| choice.at);
+            plan.set("run", "timing", Value::Array(choices.iter().map(entry).collect()));
+        }
+        plan.text_without_timing()
     }
 
-    /// Returns the plan as the text of a scenario file, with one line for each operation and each fault.
-    pub fn text(&self) -> String {
+    pub fn text_without_timing(&self) -> String {
         let mut text = String::new();
         for (name, value) in sorted(&self.table) {
             match value {
@@ -138,6 +181,24 @@ impl Plan {
         }
         text
     }
+}
+
+fn kept<T: Clone>(all: &[T], is_kept: impl Fn(usize) -> bool) -> Vec<T> {
+    all.iter().enumerate().filter(|(index, _)| is_kept(*index)).map(|(_, one)| one.clone()).collect()
+}
+
+/// Converts a choice into an entry of `run.timing`.
+fn entry(Choice { subject, at, course }: &Choice) -> Value {
+    let name = |node: usize| Value::from(format!("n{}", node + 1));
+    let entries = [
+        ("at", Some(draws::span(Duration(at.0)))),
+        ("what", Some(subject.kind.into())),
+        ("node", Some(name(subject.from))),
+        ("to", (!timing::is_local(subject.kind)).then(|| name(subject.to))),
+        ("takes", (!course.is_lost).then(|| draws::span(course.takes))),
+        ("again", course.again.map(draws::span)),
+    ];
+    Value::Table(entries.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect())
 }
 
 /// Returns the time span stored under this key.
@@ -160,9 +221,9 @@ fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
 
 fn section(title: &str, table: &Table) -> String {
     let lines = sorted(table).into_iter().map(|(key, value)| match value {
-        Value::Array(operations) if key == "operations" => {
-            let lines: String = operations.iter().map(|one| format!("    {},\n", inline(one))).collect();
-            if lines.is_empty() { "operations = []\n".into() } else { format!("operations = [\n{lines}]\n") }
+        Value::Array(entries) if key == "operations" || key == "timing" => {
+            let lines: String = entries.iter().map(|one| format!("    {},\n", inline(one))).collect();
+            if lines.is_empty() { format!("{key} = []\n") } else { format!("{key} = [\n{lines}]\n") }
         }
         value => format!("{key} = {}\n", inline(value)),
     });

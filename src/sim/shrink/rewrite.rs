@@ -8,17 +8,19 @@ use std::vec::Vec;
 
 use toml::{Table, Value};
 
-use super::plan::{Plan, set_span, span};
-use crate::base::time::Duration;
+use super::plan::{Part, Plan, set_span, span};
+use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws;
+use crate::sim::world::timing::{Choice, NEAR};
 
 /// Ends the run at `end`, and drops everything that would begin later.
 pub fn until(plan: &Plan, end: Duration) -> Plan {
-    let mut plan = plan.clone();
     let is_before = |entry: &Table| span(entry, "at").is_some_and(|at| at < end);
-    for operations in plan.groups_mut() {
-        operations.retain(|operation| operation.as_table().is_some_and(is_before));
-    }
+    let groups: Vec<&[Value]> = plan.groups().collect();
+    let mut plan = plan.keeping(&|part| match *part {
+        Part::Operation(group, index) => groups[group][index].as_table().is_some_and(is_before),
+        _ => true,
+    });
     plan.faults_mut().retain_mut(|fault| {
         body(fault).is_some_and(|body| {
             if let (Some(at), Some(lasts)) = (span(body, "at"), span(body, "for")) {
@@ -82,6 +84,7 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
         }
         body.get("node").is_none_or(is_left)
     });
+    plan.change_choices(|choice| (choice.subject.from.max(choice.subject.to) < nodes).then_some(choice));
     plan.set("cluster", "nodes", Value::from(nodes as u32));
     if let Some(cluster) = plan.table.get_mut("cluster").and_then(Value::as_table_mut) {
         for key in ["zones", "capacities"] {
@@ -118,7 +121,6 @@ pub fn renamed(plan: &Plan, keys: bool) -> Plan {
             if operation.get("op").and_then(Value::as_str) == Some("put") {
                 values += 1;
                 operation.insert("value".into(), values.to_string().into());
-                operation.remove("bytes");
             }
             let key = operation.get("key").and_then(Value::as_str).unwrap_or_default();
             let count = names.len();
@@ -129,6 +131,29 @@ pub fn renamed(plan: &Plan, keys: bool) -> Plan {
         }
     }
     plan
+}
+
+/// Pads the value of every put to this size, or removes all padding.
+pub fn padded(plan: &Plan, bytes: Option<u32>) -> Plan {
+    let mut plan = plan.clone();
+    for operation in plan.groups_mut().flatten().filter_map(Value::as_table_mut) {
+        if operation.get("op").and_then(Value::as_str) == Some("put") {
+            operation.remove("bytes");
+            operation.extend(bytes.map(|bytes| ("bytes".into(), bytes.into())));
+        }
+    }
+    plan
+}
+
+/// Makes every put fill a memtable, so that a few operations cause flushes and compactions. Returns `None` if the plan
+/// does not set the size of memtables. Such a run is too short to flush anything.
+pub fn crowded(plan: &Plan) -> Option<Plan> {
+    const SMALLEST: u32 = 4_096;
+    let sets = |name: &&str| plan.table.get(*name).is_some_and(|table| table.get("memtable_bytes").is_some());
+    let table = ["storage", "limits"].into_iter().find(sets)?;
+    let mut plan = padded(plan, Some(SMALLEST));
+    plan.set(table, "memtable_bytes", SMALLEST.into());
+    Some(plan)
 }
 
 /// Returns the table with the details of a fault.
@@ -158,6 +183,15 @@ fn moments(plan: &Plan) -> BTreeSet<u64> {
 fn moved(plan: &Plan, to: &dyn Fn(Duration) -> Duration) -> Plan {
     let mut plan = plan.clone();
     let end = to(plan.duration());
+    // A choice keeps its distance from the moment before it, unless it lies in the part of a pause that is cut out.
+    let moments = moments(&plan);
+    plan.change_choices(|choice| {
+        let before = *moments.range(..=choice.at.0).next_back()?;
+        let at = to(Duration(before)).0 + (choice.at.0 - before);
+        let next = moments.range(before + 1..).next();
+        next.is_none_or(|next| at <= to(Duration(*next)).0 + NEAR.0)
+            .then_some(Choice { at: Instant(at), ..choice })
+    });
     for operation in plan.groups_mut().flatten().filter_map(Value::as_table_mut) {
         let at = span(operation, "at").unwrap_or_default();
         set_span(operation, "at", to(at));

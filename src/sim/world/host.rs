@@ -65,8 +65,8 @@ pub enum Then {
     Input(Input),
     /// The job continues after this delay.
     Slice(JobId, Duration),
-    /// A sync has begun and completes after this time.
-    Sync(u64, Duration),
+    /// A sync begins after the time `after`. On a healthy disk, it then completes in the time `takes`.
+    Sync { sync: u64, after: Duration, takes: Duration },
 }
 
 /// A crash that is waiting for the moment at which it will strike.
@@ -172,6 +172,13 @@ impl Host {
             slow_syncs: stream("disk.slow"),
             torn: stream("disk.torn"),
         }
+    }
+
+    /// Replaces the random streams of the disk, and the seeds of the node's later starts.
+    pub fn reseed(&mut self, seed: u64, number: u64) {
+        let stream = |purpose| Stream::new(seed, purpose, number);
+        [self.boots, self.sync_latency, self.slow_syncs, self.torn] =
+            ["host.boot", "disk.sync", "disk.slow", "disk.torn"].map(stream);
     }
 
     pub fn is_up(&self) -> bool {
@@ -328,7 +335,7 @@ impl Host {
     /// Starts a sync for the node.
     pub fn sync(&mut self, request: SyncRequest) -> Then {
         match self.begin_sync(request.target, By::Node(request.ticket)) {
-            Ok((sync, after)) => Then::Sync(sync, after),
+            Ok((sync, takes)) => Then::Sync { sync, after: Duration::ZERO, takes },
             Err(error) => Then::Input(Input::Synced { ticket: request.ticket, result: Err(error) }),
         }
     }
@@ -365,7 +372,7 @@ impl Host {
                 Then::Input(Input::JobDone { id, result })
             }
             Progress::Sync(target) => match self.begin_sync(target, By::Job(id)) {
-                Ok((sync, after)) => Then::Sync(sync, Duration(cost + after.0)),
+                Ok((sync, takes)) => Then::Sync { sync, after: Duration(cost), takes },
                 Err(error) => {
                     self.jobs.get_mut(&id).expect("the job is not done").synced(Err(error));
                     Then::Slice(id, Duration(cost))
@@ -384,7 +391,7 @@ impl Host {
         let sync = self.next_sync;
         self.next_sync += 1;
         self.syncs.insert(sync, Sync { target, mark, by });
-        Ok((sync, self.impairments.disk(after.saturating_mul(factor))))
+        Ok((sync, after.saturating_mul(factor)))
     }
 
     /// Keeps the processor busy for as long as the last step takes.

@@ -15,6 +15,7 @@ use std::vec::Vec;
 
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::{Duration, Instant};
+use crate::sim::world::timing::Course;
 
 pub use disturb::LinkFault;
 use disturb::{Disturbance, Passage};
@@ -136,6 +137,17 @@ impl Network {
 
     /// Decides the fate of a frame of `len` bytes.
     pub fn send(&mut self, from: usize, to: usize, now: Instant, len: usize) -> Fate {
+        self.send_as((from, to), now, len, |drawn| drawn)
+    }
+
+    /// Like [`Network::send`], but `choose` may replace the course that was drawn for the frame. Faults still apply.
+    pub fn send_as(
+        &mut self,
+        (from, to): (usize, usize),
+        now: Instant,
+        len: usize,
+        choose: impl FnOnce(Course) -> Course,
+    ) -> Fate {
         let plan = self.plan;
         let (index, entity) = (self.link(from, to), entity(from, to));
         let link = self.links.entry(entity).or_insert_with(|| Box::new(Link::new(self.seed, entity)));
@@ -145,6 +157,9 @@ impl Network {
         let lost = link.loss.chance(plan.loss);
         let duplicated = link.duplication.chance(plan.duplication);
         let again = plan.shape.draw(&mut link.again, plan.latency_min, plan.latency_max);
+        let course = choose(Course { takes: after, is_lost: lost, again: duplicated.then_some(again) });
+        let (after, lost, duplicated) = (course.takes, course.is_lost, course.again.is_some());
+        let again = course.again.unwrap_or(again);
         self.counts.offered += 1;
         if self.is_cut(from, to, now) {
             return Fate::Cut;
@@ -235,6 +250,12 @@ impl Network {
         self.disturbances.clear();
         self.plan.loss = Ppm::NEVER;
         self.plan.duplication = Ppm::NEVER;
+    }
+
+    /// Replaces the random streams of all links.
+    pub fn reseed(&mut self, seed: u64) {
+        self.seed = seed;
+        self.links.clear();
     }
 
     pub fn is_whole(&self) -> bool {

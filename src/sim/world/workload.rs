@@ -38,7 +38,7 @@ use self::script::{Carried, Listed};
 
 /// The limits on the latency of a request or a response. Clients are near the nodes, and no message between a client
 /// and a node is lost.
-const LATENCY_MIN: Duration = Duration::from_micros(50);
+pub const LATENCY_MIN: Duration = Duration::from_micros(50);
 const LATENCY_MAX: Duration = Duration::from_micros(200);
 
 /// The largest increment of a counter.
@@ -175,6 +175,14 @@ impl Client {
             Pace::Open { every } => self.due += exponential(&mut self.thinking, every),
         }
         self.due.max(now)
+    }
+
+    /// Replaces the client's random streams.
+    pub fn reseed(&mut self, seed: u64) {
+        let Client { actions, keys, nodes, thinking, sizes, latency, edits, .. } = self;
+        for stream in [actions, keys, nodes, thinking, sizes, latency, edits] {
+            *stream = Stream::new(seed, "client", stream.next());
+        }
     }
 
     /// Draws the latency of a request or a response.

@@ -8,7 +8,8 @@ use crate::sim::judge::probe::Probe;
 pub fn check(probe: &Probe) -> Check {
     let mut findings = Findings::default();
     for (node, &hints) in probe.hints.iter().filter(|(_, hints)| **hints > 0) {
-        findings.add(|| Finding::new("left", format!("hints left on {node}: {hints}")).on([*node]));
+        let finding = Finding::new("left", format!("hints left on {node}: {hints}")).on([*node]);
+        findings.add(|| Finding { key: probe.hinted.get(node).cloned(), ..finding });
     }
     findings.conclude("hints", format!("{} nodes, no hints left", probe.hints.len()))
 }

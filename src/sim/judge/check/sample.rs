@@ -108,6 +108,7 @@ impl Sample {
         Probe {
             gone: [].into(),
             n: None,
+            hinted: [].into(),
             hints: REPLICAS.map(|node| (node, 0)).into(),
             down: vec![],
             keys: [(Bytes::from(KEY), key)].into(),

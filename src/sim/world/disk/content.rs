@@ -188,6 +188,7 @@ fn is_full(chunk: &Chunk) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::checksum::state_hash;
 
     fn content(bytes: &[u8]) -> Content {
         let mut content = Content::default();
@@ -216,6 +217,23 @@ mod tests {
         }
         let mut buffer = [0; 10];
         assert_eq!(written.read_at(u64::MAX, &mut buffer), 0);
+    }
+
+    #[test]
+    fn shared_zeros_behave_like_written_zeros() {
+        let chunk = CHUNK as usize;
+        for (before, len) in
+            [(0, 0), (0, 3 * chunk), (5, 7), (5, (GROUP + 2) * chunk + 9), (chunk, chunk + 1)]
+        {
+            let mut padded = content(&std::vec![1; before]);
+            let mut written = padded.clone();
+            padded.append_zeros(len);
+            written.append(&std::vec![0; len]);
+            assert_eq!((&padded, state_hash(&padded)), (&written, state_hash(&written)));
+            let (hash, bit) = (state_hash(&padded), (before + len / 2) as u64 * 8);
+            assert_eq!(padded.flip_bit(bit), written.flip_bit(bit));
+            assert!(padded == written && (len == 0 || state_hash(&padded) != hash), "{before} {len}");
+        }
     }
 
     #[test]

@@ -4,13 +4,15 @@ use core::mem;
 use std::sync::Arc;
 
 use crate::base::id::ClientTag;
+use crate::base::time::Duration;
 use crate::node::input::Input;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::operation::End;
-use crate::sim::world::workload::Client;
+use crate::sim::world::timing::Subject;
 use crate::sim::world::workload::plan::ClientPlan;
+use crate::sim::world::workload::{Client, LATENCY_MIN};
 
 impl World {
     /// Adds a group of clients to a copy of a world in which all other clients have stopped and all faults have ended.
@@ -35,10 +37,19 @@ impl World {
         let operation = client.begin(plan, index, self.now);
         Arc::make_mut(&mut self.history).push(operation);
         let ordinal = client.open.as_ref().map_or(0, |open| open.ordinal);
-        self.queue.schedule(self.now + client.latency(), Event::Request { client: number, ordinal });
-        if !mem::replace(&mut client.watched, true) {
-            self.queue.schedule(self.now + plan.timeout, Event::Impatience { client: number });
+        let impatient = (!mem::replace(&mut client.watched, true)).then_some(self.now + plan.timeout);
+        let at = self.now + self.client_latency(number, "request");
+        self.queue.schedule(at, Event::Request { client: number, ordinal });
+        if let Some(at) = impatient {
+            self.queue.schedule(at, Event::Impatience { client: number });
         }
+    }
+
+    /// Returns the time that a client's request or response takes.
+    pub(super) fn client_latency(&mut self, number: u32, kind: &'static str) -> Duration {
+        let client = &mut self.clients[number as usize];
+        let subject = Subject::on(client.open.as_ref().map_or(0, |open| open.node), kind);
+        self.timing.span(subject, self.now, client.latency(), LATENCY_MIN)
     }
 
     pub(super) fn request(&mut self, number: u32, ordinal: u32) {
@@ -50,7 +61,7 @@ impl World {
             let tag = ClientTag((u64::from(number) << 32) | u64::from(ordinal));
             self.give(node, Input::Client { tag, request });
         } else {
-            let at = self.now + client.latency();
+            let at = self.now + self.client_latency(number, "response");
             self.queue.schedule(at, Event::Answer { client: number, ordinal, outcome: None });
         }
     }

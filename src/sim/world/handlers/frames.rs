@@ -14,6 +14,7 @@ use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
 use crate::sim::world::network::Fate;
 use crate::sim::world::observation::Observation;
+use crate::sim::world::timing::{Course, Subject, kind_of};
 
 impl World {
     pub(super) fn send(&mut self, from: usize, at: Instant, out: &mut Outbox) {
@@ -31,7 +32,8 @@ impl World {
             self.note_vote(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
-            let fate = self.network.send(from, to, self.now, self.scratch.frame.len());
+            let fate =
+                self.fate(Subject { from, to, kind: kind_of(&send.message) }, self.scratch.frame.len());
             let frame: Arc<[u8]> = self.scratch.frame.as_slice().into();
             let Fate::Arrives { after, again, garbled } = fate else {
                 self.observations.push(Observation::Lost { from, to, frame });
@@ -48,6 +50,15 @@ impl World {
             self.queue.schedule(at + after, event);
         }
         self.credit();
+    }
+
+    /// Decides the fate of a frame of `len` bytes.
+    fn fate(&mut self, subject: Subject, len: usize) -> Fate {
+        self.network.send_as((subject.from, subject.to), self.now, len, |drawn| {
+            let course = self.timing.choose(subject, self.now, drawn, self.scenario.network.latency_min);
+            // In the calm phase, not even a listed frame is lost or duplicated.
+            if self.calm { Course::taking(course.takes) } else { course }
+        })
     }
 
     fn note_vote(&mut self, from: usize, to: usize, message: &Message) {
@@ -83,7 +94,7 @@ impl World {
     /// Closes the connections of a node whose process has ended.
     pub(super) fn hang_up(&mut self, from: usize) {
         for to in (0..self.hosts.len()).filter(|&to| to != from) {
-            if let Fate::Arrives { after, .. } = self.network.send(from, to, self.now, 0) {
+            if let Fate::Arrives { after, .. } = self.fate(Subject { from, to, kind: "closed" }, 0) {
                 let (from, to) = (from as u32, to as u32);
                 self.queue.schedule(self.now + after, Event::Closed { from, to });
             }

@@ -16,6 +16,7 @@ use crate::sim::world::face::Core;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::host::Then;
 use crate::sim::world::observation::Observation;
+use crate::sim::world::timing::Subject;
 use crate::storage::{JobId, Position};
 
 impl World {
@@ -62,7 +63,7 @@ impl World {
     fn turn_away(&mut self, input: &Input) {
         if let Input::Client { tag, .. } = input {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);
-            let at = self.now + self.clients[client as usize].latency();
+            let at = self.now + self.client_latency(client, "response");
             self.queue.schedule(at, Event::Answer { client, ordinal, outcome: None });
         }
     }
@@ -206,7 +207,7 @@ impl World {
         for Reply { tag, outcome } in out.replies.drain(..) {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);
             self.note_acknowledgement(client, ordinal, &outcome);
-            let at = done + self.clients[client as usize].latency();
+            let at = done + self.client_latency(client, "response");
             self.queue.schedule(at, Event::Answer { client, ordinal, outcome: Some(outcome.into()) });
         }
         out.addresses.clear();
@@ -271,7 +272,10 @@ impl World {
             Then::Slice(job, after) => {
                 self.queue.schedule(from + after, Event::Slice { node: number, boot, job });
             }
-            Then::Sync(sync, after) => {
+            Then::Sync { sync, after, takes } => {
+                let shortest = self.scenario.disk.sync_min;
+                let takes = self.timing.span(Subject::on(node, "sync"), self.now, takes, shortest);
+                let after = Duration(after.0 + self.hosts[node].impairments.disk(takes).0);
                 self.queue.schedule(from + after, Event::Synced { node: number, boot, sync });
             }
         }

@@ -1,0 +1,177 @@
+//! [`Needed`]: the events on which a failure depends.
+//!
+//! A failure depends on an event if the run no longer fails in the same way without this event. This is Lewis's
+//! counterfactual definition of causation ("Causation", 1973). By itself, this definition misses most frames, because
+//! a node sends a frame again, or to several replicas. Frames that are alike are therefore also left out together.
+
+use core::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::vec::Vec;
+
+use serde::{Serialize, Serializer};
+
+use super::causes::Causes;
+use super::record::{Kind, Row};
+use super::trial::Trial;
+use crate::base::bytes::Bytes;
+use crate::base::time::Duration;
+use crate::sim::drive::run::Ended;
+use crate::sim::scenario::verdict::Verdict;
+use crate::sim::world::Change;
+
+/// The marks of needed events in a diagram.
+pub const OMITTED: char = '*';
+pub const LATE: char = '~';
+pub const ALIKE: char = '+';
+pub const SENDER: char = '^';
+
+/// The delays to try for each event, from the shortest to the longest.
+const DELAYS: [Duration; 5] = [
+    Duration::from_micros(100),
+    Duration::from_millis(1),
+    Duration::from_millis(10),
+    Duration::from_millis(100),
+    Duration::from_secs(1),
+];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Needed {
+    /// The frames without which the run does not fail in the same way, in order.
+    pub frames: Vec<u64>,
+    /// The requests, faults and steps of jobs without which the run does not fail in the same way, in order.
+    pub others: Vec<u64>,
+    /// The number of events that were left out, one at a time.
+    pub tried: usize,
+    /// The events whose delay prevents the failure, each with the shortest delay that does so.
+    pub late: Vec<Late>,
+    /// Groups of frames with the same description. The failure needs none of these frames alone, but does not occur
+    /// if the whole group and all later frames with this description are left out.
+    pub alike: Vec<Vec<u64>>,
+    /// The mark of each event above, of the other events of the same faults, and of the events that caused them.
+    pub marks: BTreeMap<u64, char>,
+    /// For each marked event, the event in which a node processed it. This is a later event if the node was busy.
+    pub steps: Vec<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Late {
+    pub event: u64,
+    #[serde(rename = "delay_ns", serialize_with = "nanoseconds")]
+    pub delay: Duration,
+}
+
+fn nanoseconds<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(span.0)
+}
+
+/// A function that calls its second argument with each number below its first argument, and returns the results. It may
+/// use several threads.
+pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<bool> + 'a;
+
+/// A run that passes, and that differs from the failing run by one change.
+pub struct Nearest {
+    pub event: u64,
+    pub change: Change,
+    pub ended: Ended,
+    pub rows: Vec<Row>,
+}
+
+impl Needed {
+    /// Finds the needed events among `rows`, starting from the first request or fault. `most` limits the number of
+    /// trials of each sort.
+    pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, most: usize, map: &Map) -> Needed {
+        let begins = |row: &Row| matches!(row.kind, Kind::Request | Kind::Fault);
+        let rows = &rows[rows.iter().position(begins).unwrap_or_default()..];
+        let omitted = candidates(rows, &[Kind::Request, Kind::Fault, Kind::Frame, Kind::Job], most);
+        let fails = map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit));
+        let mut needed = Needed { tried: omitted.len(), ..Needed::default() };
+        let mut groups: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+        for (row, fails) in omitted.into_iter().zip(fails) {
+            match (row.kind, fails) {
+                (Kind::Frame, false) => needed.frames.push(row.event),
+                (_, false) => needed.others.push(row.event),
+                (Kind::Frame, true) if !row.is_routine => {
+                    groups.entry(&row.what).or_default().push(row.event)
+                }
+                (_, true) => {}
+            }
+        }
+        needed.find_late(trial, rows, most, map);
+        needed.find_alike(trial, groups.into_iter().collect(), map);
+        needed.mark(rows, causes);
+        needed
+    }
+
+    fn find_late(&mut self, trial: &Trial, rows: &[Row], most: usize, map: &Map) {
+        let timed = candidates(rows, &[Kind::Request, Kind::Frame, Kind::Sync, Kind::Response], most / 3);
+        let is_timed = |row: &&Row| !row.is_routine || self.frames.contains(&row.event);
+        let mut timed: Vec<u64> = timed.into_iter().filter(is_timed).map(|row| row.event).collect();
+        for delay in DELAYS {
+            let fails = map(timed.len(), &|place| trial.fails_despite(timed[place], Change::Delay(delay)));
+            let mut fails = fails.into_iter();
+            timed.retain(|&event| {
+                let fails = fails.next() == Some(true);
+                self.late.extend((!fails).then_some(Late { event, delay }));
+                fails
+            });
+        }
+    }
+
+    /// Keeps the groups that the failure needs.
+    fn find_alike(&mut self, trial: &Trial, mut groups: Vec<(&str, Vec<u64>)>, map: &Map) {
+        let fails = map(groups.len(), &|place| trial.fails_without_all(groups[place].1[0], groups[place].0));
+        let mut fails = fails.into_iter();
+        groups.retain(|_| fails.next() == Some(false));
+        self.alike = groups.into_iter().map(|(_, events)| events).collect();
+    }
+
+    /// An event may have several marks. The mark of the more severe change takes precedence.
+    fn mark(&mut self, rows: &[Row], causes: &Causes) {
+        let marks = &mut self.marks;
+        marks.extend(self.alike.iter().flatten().map(|event| (*event, ALIKE)));
+        marks.extend(self.late.iter().map(|late| (late.event, LATE)));
+        marks.extend(self.frames.iter().chain(&self.others).map(|event| (*event, OMITTED)));
+        let is_needed = |row: &&Row| self.others.contains(&row.event);
+        let faults: BTreeSet<&usize> = rows.iter().filter(is_needed).flat_map(|row| &row.faults).collect();
+        let senders: BTreeSet<u64> = marks.keys().flat_map(|event| causes.chain(*event)).collect();
+        for row in rows.iter().filter(|row| row.kind != Kind::Lost) {
+            if senders.contains(&row.event) || row.faults.iter().any(|fault| faults.contains(fault)) {
+                marks.entry(row.event).or_insert(SENDER);
+            }
+        }
+        self.steps = marks.keys().map(|event| causes.step_of(*event)).collect();
+    }
+
+    /// Finds the run that passes and has the longest beginning in common with the failing run. Leaving out a request
+    /// or a fault says little about the cause, so these changes are tried last.
+    pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
+        let omitted = |event: &u64| (*event, Change::Omit);
+        let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
+        let mut changes: Vec<(u64, Change)> = self.frames.iter().map(omitted).chain(delayed).collect();
+        changes.sort_by_key(|(event, _)| *event);
+        self.others.iter().map(omitted).chain(changes).rev().find_map(|(event, change)| {
+            let (ended, recorder) = trial.record(key.cloned(), Some((event, change)));
+            (ended.verdict == Verdict::Pass).then_some(Nearest { event, change, ended, rows: recorder.rows })
+        })
+    }
+}
+
+/// Returns at most `most` events of these kinds, in order. Of a fault, only the beginning counts. Requests and faults
+/// take precedence, then the events that concern the key, and routine frames come last. Among events of the same rank,
+/// those closer to the failure take precedence.
+fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> {
+    let mut begun = BTreeSet::new();
+    let mut rank = |row: &Row| match row.kind {
+        kind if !kinds.contains(&kind) => None,
+        Kind::Fault => row.faults.first().filter(|fault| begun.insert(**fault)).map(|_| 0),
+        Kind::Request => Some(0),
+        _ if row.concerns_key => Some(1),
+        _ if !row.is_routine || !row.facts.is_empty() => Some(2),
+        _ => Some(3),
+    };
+    let mut ranked: Vec<(u8, &Row)> = rows.iter().filter_map(|row| Some((rank(row)?, row))).collect();
+    ranked.sort_by_key(|(rank, row)| (*rank, Reverse(row.event)));
+    ranked.truncate(most);
+    ranked.sort_by_key(|(_, row)| row.event);
+    ranked.into_iter().map(|(_, row)| row).collect()
+}

@@ -1,0 +1,97 @@
+//! An attempt: runs one plan with several timings, until a run has the failure that is being shrunk.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::vec::Vec;
+
+use super::failure::Failure;
+use super::plan::Plan;
+use crate::base::checksum::{checksum, state_hash};
+use crate::base::time::Instant;
+use crate::sim::drive::run::{self, Ended};
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::scenario::Scenario;
+use crate::sim::world::timing::{Choice, Timing};
+
+/// The cost of starting and judging a run, expressed as a number of events.
+pub const EVENTS_OF_START: u64 = 300;
+/// The maximum number of further seeds for one plan.
+const SEEDS_MAX: u64 = 24;
+
+/// What is known about a run that has the failure.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    pub finding: Option<Finding>,
+    /// The time at which the run ended.
+    pub end: Instant,
+}
+
+impl Seen {
+    /// Returns what is known about a run with this `failure`. Returns `None` if the run does not have this failure, or
+    /// if another check failed first.
+    pub fn of(ended: &Ended, failure: &Failure) -> Option<Seen> {
+        let all = Failure::all(ended);
+        let is_main = all.first().is_some_and(|(first, _)| first.check == failure.check);
+        let (_, finding) = all.into_iter().find(|(found, _)| is_main && found == failure)?;
+        Some(Seen { finding, end: ended.world.now() })
+    }
+}
+
+/// A run that passed, or that failed in a different way.
+pub struct Miss {
+    /// A number that identifies the plan, the timing and the seed.
+    pub identity: u64,
+    pub events: u64,
+    pub failure: Option<Failure>,
+}
+
+/// The result of an attempt.
+#[derive(Default)]
+pub struct Tried {
+    pub misses: Vec<Miss>,
+    /// The plan with the timing and the seed that lead to the failure.
+    pub found: Option<(Plan, Seen)>,
+}
+
+/// Runs a plan as it is, then with calm timing, and then with timing that is drawn from one seed after another. Begins
+/// no further run once the runs have had `budget` events. `missed` contains the numbers of events of earlier misses,
+/// which are not repeated.
+pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
+    let (text, mut tried) = (plan.text_without_timing(), Tried::default());
+    // A rewritten plan may be invalid: for example, one side of a partition may have no nodes left.
+    let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
+    let run = |seed, timing: Option<&[Choice]>| {
+        let timing = timing.map_or_else(Timing::recorded, |choices| Timing::listed(choices.into()));
+        run::run(Arc::new(Scenario { timing, ..scenario.clone() }), seed, false, &mut |_| {})
+    };
+    let own = [plan.timing.as_deref(), Some(&[]), None].map(|timing| (plan.seed, timing));
+    let (mut spent, mut identities) = (0, Vec::new());
+    for (seed, timing) in own.into_iter().chain((0..SEEDS_MAX).map(|seed| (seed, None))) {
+        let identity = checksum(state_hash(&(seed, timing)), text.as_bytes());
+        if spent > budget || identities.contains(&identity) {
+            continue;
+        }
+        identities.push(identity);
+        if let Some(events) = missed.get(&identity) {
+            spent += events;
+            continue;
+        }
+        // A panic during the final checks leaves no verdict.
+        let Ok(ended) = catch_unwind(AssertUnwindSafe(|| run(seed, timing))) else { break };
+        let Some(seen) = Seen::of(&ended, failure) else {
+            let events = EVENTS_OF_START + ended.world.events() + ended.heals.effort().1;
+            let failure = Failure::all(&ended).into_iter().next().map(|(other, _)| other);
+            tried.misses.push(Miss { identity, events, failure });
+            spent += events;
+            continue;
+        };
+        // The choices of healed copies are not listed. If the failure needs them, the plan keeps its drawn timing.
+        let made = ended.world.timing().made();
+        let is_enough = ended.heals.effort().0 == 0 || Seen::of(&run(seed, Some(&made)), failure).is_some();
+        let timing = if is_enough { Some(made.into()) } else { timing.map(Arc::from) };
+        tried.found = Some((Plan { table: plan.table, timing, seed }, seen));
+        break;
+    }
+    tried
+}
