@@ -197,8 +197,7 @@ fn roots_of_differing(
     shared: &dyn Fn(Slot) -> bool,
     hashes: &[(u8, u64)],
 ) -> Option<Exchange> {
-    let differs =
-        |&(group, theirs): &(u8, u64)| forest.group(group, shared).is_some_and(|ours| ours != theirs);
+    let differs = |&(group, theirs): &(u8, u64)| forest.group_hash(group, shared) != theirs;
     let slots = hashes.iter().copied().filter(differs).flat_map(|(group, _)| slots_of(group));
     // The list includes slots that are empty on this node, because the peer may have data in these slots.
     let roots: Vec<(Slot, u64)> =

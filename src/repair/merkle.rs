@@ -23,7 +23,11 @@ pub const LEAVES: usize = 16;
 pub const SLOTS_PER_GROUP: u16 = 128;
 pub const GROUPS: u8 = (SLOTS / SLOTS_PER_GROUP) as u8;
 
+/// Steps of this length visit every slot of a group once, and spread evenly over the group (Fibonacci hashing).
+const STRIDE: u16 = 79;
+
 const _: () = assert!(GROUPS as u16 * SLOTS_PER_GROUP == SLOTS);
+const _: () = assert!(SLOTS_PER_GROUP.is_power_of_two() && STRIDE % 2 == 1);
 
 // These seeds must never change, because replicas that run different releases must agree on them.
 const ENTRY_SEED: u64 = 0x656e_7472_795f_7631;
@@ -98,18 +102,24 @@ impl Forest {
         self.slots.get(&slot).map_or(0, root_of)
     }
 
-    /// Returns the hash over the roots of all slots in `group` for which `shared` returns true, or `None` if there is
-    /// no such slot.
+    /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for all its slots.
     pub fn group(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> Option<u64> {
-        let mut hash = slots_of(group).any(shared).then_some(1)?;
+        // Neighbouring slots usually have the same replicas, so the search takes long strides.
         let first = u16::from(group) * SLOTS_PER_GROUP;
+        let mut slots = (0..SLOTS_PER_GROUP).map(|step| Slot(first + step * STRIDE % SLOTS_PER_GROUP));
+        slots.any(shared).then(|| self.group_hash(group, shared))
+    }
+
+    /// Returns the hash over the roots of all slots in `group` for which `shared` returns true.
+    pub fn group_hash(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> u64 {
+        let (first, mut hash) = (u16::from(group) * SLOTS_PER_GROUP, 1);
         // The loop skips empty slots, which do not change the hash. In a small store, most slots are empty.
         let stored = self.slots.range(Slot(first)..Slot(first + SLOTS_PER_GROUP));
         for (slot, leaves) in stored.filter(|&(&slot, _)| shared(slot)) {
             // The hash includes the slot number, so that equal roots in different slots give different hashes.
             hash = mix(mix(hash, u64::from(slot.0)), root_of(leaves));
         }
-        Some(hash)
+        hash
     }
 }
 

@@ -50,6 +50,8 @@ fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
     assert!(code(&output) == 1 && shrunk["minimal"] == true, "{shrunk}");
     assert!(shrunk["choices"].as_u64().is_some_and(|choices| choices <= 3), "{shrunk}");
     let saved = shrunk["saved"].as_str().expect("a path");
+    let replayed = json(&inside(&["replay", saved, "--json"]));
+    assert!(replayed["as_expected"] == true && replayed["run"]["verdict"] == "safety", "{replayed}");
     let fails = |seed: &u64| code(&inside(&["run", saved, "--seed", &seed.to_string()])) == 1;
     assert_eq!((10..20).filter(fails).count(), 10);
 }

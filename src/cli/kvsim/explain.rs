@@ -45,7 +45,7 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     Ok(0)
 }
 
-/// Returns the run to explain. If the given run fails and has many operations, returns the smallest run that fails in
+/// Returns the run to explain. If the given run fails and draws many operations, returns the smallest run that fails in
 /// the same way, and the command that repeats the given run.
 fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String> {
     let loaded = load::scenario(&typed.scenario)?;
@@ -58,7 +58,8 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     })?;
     let loaded = loaded.for_seed(seed)?.into_owned();
     let (ended, setting) = timed(&loaded, seed);
-    if Failure::all(&ended).is_empty() || ended.world.history().len() <= OPERATIONS_MAX {
+    let is_plan = loaded.scenario.clients.iter().all(|group| group.script.is_listed());
+    if Failure::all(&ended).is_empty() || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         return Ok((ended, setting, None));
     }
     let from = setting.replay;

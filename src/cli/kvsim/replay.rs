@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::string::String;
+use std::string::{String, ToString};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::vec::Vec;
@@ -41,13 +41,15 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
         };
         regressions.push((loaded, regression));
     }
-    let failed = replay_all(&regressions);
-    say!("regressions: {}; unexpected verdicts: {failed}", regressions.len());
+    let failed = replay_all(&regressions, typed.json);
+    if !typed.json {
+        say!("regressions: {}; unexpected verdicts: {failed}", regressions.len());
+    }
     Ok(u8::from(failed > 0))
 }
 
 /// Runs the regressions on all processors, prints the results in order, and returns the number of unexpected results.
-fn replay_all(regressions: &[(Loaded, Regression)]) -> usize {
+fn replay_all(regressions: &[(Loaded, Regression)], json: bool) -> usize {
     let next = AtomicUsize::new(0);
     let (sender, results) = mpsc::channel();
     let work = |sender: mpsc::Sender<(usize, Replayed)>| {
@@ -70,7 +72,7 @@ fn replay_all(regressions: &[(Loaded, Regression)]) -> usize {
         let mut printed = 0;
         for (place, replayed) in results {
             failed += usize::from(!replayed.as_expected);
-            finished.insert(place, replayed.text);
+            finished.insert(place, if json { replayed.object.to_string() } else { replayed.text });
             while let Some(text) = finished.remove(&printed) {
                 say!("{text}");
                 printed += 1;
@@ -83,6 +85,7 @@ fn replay_all(regressions: &[(Loaded, Regression)]) -> usize {
 struct Replayed {
     as_expected: bool,
     text: String,
+    object: serde_json::Value,
 }
 
 fn replay_one(loaded: &Loaded, regression: &Regression) -> Replayed {
@@ -100,7 +103,9 @@ fn replay_one(loaded: &Loaded, regression: &Regression) -> Replayed {
         }
         lines.push(format!("     {}", now.replay));
     }
-    Replayed { as_expected, text: lines.join("\n") }
+    let object =
+        serde_json::json!({ "expected": regression.verdict.name(), "as_expected": as_expected, "run": now });
+    Replayed { as_expected, text: lines.join("\n"), object }
 }
 
 /// Describes how the new verdict compares with the recorded verdict.

@@ -107,15 +107,6 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
     let bar = progress_bar();
     let tell = |plan: &Plan, runs: u64| {
         let (operations, faults) = (plan.operations(), plan.faults().len());
-        if std::env::var("TRACE").is_ok() {
-            std::eprintln!(
-                "{:.2} runs {runs} ops {operations} faults {faults} choices {:?} nodes {} dur {}",
-                began.elapsed().as_secs_f32(),
-                plan.timing.as_ref().map(|t| t.len()),
-                plan.nodes(),
-                plan.duration()
-            );
-        }
         bar.set_message(format!("operations: {operations}, faults: {faults}, after {runs} runs"));
     };
     let mut shrinker = Shrinker::new((failure, seen), &search, &tell);

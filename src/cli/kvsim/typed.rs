@@ -225,6 +225,9 @@ pub struct Replay {
     /// Regression files, or directories that contain them.
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<PathBuf>,
+    /// Print one JSON object for each regression.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Debug, Args)]

@@ -53,11 +53,13 @@ impl<'a> Explanation<'a> {
         let (_, Recorder { mut rows, causes, .. }) = trial.record(key.clone(), None);
         let end = finding.as_ref().and_then(end_of);
         rows.retain(|row| end.is_none_or(|end| row.at <= end));
-        let most = EVENTS_MAX / (ended.world.events() + EVENTS_OF_START);
+        let most = EVENTS_MAX / (ended.world.events() + ended.heals.effort().1 + EVENTS_OF_START);
         let needed = Needed::find(&trial, &rows, &causes, most.max(40) as usize, map);
         let mut nearest = needed.nearest(&trial, key.as_ref());
         if end.is_none() {
-            let matters = |row: &Row| !row.changes.is_empty() || needed.marks.contains_key(&row.event);
+            let matters = |row: &Row| {
+                row.kind == Kind::Response || !row.changes.is_empty() || needed.marks.contains_key(&row.event)
+            };
             rows.truncate(rows.iter().rposition(matters).map_or(rows.len(), |last| last + 1));
         }
         show_new_facts(&mut rows);
@@ -71,6 +73,12 @@ impl<'a> Explanation<'a> {
 
     fn diagram(&self) -> Diagram<'_> {
         Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
+    }
+
+    /// Returns what keeps the cluster from recovering, and what its nodes believe. Only a liveness failure has this.
+    fn stuck(&self) -> Vec<&str> {
+        let findings = self.ended.checks.iter().flat_map(|check| &check.findings);
+        findings.filter(|finding| finding.check == "stuck").map(|finding| finding.text.as_str()).collect()
     }
 
     pub fn text(&self) -> String {
@@ -87,10 +95,13 @@ impl<'a> Explanation<'a> {
         for (title, body) in [
             ("story", story.collect()),
             ("what happened", diagram.text(width)),
+            ("in the end", self.stuck().iter().map(|line| wrap::beside("  ", line, width)).collect()),
             ("causes", wrap::beside("  ", &causes(&self.needed), width)),
             ("nearest run that passes", wrap::beside("  ", &self.way_out(), width)),
         ] {
-            text.push_str(&format!("\n{title}\n{body}"));
+            if !body.is_empty() {
+                text.push_str(&format!("\n{title}\n{body}"));
+            }
         }
         text + &failure::next(&self.suggestions(), width)
     }
@@ -131,6 +142,7 @@ impl<'a> Explanation<'a> {
             "summary": Summary::of(self.ended),
             "story": narrative::tell(&diagram),
             "needed": self.needed,
+            "stuck": self.stuck(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {
                 json!({ "address": address(nearest), "text": self.way_out(), "rows": nearest.rows })

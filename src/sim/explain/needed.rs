@@ -91,7 +91,7 @@ impl Needed {
                 (Kind::Frame, false) => needed.frames.push(row.event),
                 (_, false) => needed.others.push(row.event),
                 (Kind::Frame, true) if !row.is_routine => {
-                    groups.entry(&row.what).or_default().push(row.event)
+                    groups.entry(&row.what).or_default().push(row.event);
                 }
                 (_, true) => {}
             }

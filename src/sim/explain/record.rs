@@ -19,6 +19,7 @@ use crate::node::wire;
 use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
+use crate::sim::world::fault::Action;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
 
@@ -143,6 +144,7 @@ impl Recorder {
     /// Records the next event. This method must be called before each event, and once after the last event.
     pub fn note(&mut self, world: &World) {
         self.note_lost(world);
+        self.note_processes(world);
         self.note_changes(world);
         self.note_facts(world);
         self.causes.note(world);
@@ -158,6 +160,25 @@ impl Recorder {
                 let row = self.frame(world, (from, to), frame, (world.events(), world.now()));
                 self.rows.push(Row { kind: Kind::Lost, ..row });
             }
+        }
+    }
+
+    /// Records the nodes that stopped or started again during the last event. A crash often strikes later than it was
+    /// scheduled, so the event also belongs to the faults that keep the node down.
+    fn note_processes(&mut self, world: &World) {
+        for observation in world.observations() {
+            let (host, what) = match *observation {
+                Observation::Stopped { host } => (host, "stopped"),
+                Observation::Started { host } if world.hosts()[host].boot > 1 => (host, "started"),
+                _ => continue,
+            };
+            self.unsynced.remove(&host);
+            let downs = |index: &usize| {
+                let action = &world.faults()[*index].action;
+                matches!(*action, Action::Crash { node, .. } | Action::Stop { node } if node == host)
+            };
+            let row = self.add(world, host, what, self.input_of(world.events()));
+            row.faults.extend(in_force(world).filter(downs));
         }
     }
 
@@ -216,11 +237,12 @@ impl Recorder {
         self.rows.get(first).filter(|row| row.event == event && row.kind != Kind::Lost).map(|_| first)
     }
 
-    /// Adds a change to the row of the event `by`, and returns the row. If this event has no row on the host, creates
-    /// a row for the last event.
+    /// Adds a change to the row of the event `by`, and returns the row. If this event has no row, or concerns another
+    /// host, creates a row for the last event.
     fn add(&mut self, world: &World, host: usize, what: &str, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
-        let place = self.place_of(by).filter(|place| self.rows[*place].to == to).unwrap_or_else(|| {
+        let is_here = |place: &usize| self.rows[*place].to.is_none_or(|lane| Some(lane) == to);
+        let place = self.place_of(by).filter(is_here).unwrap_or_else(|| {
             self.rows.push(Row { to, ..Row::new(world.events(), world.now(), Kind::Change, String::new()) });
             self.rows.len() - 1
         });
@@ -293,7 +315,11 @@ impl Recorder {
                 }
                 Some(row)
             }
-            Event::Calm => Some(Row { faults: in_force(world), ..row(Kind::Fault, calm(world)) }),
+            Event::Calm => {
+                let ends = |index: &usize| world.faults()[*index].action.ends();
+                let faults = in_force(world).filter(ends).collect();
+                Some(Row { faults, ..row(Kind::Fault, "clients stop, and all faults end".into()) })
+            }
             Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync ends")),
             Event::Slice { node, .. } => Some(inside(*node, Kind::Job, "a background job runs")),
             Event::Wake { node, .. } => Some(inside(*node, Kind::Change, "a timer expires")),
@@ -332,20 +358,10 @@ impl Recorder {
     }
 }
 
-/// Returns the faults that have begun, and that end when the calm phase begins.
-fn in_force(world: &World) -> Vec<usize> {
-    let faults = world.faults().iter().zip(world.effects()).enumerate();
-    let active = faults.filter(|(_, (fault, effect))| {
-        fault.action.ends() && effect.began.is_some() && effect.ended.is_none()
-    });
-    active.map(|(index, _)| index).collect()
-}
-
-/// Describes the beginning of the calm phase.
-fn calm(world: &World) -> String {
-    let down = (1..).zip(world.hosts()).filter(|(_, host)| !host.is_up());
-    let starts: String = down.map(|(number, _)| format!("; n{number} starts")).collect();
-    format!("clients stop, and all faults end{starts}")
+/// Returns the faults that have begun and not yet ended.
+fn in_force(world: &World) -> impl Iterator<Item = usize> {
+    let effects = world.effects().iter().enumerate();
+    effects.filter(|(_, effect)| effect.began.is_some() && effect.ended.is_none()).map(|(index, _)| index)
 }
 
 fn set(numbers: &mut BTreeSet<usize>, number: usize, is_member: bool) {

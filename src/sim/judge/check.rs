@@ -96,9 +96,11 @@ pub fn safety(
     let quorums = Quorums::of_clients(scenario);
     let harmed_since = ghost.harmed_since().unwrap_or(Instant(u64::MAX));
     // A replica with a new disk cannot tell what a write replaces. If the other replicas do not respond, the write may
-    // fail to replace a version that it should have replaced. So the next two checks ignore writes that began after the
+    // fail to replace a version that it should have replaced. So the next two checks ignore writes that ended after the
     // first damage to a disk.
-    let counts = |operation: &Operation| !operation.is_write() || operation.start < harmed_since;
+    let counts = |operation: &Operation| {
+        !operation.is_write() || operation.end.unwrap_or(operation.start) < harmed_since
+    };
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
     let history = before_forgetting(history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, counts));
