@@ -5,7 +5,7 @@
 //!   operation and every fault, so that they can be removed one by one.
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
 //! - [`focus`] proposes plans that keep only a few operations.
-//! - An [`attempt`] runs a smaller plan, and the [`shrinker`] makes attempts until no smaller plan has the same failure.
+//! - An [`attempt`] runs a smaller plan, and the [`shrinker`] makes attempts until no smaller plan has the failure.
 //!
 //! A plan also lists the [timing](crate::sim::world::timing) of the run, so the remaining frames keep their latencies
 //! when operations are removed.

@@ -1,7 +1,7 @@
 //! [`Plan`]: the contents of a scenario file that lists every operation and every fault of a run.
 //!
-//! Each attempt converts the plan into the text of a scenario file, and runs the scenario that this text describes. Only
-//! the timing bypasses the text, because a long run makes hundreds of thousands of choices.
+//! Each attempt converts the plan into the text of a scenario file, and runs the scenario that this text describes.
+//! Only the timing bypasses the text, because a long run makes hundreds of thousands of choices.
 
 use std::format;
 use std::string::{String, ToString};

@@ -102,8 +102,8 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Tries the candidates with the numbers 0 to `count - 1`, each with a `budget` of events, and adopts the first that
-    /// fails in the same way. Returns the number of this candidate.
+    /// Tries the candidates with the numbers 0 to `count - 1`, each with a `budget` of events, and adopts the first
+    /// that fails in the same way. Returns the number of this candidate.
     fn adopt(
         &mut self,
         count: usize,
