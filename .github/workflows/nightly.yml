@@ -61,7 +61,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, storage, fuzz, upgrade]
+        part: [tests, storage, fuzz, upgrade, causes]
     steps:
       - uses: actions/checkout@v4
         with:

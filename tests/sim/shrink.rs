@@ -31,9 +31,28 @@ fn a_failure_shrinks_to_a_few_operations_whatever_the_number_of_threads() {
     let [operations, faults] =
         ["operations", "faults"].map(|name| object[name][1].as_u64().expect("a number"));
     assert!(operations <= 4 && faults == 0 && object["minimal"] == true, "{object}");
-    assert_eq!(text.matches("{ at = ").count() as u64, operations, "{text}");
+    assert_eq!(text.matches(", client = ").count() as u64, operations, "{text}");
     assert!(text.contains("# 1-minimal") && text.contains(" put k0 = 1 through n"), "{text}");
     assert_eq!(shrink("3"), (object, text));
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "takes long in a debug build")]
+fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
+    let folder = Folder::new("run-shrink");
+    fs::write(folder.0.join("small.toml"), include_str!("small-failure.toml")).expect("a file");
+    let inside = |arguments: &[&str]| {
+        command(arguments.iter().copied()).current_dir(&folder.0).output().expect("kvsim can be started")
+    };
+    let output = inside(&["run", "small.toml", "--seed", "1", "--shrink", "--json"]);
+    let shrunk = &json(&output)["shrunk"];
+    assert!(code(&output) == 1 && shrunk["minimal"] == true, "{shrunk}");
+    let saved = shrunk["saved"].as_str().expect("a path");
+    let replayed = json(&inside(&["replay", saved, "--json"]));
+    assert!(replayed["as_expected"] == true && replayed["run"]["verdict"] == "safety", "{replayed}");
+    let text = fs::read_to_string(folder.0.join(saved)).expect("the saved file");
+    let entries = text.matches(", what = ").count();
+    assert!(text.contains("\ntiming = [") && shrunk["choices"] == entries && entries <= 3, "{text}");
 }
 
 #[test]

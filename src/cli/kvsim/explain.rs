@@ -13,6 +13,7 @@ use crate::sim::drive::run::{self, Ended};
 use crate::sim::explain::explanation::Explanation;
 use crate::sim::report::Setting;
 use crate::sim::shrink::failure::Failure;
+use crate::sim::shrink::listing;
 
 /// A run with more operations than this is shrunk first.
 const OPERATIONS_MAX: usize = 20;
@@ -44,7 +45,7 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     Ok(0)
 }
 
-/// Returns the run to explain. If the given run fails and has many operations, returns the smallest run that fails in
+/// Returns the run to explain. If the given run fails and draws many operations, returns the smallest run that fails in
 /// the same way, and the command that repeats the given run.
 fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String> {
     let loaded = load::scenario(&typed.scenario)?;
@@ -57,14 +58,15 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     })?;
     let loaded = loaded.for_seed(seed)?.into_owned();
     let (ended, setting) = timed(&loaded, seed);
-    if Failure::all(&ended).is_empty() || ended.world.history().len() <= OPERATIONS_MAX {
+    let is_plan = loaded.scenario.clients.iter().all(|group| group.script.is_listed());
+    if Failure::all(&ended).is_empty() || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         return Ok((ended, setting, None));
     }
     let from = setting.replay;
     let name = format!("{}-seed{seed}-smallest.toml", loaded.scenario.name).replace(['/', '\\'], "-");
     let out = typed.effort.out.clone().unwrap_or_else(|| Path::new("sim-results/runs").join(name));
     let effort = Effort { out: Some(out), ..typed.effort.clone() };
-    let loaded = load::scenario(&shrink::shrink_to_file(&loaded, &ended, &effort)?)?;
+    let loaded = load::scenario(&shrink::search(&loaded, &ended, &effort)?.1.saved)?;
     let seed = loaded.seed(None).expect("a regression contains its seed");
     let (ended, setting) = timed(&loaded, seed);
     Ok((ended, setting, Some(from)))
@@ -72,7 +74,7 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
 
 fn timed(loaded: &Loaded, seed: u64) -> (Ended, Setting) {
     let began = RealInstant::now();
-    let ended = run::run(loaded.scenario.clone(), seed, false, &mut |_| {});
+    let ended = run::run(listing::recording(&loaded.scenario), seed, false, &mut |_| {});
     let setting = loaded.setting(&ended, began);
     (ended, setting)
 }

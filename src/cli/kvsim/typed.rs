@@ -76,7 +76,7 @@ pub struct Run {
     #[arg(long)]
     pub save: bool,
     /// If the run fails, find the smallest run that fails in the same way (see `kvsim shrink`).
-    #[arg(long, conflicts_with = "json")]
+    #[arg(long)]
     pub shrink: bool,
     /// Run the scenario twice in lockstep and report the first event that differs.
     #[arg(long)]
@@ -225,6 +225,9 @@ pub struct Replay {
     /// Regression files, or directories that contain them.
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<PathBuf>,
+    /// Print one JSON object for each regression.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Debug, Args)]

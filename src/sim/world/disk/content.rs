@@ -2,6 +2,7 @@
 //! chunk.
 
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::vec::Vec;
 
@@ -18,9 +19,23 @@ const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;
 
-#[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Content {
     groups: Vec<Arc<Vec<Chunk>>>,
+}
+
+/// Reads a chunk only once if it occurs several times in a row.
+impl Hash for Content {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_u64(self.len());
+        let mut last: Option<(&Chunk, u64)> = None;
+        for chunk in self.groups.iter().flat_map(|group| group.iter()) {
+            let known = last.filter(|(last, _)| Arc::ptr_eq(last, chunk));
+            let sum = known.map_or_else(|| checksum(0, chunk), |(_, sum)| sum);
+            hasher.write_u64(sum);
+            last = Some((chunk, sum));
+        }
+    }
 }
 
 /// Shows each chunk as its length and checksum.
@@ -96,6 +111,17 @@ impl Content {
         }
     }
 
+    /// Appends zeros. All chunks that they fill completely share their memory.
+    pub fn append_zeros(&mut self, len: usize) {
+        let zeros: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
+        let head = len.min((self.len().next_multiple_of(CHUNK) - self.len()) as usize);
+        self.append(&zeros[..head]);
+        for _ in 0..(len - head) / zeros.len() {
+            *self.last_mut() = zeros.clone();
+        }
+        self.append(&zeros[..(len - head) % zeros.len()]);
+    }
+
     /// Truncates the file to `len` bytes, if the file is longer.
     pub fn truncate(&mut self, len: u64) {
         if len >= self.len() {
@@ -162,6 +188,7 @@ fn is_full(chunk: &Chunk) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::checksum::state_hash;
 
     fn content(bytes: &[u8]) -> Content {
         let mut content = Content::default();
@@ -190,6 +217,23 @@ mod tests {
         }
         let mut buffer = [0; 10];
         assert_eq!(written.read_at(u64::MAX, &mut buffer), 0);
+    }
+
+    #[test]
+    fn shared_zeros_behave_like_written_zeros() {
+        let chunk = CHUNK as usize;
+        for (before, len) in
+            [(0, 0), (0, 3 * chunk), (5, 7), (5, (GROUP + 2) * chunk + 9), (chunk, chunk + 1)]
+        {
+            let mut padded = content(&std::vec![1; before]);
+            let mut written = padded.clone();
+            padded.append_zeros(len);
+            written.append(&std::vec![0; len]);
+            assert_eq!((&padded, state_hash(&padded)), (&written, state_hash(&written)));
+            let (hash, bit) = (state_hash(&padded), (before + len / 2) as u64 * 8);
+            assert_eq!(padded.flip_bit(bit), written.flip_bit(bit));
+            assert!(padded == written && (len == 0 || state_hash(&padded) != hash), "{before} {len}");
+        }
     }
 
     #[test]
