@@ -58,6 +58,12 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         let zones: Vec<Value> = (0..nodes).map(zone).collect();
         percent(draws, 40).then_some(Value::Array(zones))
     });
+    draft.set("cluster", "hosts", |draws| {
+        // The first nodes have distinct hosts, so that there are enough hosts even after a node has left.
+        let host = |node| Value::from(std::format!("h{}", if node <= n { node } else { draws.below(n + 3) }));
+        let hosts: Vec<Value> = (0..nodes).map(host).collect();
+        percent(draws, 20).then_some(Value::Array(hosts)).filter(|_| nodes > n + 1)
+    });
     draft.set("cluster", "capacities", |draws| {
         let capacities: Vec<Value> = (0..nodes).map(|_| number(log(draws, 1, 16))).collect();
         percent(draws, 20).then_some(Value::Array(capacities))
