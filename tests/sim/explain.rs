@@ -62,6 +62,25 @@ fn without_a_needed_event_the_run_passes() {
     assert_eq!(needed, explained["needed"]["marks"].as_object().expect("a map").len());
 }
 
+/// A replica misses a write, and the copy has too little time to repair it.
+#[test]
+fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
+    let folder = Folder::new("explain-healed");
+    let path = folder.0.join("healed.toml");
+    let text = r#"
+        cluster = { nodes = 3, exchange_every = "60m" }
+        clients.operations = [{ at = "1900ms", client = 0, op = "put", key = "k0", node = "n1" }]
+        fault = [{ crash = { at = "1800ms", node = "n3", on = "now" } }]
+        run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
+    "#;
+    fs::write(&path, text).expect("a file");
+    let output = kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1"]);
+    let told = out(&output).split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in ["n3 has stopped", "n3 starts again, and the checks then fail (in a copy)", " in the end "] {
+        assert!(told.contains(part), "{part}: {output:?}");
+    }
+}
+
 #[test]
 fn a_run_that_passes_cannot_be_explained() {
     let output = kvsim(["explain", SMALL, "--seed", "42"]);

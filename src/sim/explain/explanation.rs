@@ -52,7 +52,7 @@ impl<'a> Explanation<'a> {
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
         let (_, Recorder { mut rows, causes, .. }) = trial.record(key.clone(), None);
         let end = finding.as_ref().and_then(end_of);
-        rows.retain(|row| end.is_none_or(|end| row.at <= end));
+        rows.retain(|row| row.event <= ended.world.events() && end.is_none_or(|end| row.at <= end));
         let most = EVENTS_MAX / (ended.world.events() + ended.heals.effort().1 + EVENTS_OF_START);
         let needed = Needed::find(&trial, &rows, &causes, most.max(40) as usize, map);
         let mut nearest = needed.nearest(&trial, key.as_ref());
@@ -63,6 +63,7 @@ impl<'a> Explanation<'a> {
             rows.truncate(rows.iter().rposition(matters).map_or(rows.len(), |last| last + 1));
         }
         show_new_facts(&mut rows);
+        rows.extend(healed_copy(ended));
         if let Some(Nearest { event, rows, .. }) = &mut nearest {
             rows.retain(|row| row.event >= *event && row.concerns_key);
             rows.truncate(ROWS_MAX);
@@ -212,6 +213,22 @@ fn causes(needed: &Needed) -> String {
 /// write that was lost later.
 fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
+}
+
+/// Returns the last row for a failure that was found in a healed copy. The events in the copy are not listed.
+fn healed_copy(ended: &Ended) -> Option<Row> {
+    ended.checks.iter().find(|check| check.name == "heal" && !check.ok)?;
+    let world = &ended.world;
+    let starts = (1..).zip(world.hosts()).filter_map(|(number, host)| match (host.is_up(), host.doomed) {
+        (true, None) => None,
+        (true, Some(_)) => Some(format!(", n{number} crashes and starts again")),
+        (false, _) => Some(format!(", n{number} starts again")),
+    });
+    let what = format!(
+        "clients stop, all faults end{}, and the checks then fail (in a copy)",
+        starts.collect::<String>()
+    );
+    Some(Row::new(world.events(), world.now(), Kind::Fault, what))
 }
 
 /// Shows the events at which a node first reports a fact, such as a flush or a suspicion, even if they do not concern
