@@ -304,9 +304,12 @@ mod tests {
         for change in [Change::Omit, Change::Delay(Duration::from_millis(1))] {
             let mut session = session();
             session.go_to(500);
+            // If a second wake-up were scheduled for the same time, it would take the place of the first.
             let is_due = |world: &World| {
-                let next = world.next_event();
-                matches!(next, Some((at, Event::Wake { node: 0, .. })) if world.hosts()[0].wake_at == Some(at))
+                let wakes = world.pending().filter(|(_, event)| matches!(event, Event::Wake { node: 0, .. }));
+                let count = wakes.filter(|(at, _)| Some(*at) == world.next_at()).count();
+                let is_next = matches!(world.next_event(), Some((_, Event::Wake { node: 0, .. })));
+                is_next && count == 1 && world.hosts()[0].wake_at == world.next_at()
             };
             while !is_due(session.world()) {
                 assert!(session.step());
