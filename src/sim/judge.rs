@@ -37,11 +37,13 @@ use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
-use crate::sim::judge::stable::StableStorage;
+use crate::sim::judge::stable::{StableStorage, host_of};
 use crate::sim::judge::vote_ledger::VoteLedger;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
+use crate::sim::world::disk::{Asked, DiskFault};
 use crate::sim::world::event::Event;
+use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
@@ -102,8 +104,12 @@ impl Judge {
         if changes_disks || (self.syncing.is_some() && self.audit.is_due(at)) {
             self.audit.audit(world.hosts(), at);
         }
-        if !matches!(event, Event::Fault { .. }) {
-            return true;
+        let &Event::Fault { index } = event else { return true };
+        // Read errors destroy nothing, but a node cannot tell them from damage if they occur several times in a row.
+        if let Action::Disk { node, what: DiskFault::Error { on: Asked::Read, .. } } =
+            world.faults()[index].action
+        {
+            self.note_bad_disk(world, node);
         }
         world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction))
     }
@@ -126,8 +132,14 @@ impl Judge {
                 self.vote_ledger.excuse(*host);
             }
             self.ghost.note(harm, lost);
+            self.note_bad_disk(world, *host);
         }
         allowed
+    }
+
+    /// Records a fault of the disk in `host`, which belongs to another node if the disks are swapped.
+    fn note_bad_disk(&mut self, world: &World, host: usize) {
+        self.ghost.note_bad_disk(world.hosts()[host].owner().and_then(host_of).unwrap_or(host));
     }
 
     /// Records what the last event in `world` revealed.

@@ -11,10 +11,11 @@ use kvsim::node::message::Message;
 use kvsim::node::outbox::Halt;
 use kvsim::node::replica::store::StoreError;
 use kvsim::node::request::Outcome;
+use kvsim::quorum::tally::Level;
 use kvsim::repair::exchange::Exchange;
 use kvsim::sim::world::disk::{Asked, DiskFault};
 
-use crate::table::{Table, put};
+use crate::table::{Table, at, put, put_with};
 
 const KEYS: u64 = 120;
 
@@ -133,6 +134,32 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     table.put(1, "after", "value");
     let after = actors(&mut table, "after");
     assert!(before.len() == 1 && after.len() == 1 && before != after, "{before:?} {after:?}");
+}
+
+/// The other copy of a damaged write may be a hint that the node knows nothing about. If a later write covered the
+/// damaged write, the replicas would discard that hint as outdated.
+#[test]
+fn after_the_repair_of_a_table_no_new_write_covers_a_lost_one() {
+    let mut table = table_with(8 << 20, |config| config.limits.hints_bytes_max = 0);
+    table.advance(Duration::from_secs(3));
+    table.partition(&[1]);
+    let add = |table: &mut Table, number| match table
+        .request(1, at(put_with(&key(number), "new", Some(Default::default())), Level::One))
+    {
+        Some(Outcome::Written { dot, .. }) => dot,
+        other => panic!("{other:?}"),
+    };
+    let dots: Vec<_> = (0..KEYS).map(|number| add(&mut table, number)).collect();
+    restart(&mut table, 1);
+    assert!(rot(&mut table, 1, 1000) > 0);
+    let damaged = unknown(&mut table, 1);
+    table.heal();
+    table.advance(Duration::from_secs(30));
+    assert!(damaged.len() > 3 && unknown(&mut table, 1).is_empty());
+    for number in (0..KEYS).filter(|&number| damaged.contains(&key(number))) {
+        add(&mut table, number);
+        assert!(!table.peek(1, &key(number)).clock().covers(dots[number as usize]), "{}", key(number));
+    }
 }
 
 /// Two replicas have the same damage. Writes that only these two replicas had are lost, so neither of them gains

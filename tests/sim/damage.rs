@@ -56,9 +56,10 @@ fn run_with_rot(nodes: &[usize], seed: u64) -> Simulation {
 fn replicas_repair_the_tables_of_a_node_under_load() {
     for seed in [42, 43] {
         let Simulation { world, judge } = run_with_rot(&[1], seed);
-        let probe = probe(&world);
-        let mut checks =
-            check::safety(world.scenario(), world.history(), &probe, judge.violations(), judge.ghost());
+        let (probe, mut ghost) = (probe(&world), judge.ghost().clone());
+        // The bits were not flipped by a fault, so the judge does not know of them.
+        ghost.note_bad_disk(1);
+        let mut checks = check::safety(world.scenario(), world.history(), &probe, judge.violations(), &ghost);
         checks.extend(check::liveness(world.scenario(), &probe));
         let broken: Vec<_> = checks.iter().filter(|check| !check.ok).collect();
         assert!(broken.is_empty(), "seed {seed}: {broken:?}");

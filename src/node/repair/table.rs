@@ -12,10 +12,9 @@
 //!   possibly the only copies of these versions. For this reason, replicas also send the older versions that they can
 //!   read, and the new table includes these versions. The older versions do no harm, because they are merged with the
 //!   newer versions.
-//! - **No dot is assigned twice.** The damaged block may have contained writes that this node coordinated and that no
-//!   other node has received yet (for example, a write that timed out while its copies were still in transit). For this
-//!   reason, the node continues with higher counters, and asks the other replicas again before its next write to each
-//!   key.
+//! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
+//!   that no other replica has yet. Such a write may have been acknowledged, with its other copy in a hint. Asking the
+//!   replicas would not reveal it, so the node continues with new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops the hint and reports the loss. Merkle
 //!   repair then delivers the hinted write to the target of the hint. The node can recreate its notes: it learns of the
 //!   other members again, and fetches the data of slots again if the record of these slots is lost.
@@ -145,7 +144,7 @@ impl TableRepair {
         }
         match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
             Ok(()) => {
-                replica.numbering.doubt();
+                replica.numbering.end_life();
                 ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
             }
             Err(RepairError::Busy) => {}

@@ -73,7 +73,7 @@ pub struct Numbering {
 pub enum OwnLoss {
     /// Some writes may be missing, for example after a crash.
     Possible,
-    /// A write that the disk should contain is missing, so the node cannot tell which other writes are missing.
+    /// A write that the disk should contain is missing or damaged, so the node cannot tell what else it lacks.
     Certain,
 }
 
@@ -180,6 +180,11 @@ impl Numbering {
         }
     }
 
+    /// Ends the current life, because the disk may have lost acknowledged writes that no other replica has.
+    pub fn end_life(&mut self) {
+        self.loss = Some(OwnLoss::Certain);
+    }
+
     /// Records that the last run ended in a crash, so the disk may lack some of the node's own earlier writes.
     pub fn crashed(&mut self) {
         (self.sure_above, self.sure_since) = (self.base, self.series());
@@ -189,7 +194,7 @@ impl Numbering {
 
     /// Records that the disk may have lost some of the node's own writes during this run. Before its next write to each
     /// key, the node asks the other replicas again.
-    pub fn doubt(&mut self) {
+    fn doubt(&mut self) {
         self.base = next_base(self.base);
         self.run_base = self.base;
         (self.sure_above, self.sure_since) = (self.base, self.series() + 1);

@@ -56,6 +56,8 @@ pub struct Losses {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
+    /// The nodes whose disks a fault has made unreadable or has damaged, even while a disk was in another host.
+    bad_disks: BTreeSet<usize>,
     predicted: BTreeSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// at which this first happened.
@@ -91,6 +93,16 @@ impl Ghost {
     /// Returns whether a fault has damaged this node's disk.
     pub fn was_harmed(&self, node: usize) -> bool {
         self.harms.iter().any(|harm| harm.node == node)
+    }
+
+    /// Records that a fault may force `node` to repair a table.
+    pub fn note_bad_disk(&mut self, node: usize) {
+        self.bad_disks.insert(node);
+    }
+
+    /// Returns whether a fault may have forced this node to begin a new life.
+    pub fn had_bad_disk(&self, node: usize) -> bool {
+        self.was_harmed(node) || self.bad_disks.contains(&node)
     }
 
     /// Returns the time of the first loss after which quorums behave as if the lost data had never existed

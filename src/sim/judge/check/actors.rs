@@ -24,7 +24,7 @@ pub fn check(probe: &Probe, ghost: &Ghost) -> Check {
         for actor in held.clock().actors().into_iter().filter(|actor| !actor.is_guest()) {
             *actors.entry(actor.node).or_default() += 1;
         }
-        actors.retain(|&node, _| host_of(node).is_some_and(|host| !ghost.was_harmed(host)));
+        actors.retain(|&node, _| host_of(node).is_some_and(|host| !ghost.had_bad_disk(host)));
         most = actors.values().copied().max().unwrap_or(0).max(most);
         for (node, count) in actors.into_iter().filter(|(_, count)| *count > ACTORS_MAX) {
             let text = || format!("the clock of {name:?} has {count} actors of {node}: {}", held.clock());
