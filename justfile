@@ -80,6 +80,11 @@ bench-sim part="" number="":
 bench-ops part="" number="":
     cargo bench --bench operations -- {{part}} {{number}}
 
+# Compare a cluster of one node with Redis (needs `redis-server`). The two servers run alternately.
+bench-redis rounds="5":
+    cargo build --release --bin kvnode
+    benches/against_redis.py {{rounds}}
+
 # Measure restarts, transfers, repairs or clean stops with real processes (`restart`, `join`, `repair` or `stop`).
 bench-lifecycle part number="":
     cargo build --release --bin kvnode

@@ -19,11 +19,11 @@ pub fn log(facts: &[Fact], generation: u32) {
                 "this node's cluster gives way to another cluster: joining that cluster, and handing over the data"
             ),
             Fact::LayoutForced => {
-                warn!("an operator has forced a new layout without a majority of the members")
+                warn!("an operator has forced a new layout without a majority of the members");
             }
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
-                info!("this node is a spare again, and deletes its data once it has moved")
+                info!("this node is a spare again, and deletes its data once it has moved");
             }
             Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => info!(
                 generation,
