@@ -516,7 +516,7 @@ mod tests {
             ("capacity = 0", "0", "a whole number from 1 to 1000"),
             ("advertise = '1.2.3.4'", "'1.2.3.4'", "a host and a port, such as \"node1:7379\""),
             ("members = 2\nnode = 'n1'", "2", "1 if `node` is set or `join` is \"spare\""),
-            ("members = 2\nhttp = '127.0.0.1:6378'", "2", "2 free ports from `peer` and from `http` on"),
+            ("members = 2\nhttp = '127.0.0.1:3'", "2", "2 free ports from `peer` and from `http` on"),
             ("zone = 7", "7", "a string of 1 to 256 bytes"),
             ("join = 'no'", "'no'", "auto, manual or spare"),
             ("redis.transactions = true", "true", "ordered or refused"),

@@ -95,7 +95,10 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
     let (backup, config) = (scratch.0.join("backup"), process.folder.join("node.toml"));
     let (backup, config) = (backup.to_str().expect("UTF-8"), config.to_str().expect("UTF-8"));
     json(&["backup", backup, "--node", &process.client.to_string()]);
-    assert_eq!(json(&["data", "verify", backup])["other_members"].as_object().unwrap().len(), 1);
+    assert_eq!(
+        json(&["data", "verify", backup])["other_members"].as_object().map(serde_json::Map::len),
+        Some(1)
+    );
     assert!(process.terminate().success());
     fs::remove_dir_all(process.data()).expect("it exists");
     json(&["restore", backup, "--config", config]);
