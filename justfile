@@ -1,6 +1,6 @@
-# The recipes for this project. `just` is optional, because every recipe consists of ordinary shell commands.
+# This project's recipes. `just` is optional: every recipe consists of ordinary shell commands.
 
-# Run all checks that a change must pass.
+# Run all the checks that a change must pass.
 ci:
     .ci/run
 
@@ -14,7 +14,7 @@ fmt:
 clippy:
     cargo clippy --all-targets --all-features -- -D warnings
 
-# Compile only the core, to verify that it does not need the standard library.
+# Compile only the core to verify that it does not depend on the standard library.
 pure:
     cargo check --lib --no-default-features
 
@@ -25,11 +25,11 @@ doc:
 run scenario="partition" seed="42":
     cargo run --release -- run scenarios/{{scenario}}.toml --seed {{seed}}
 
-# Rerun every recorded failure.
+# Replay every recorded failure.
 replay:
     cargo run --release -- replay sim-results/regressions
 
-# Run all shipped scenarios with seed 42, and rewrite their committed summaries. Wall-clock times are omitted.
+# Run all shipped scenarios with seed 42 and regenerate their committed summaries. Wall-clock times are omitted.
 baseline:
     cargo build --release
     for scenario in scenarios/*.toml scenarios/large/*.toml; do \
@@ -37,38 +37,38 @@ baseline:
             > "sim-results/baseline/$(basename "$scenario" .toml).json" || exit 1; \
     done
 
-# Run the checks that take too long for `just ci` (`just nightly storage` runs only the storage checks).
+# Run the checks that are too slow for `just ci` (`just nightly storage` runs only the storage checks).
 nightly *part:
     .ci/nightly {{part}}
 
 # The figures in the manual come from `just bench-storage 2000000 100` and `just bench-storage 1000000 1024`.
-# Compare the storage engine with the fjall crate on real files. The two engines run alternately.
+# Compare the storage engine with the fjall crate on real files. Runs alternate between the two engines.
 bench-storage entries="200000" value="100" rounds="3":
     cargo bench --features compare --bench storage -- {{entries}} {{value}} {{rounds}}
 
-# Search for inputs that make the program panic, hang, or use too much memory (`just fuzz 60 frames` tries only frames).
+# Search for inputs that cause a panic, a hang or excessive memory use (`just fuzz 60 frames` fuzzes only frames).
 fuzz *args:
     tests/fuzz/run {{args}}
 
-# Upgrade a cluster under load from the previous version (or from a git revision) to the working tree, and back.
+# Upgrade a cluster under load from the previous version (or from a git revision) to the working tree, and roll it back.
 upgrade *revision:
     tests/upgrade/run {{revision}}
 
-# Record the frames and the files of a new version for the tests.
+# Record a new version's frames and files as test fixtures.
 record-formats:
     cargo build --release --bin kvnode
     tests/upgrade/record.py target/release/kvnode
 
 # `just mutants hint-counted-as-acknowledgement` tries only the named bug.
-# Apply each planted bug in tests/mutants to a copy of the source, and show which scenario and seed find the bug.
+# Apply each planted bug in tests/mutants to a copy of the source, and show which scenario and seed catch it.
 mutants *names:
     tests/mutants/run {{names}}
 
-# Measure how well `kvsim shrink` and `kvsim explain` do on a sample of the planted bugs, or on the named bugs.
+# Measure how well `kvsim shrink` and `kvsim explain` perform on a sample of the planted bugs, or on the named bugs.
 mutants-causes *names:
     tests/mutants/causes {{names}}
 
-# Make small random changes to the core, and show which tests detect them. The commit hash is the random seed.
+# Apply small random mutations to the core and show which tests catch them. The commit hash is the random seed.
 mutants-sampled count="50":
     tests/mutants/sampled {{count}}
 
@@ -80,18 +80,22 @@ bench-sim part="" number="":
 bench-ops part="" number="":
     cargo bench --bench operations -- {{part}} {{number}}
 
-# Compare a cluster of one node with Redis (needs `redis-server`). The two servers run alternately.
+# Compare a single-node cluster with Redis (needs `redis-server`). Runs alternate between the two servers.
 bench-redis rounds="5":
     cargo build --release --bin kvnode
     benches/against_redis.py {{rounds}}
 
-# Measure restarts, transfers, repairs or clean stops with real processes (`restart`, `join`, `repair` or `stop`).
+# Compare a three-node cluster with three etcd servers (requires `etcd`). The two clusters run alternately.
+bench-etcd rounds="5" seconds="3":
+    cargo bench --features compare --bench against_etcd -- {{rounds}} {{seconds}}
+
+# Measure restarts, transfers, repairs or clean shutdowns with real processes (`restart`, `join`, `repair` or `stop`).
 bench-lifecycle part number="":
     cargo build --release --bin kvnode
     benches/lifecycle.py {{part}} {{number}}
 
 # If `ten` is 10000, todc-utils takes minutes to check the history of ten clients on one key.
-# Compare the linearizability checker with the todc-utils crate. The two checkers run alternately.
+# Compare the linearizability checker with the todc-utils crate. Runs alternate between the two checkers.
 bench-lin rounds="3" ten="1000":
     cargo bench --bench linear -- {{rounds}} {{ten}}
 

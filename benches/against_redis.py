@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares a cluster of one node with Redis. Both sync every write, and take turns under `redis-benchmark`.
+"""Compares a single-node cluster with Redis. Both sync every write; `redis-benchmark` alternates between them.
 
     benches/against_redis.py [ROUNDS]
 
@@ -16,7 +16,7 @@ import tempfile
 import time
 
 PORT = 7700
-# The command, the depth of the pipeline, and the number of requests.
+# The command, the pipeline depth, and the number of requests.
 LOADS = [("set", 1, 100_000), ("get", 1, 100_000), ("set", 16, 400_000), ("get", 16, 400_000)]
 
 
@@ -30,18 +30,18 @@ def start(name, port, folder):
     server = subprocess.Popen(list(map(str, command)), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     while subprocess.run(["redis-cli", "-p", str(port), "SET", "a", "b"], capture_output=True).stdout != b"OK\n":
         if server.poll() is not None:
-            sys.exit(f"{name} has ended: are the ports {port} and {port + 50} free?")
+            sys.exit(f"{name} has exited: are ports {port} and {port + 50} free?")
         time.sleep(0.1)
     return server
 
 
 def busy(server):
-    """Returns the CPU time of all threads of a server, in microseconds."""
+    """Returns a server's total CPU time across all threads, in microseconds."""
     return sum(int(open(path).read().split()[0]) for path in glob.glob(f"/proc/{server.pid}/task/*/schedstat")) / 1000
 
 
 def measure(server, port, command, depth, requests):
-    """Returns the requests per second, and the CPU time of the server per request."""
+    """Returns the throughput in requests per second and the server's CPU time per request."""
     before = busy(server)
     arguments = f"-p {port} -t {command} -P {depth} -n {requests} -d 100 -c 50 -r 100000 --csv".split()
     output = subprocess.check_output(["redis-benchmark", *arguments], text=True)

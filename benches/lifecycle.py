@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures restarts, transfers, repairs and clean stops with real processes.
+"""Measures restarts, transfers, repairs and clean shutdowns with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS]       the duration and the traffic of a join, and its effect on clients
@@ -43,7 +43,7 @@ def end(number, how):
 
 
 def ask(number, line):
-    """Returns the string that a node replies with, or None."""
+    """Returns a node's reply as a string, or None."""
     try:
         with socket.create_connection(("127.0.0.1", PORT + number)) as connection:
             connection.sendall(line.encode() + b"\r\n")
@@ -55,11 +55,11 @@ def ask(number, line):
 
 
 def until(condition, pause=0.1):
-    """Returns the seconds until the condition holds."""
+    """Waits until the condition holds and returns the elapsed time in seconds."""
     began = time.monotonic()
     while not condition():
         if any(process.poll() is not None for process in running.values()):
-            sys.exit(f"a node has ended: are the ports from {PORT} to {PORT + 60} free?")
+            sys.exit(f"a node has exited: are ports {PORT} to {PORT + 60} free?")
         time.sleep(pause)
     return time.monotonic() - began
 
@@ -94,7 +94,7 @@ def p99(seconds):
     values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
     errors = sum(sum(second["errors"].values()) for second in seconds)
     median = values[len(values) // 2]
-    return f"p99 of reads in the median second {median:.1f} ms, in the worst {values[-1]:.1f} ms, {errors} errors"
+    return f"per-second read p99: median {median:.1f} ms, worst {values[-1]:.1f} ms, {errors} errors"
 
 
 def restart(keys=1_000_000):
@@ -108,7 +108,7 @@ def restart(keys=1_000_000):
 
 
 def received(number):
-    """Returns the bytes that a node has received from its peers."""
+    """Returns the number of bytes that a node has received from its peers."""
     sockets = subprocess.check_output(["ss", "-tin", f"sport = :{PORT + 50 + number}"], text=True)
     return sum(map(int, re.findall(r"bytes_received:(\d+)", sockets)))
 
@@ -161,7 +161,7 @@ def repair(keys=1_000_000):
             return status(2).get("repair_age_seconds") is not None
 
         seconds = until(is_equal)
-        print(f"{missed} of {keys} keys differ: equal after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired,",
+        print(f"{missed} of {keys} keys differ: in sync after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired,",
               f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received;",
               p99(during) if has_clients else "no clients", flush=True)
 

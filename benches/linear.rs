@@ -1,15 +1,15 @@
 //! Compares this project's linearizability checker with the `todc-utils` crate, a simple implementation of the
-//! Wing-Gong-Lowe algorithm. Both checkers process the same register histories, and must reach the same verdict. The
-//! benchmark prints how many operations per second each checker processes, and the ratio of the two rates.
+//! Wing-Gong-Lowe algorithm. Both checkers process the same register histories and must reach the same verdict. The
+//! benchmark prints each checker's throughput in operations per second, and the ratio between the two.
 //!
 //! ```text
 //! cargo bench --bench linear -- [rounds] [operations in the row with 10 clients on one key]
 //! ```
 //!
-//! Each operation in a history takes effect at some moment between its start and its end. About half of the operations
-//! are writes, and every value is written only once. In a *bad* history, the last reads of one key return values that
-//! had been overwritten long before. If a history has more than 10 clients on one key, only our checker runs, because
-//! `todc-utils` would take hours.
+//! Each operation in a history takes effect at some point between its invocation and its response. About half of the
+//! operations are writes, and every written value is unique. In a *bad* history, the last reads of one key return
+//! values that were overwritten long before. For histories with more than 10 clients per key, only our checker runs,
+//! because `todc-utils` would take hours.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -38,7 +38,7 @@ struct Timed {
     value: u64,
 }
 
-/// Returns random operations by this many clients on one key, in the order in which the operations take effect.
+/// Generates random operations on a single key for the given number of clients, in linearization order.
 fn register(clients: usize, operations: usize, draws: &mut Stream, is_bad: bool) -> Vec<Timed> {
     let each = operations / clients;
     let mut all = Vec::with_capacity(operations);
@@ -67,7 +67,7 @@ fn register(clients: usize, operations: usize, draws: &mut Stream, is_bad: bool)
     all
 }
 
-/// Returns whether the history of every key is linearizable, and how many seconds the check took.
+/// Returns whether every key's history is linearizable, and the duration of the check in seconds.
 fn ours(keys: &[Vec<Timed>]) -> (bool, f64) {
     let mut history = Vec::new();
     for (key, timed) in keys.iter().enumerate() {
@@ -96,7 +96,7 @@ fn ours(keys: &[Vec<Timed>]) -> (bool, f64) {
     }
     let began = RealInstant::now();
     let held = linear::judge(ClusterId(0), &history).held;
-    assert!(held != Held::Undecided, "our checker could not decide a history");
+    assert!(held != Held::Undecided, "our checker failed to reach a verdict");
     (held == Held::Holds, began.elapsed().as_secs_f64())
 }
 

@@ -1,20 +1,20 @@
-//! Measures the cost of an operation in frames, bytes, syncs, allocations and CPU time. The benchmark has three parts.
-//! Two of them, `core` and `loopback`, each print a table.
+//! Measures the cost of an operation in frames, bytes, syncs, allocations and CPU time. The benchmark has three parts,
+//! of which `core` and `loopback` each print a table.
 //!
 //! ```text
 //! cargo bench --bench operations -- [part] [number]
 //! ```
 //!
-//! - `core [operations]` runs five nodes with N = 3 and R = W = 2, and sends them one operation at a time. The values
-//!   are 1,000 bytes long. The nodes write to real files. The benchmark encodes and decodes frames as a real node does,
-//!   but delivers them without a network. It immediately reports each sync as complete. The measured costs therefore
-//!   include only the work of the nodes.
-//! - `loopback [operations]` runs three complete nodes in this process. One client sends requests on a single
-//!   connection. The measured costs include all three nodes and their sockets. The client allocates no memory.
-//! - `instructions [operations]` sends the given number of gets, and then the same number of puts, to replicas. Run
+//! - `core [operations]` runs five nodes with N = 3 and R = W = 2 and sends them one operation at a time, using
+//!   1,000-byte values. The nodes write to real files. Frames are encoded and decoded as on a real node but bypass the
+//!   network, and every sync is reported as complete immediately. The measurements therefore cover only the nodes' own
+//!   work.
+//! - `loopback [operations]` runs three full nodes in-process, with one client sending requests over a single
+//!   connection. The measurements cover all three nodes and their sockets. The client does not allocate.
+//! - `instructions [operations]` sends the given number of gets to replicas, followed by the same number of puts. Run
 //!   this part under a profiler that counts instructions or allocations.
 //!
-//! If no part is given, `core` and `loopback` run.
+//! By default, the `core` and `loopback` parts are run.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -48,7 +48,7 @@ use tokio::sync::Notify;
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const VALUE: usize = 1000;
-/// The number of replicas of each key.
+/// The number of replicas per key.
 const N: u64 = 3;
 const KEYS: usize = 500;
 
@@ -61,7 +61,7 @@ fn main() {
         Some("core") => core(number(5_000)),
         Some("loopback") => loopback(number(5_000)),
         Some("instructions") => instructions(number(1_000)),
-        Some(other) => panic!("unknown part {other}; the parts are core, loopback and instructions"),
+        Some(other) => panic!("unknown part {other}; expected core, loopback or instructions"),
         None => {
             core(5_000);
             loopback(5_000);
@@ -69,7 +69,7 @@ fn main() {
     }
 }
 
-/// A directory that is removed when this value is dropped.
+/// A directory that is removed on drop.
 struct Scratch(PathBuf);
 
 impl Scratch {
@@ -97,7 +97,7 @@ struct Spent {
     time: Duration,
 }
 
-/// Runs `work` and returns its result. Adds the allocations and the duration of `work` to `spent`.
+/// Runs `work` and returns its result, adding its allocations and elapsed time to `spent`.
 fn spend<T>(spent: &mut Spent, work: impl FnOnce() -> T) -> T {
     let before = ALLOCATOR.stats();
     let began = Instant::now();
@@ -114,14 +114,14 @@ fn spend<T>(spent: &mut Spent, work: impl FnOnce() -> T) -> T {
 
 const CLUSTER: &str = "bench";
 
-/// The nodes, the frames in flight between them, and the costs of each node.
+/// The nodes, the frames in flight between them, and each node's costs.
 struct Table {
     _folder: Scratch,
     now: Mono,
     nodes: Vec<(Node, RealDisk)>,
     out: Outbox,
     wire: VecDeque<(usize, Vec<u8>)>,
-    /// The buffers of delivered frames, which are kept for reuse.
+    /// Buffers from delivered frames, kept for reuse.
     spare: Vec<Vec<u8>>,
     spent: Vec<Spent>,
     replies: Vec<Outcome>,
@@ -155,7 +155,7 @@ impl Table {
                 RealDisk::open(&table._folder.0.join(format!("n{number}"))).expect("a new directory");
             let now = table.clock();
             let mut env = Env::new(now, &mut disk, &mut table.out);
-            let node = Node::open(config, number, &mut env).expect("a fresh node opens");
+            let node = Node::open(config, number, &mut env).expect("a fresh node should open");
             table.nodes.push((node, disk));
             table.drain(number as usize - 1);
         }
@@ -169,8 +169,7 @@ impl Table {
         Now { mono: self.now, wall: WallTime(self.now.0) }
     }
 
-    /// Advances the clock to the next time at which a node has to be woken, wakes that node, and delivers the resulting
-    /// frames.
+    /// Advances the clock to the earliest wake-up time of any node, wakes that node, and delivers the resulting frames.
     fn pass(&mut self) {
         let wakes = self.nodes.iter().enumerate().filter_map(|(at, (node, _))| Some((node.next_wake()?, at)));
         let (at, node) = wakes.min().expect("nodes gossip");
@@ -207,7 +206,7 @@ impl Table {
         }
         self.replies.extend(out.replies.drain(..).map(|reply| reply.outcome));
         let tickets: Vec<_> = out.syncs.drain(..).map(|request| request.ticket).collect();
-        assert!(out.jobs.is_empty(), "so little data should need no jobs");
+        assert!(out.jobs.is_empty(), "a data set this small should not trigger jobs");
         out.clear();
         self.out = out;
         for ticket in tickets {
@@ -225,7 +224,7 @@ impl Table {
         }
     }
 
-    /// Sends a request to a node, and delivers frames until none are in flight.
+    /// Sends a request to a node and delivers frames until none are in flight.
     fn request(&mut self, at: usize, request: Request) {
         self.next_tag += 1;
         self.step(at, Input::Client { tag: ClientTag(self.next_tag), request });
@@ -234,8 +233,7 @@ impl Table {
         assert!(matches!(reply, Some(Outcome::Written { .. } | Outcome::Found { .. })), "{reply:?}");
     }
 
-    /// Returns the index of a replica of the key. If `is_replica` is false, returns the index of a node that is not a
-    /// replica.
+    /// Returns the index of one of the key's replicas or, if `is_replica` is false, of a non-replica node.
     fn coordinator(&self, key: &str, is_replica: bool) -> usize {
         let replicas = self.nodes[0].0.look().replicas(key.as_bytes());
         let found = (1..=self.nodes.len() as u64)
@@ -281,23 +279,22 @@ impl Operation {
         Request { key: Bytes::from(key), command, options: Options::default(), id: None }
     }
 
-    /// Returns the minimum number of allocations that the operation needs across all nodes. The operation needs one
-    /// allocation for each new piece of data that must be kept after the step that creates it. Data of a fixed size can
-    /// be stored in place, and data with several parts needs only one allocation. Long-lived buffers and tables are not
-    /// counted, because they already exist. For the same reason, the client's key and value are not counted.
+    /// Returns the minimum number of allocations that the operation needs across all nodes: one for each new piece of
+    /// data that must outlive the step that creates it. Fixed-size data can be stored in place, and multi-part data
+    /// needs only one allocation. Long-lived buffers and tables are not counted because they already exist, and neither
+    /// are the client's key and value.
     fn least_allocations(self, is_replica: bool) -> u64 {
         const KEY: u64 = 1;
         const VALUE: u64 = 1;
         const SET: u64 = 1;
         const ANSWER: u64 = 1;
         match (self, is_replica) {
-            // These allocations hold the data that the read returns. Replicas that send only a fingerprint keep no
-            // data.
+            // These allocations hold the data returned by the read. Replicas that send only a fingerprint keep no data.
             (Operation::Get, true) => SET + VALUE + ANSWER,
-            // The node that the client contacted receives a copy of the data from a replica. Both nodes need memory for
-            // the data.
+            // The node that the client contacted receives a copy of the data from a replica, so both nodes allocate
+            // memory for it.
             (Operation::Get, false) => 2 * (SET + VALUE) + ANSWER,
-            // Every replica remembers the key until the write is on disk. The operation and all its messages share one
+            // Every replica retains the key until the write is on disk. The operation and all its messages share one
             // set of siblings.
             (Operation::Put | Operation::Delete, true) => SET + ANSWER + (N - 1) * KEY,
             // The coordinator decodes the request from a frame, and the node that the client contacted decodes the
@@ -321,7 +318,7 @@ fn filled() -> Table {
 }
 
 fn core(operations: usize) {
-    println!("nodes without drivers, per operation: all nodes together, and the coordinator alone");
+    println!("cost per operation, excluding drivers: total for all nodes, and for the coordinator alone");
     println!(
         "{:8} {:14} {:>7} {:>7} {:>6} {:>12} {:>6} {:>15} {:>17} {:>13}",
         "",
@@ -344,7 +341,7 @@ fn core(operations: usize) {
                 let (at, request) = (table.coordinator(&key, is_replica), operation.request(&key));
                 table.spent.fill(Spent::default());
                 table.request(at, request);
-                // The first operation on each key fills buffers and caches, so it is not measured.
+                // The first operation on each key warms up buffers and caches, so it is not measured.
                 if number >= KEYS {
                     table.spent.iter().for_each(|spent| all.add(spent));
                     own.add(&table.spent[at]);
@@ -354,7 +351,7 @@ fn core(operations: usize) {
             let least = operation.least_allocations(is_replica);
             assert!(
                 all.allocations >= least * operations as u64,
-                "{} needs fewer than {least} allocations",
+                "{} made fewer than the minimum of {least} allocations",
                 operation.name()
             );
             println!(
@@ -396,7 +393,7 @@ fn instructions(operations: usize) {
 
 // --- Complete nodes ---
 
-/// Nodes that run in threads of this process. They stop when this value is dropped.
+/// In-process nodes running on their own threads. They shut down on drop.
 struct Served {
     stop: Arc<Notify>,
     threads: Vec<thread::JoinHandle<()>>,
@@ -453,7 +450,7 @@ impl Drop for Served {
     }
 }
 
-/// A connection whose `ask` method allocates no memory.
+/// A connection whose `ask` method does not allocate.
 struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -467,11 +464,11 @@ impl Connection {
                 Err(_) => thread::sleep(Duration::from_millis(20)),
             }
         };
-        stream.set_nodelay(true).expect("the socket is open");
+        stream.set_nodelay(true).expect("the socket should be open");
         Connection { stream, buffer: vec![0; 1 << 16] }
     }
 
-    /// Sends a command, and returns the complete reply.
+    /// Sends a command and returns the full reply.
     fn ask(&mut self, command: &[u8]) -> &[u8] {
         self.stream.write_all(command).expect("the node listens");
         let mut len = 0;
@@ -485,7 +482,7 @@ impl Connection {
         }
     }
 
-    /// Returns the value of the counter called `name` in the reply to `INFO`.
+    /// Returns the value of the counter `name` in the `INFO` reply.
     fn counter(&mut self, name: &str) -> u64 {
         let text = String::from_utf8_lossy(self.ask(b"*1\r\n$4\r\nINFO\r\n")).into_owned();
         let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -493,8 +490,7 @@ impl Connection {
     }
 }
 
-/// Returns whether a reply is complete. A reply is either a single line, or a string whose length is given on the first
-/// line.
+/// Returns whether a reply is complete. A reply is either a single line or a length-prefixed bulk string.
 fn is_whole(reply: &[u8]) -> bool {
     let Some(end) = reply.windows(2).position(|two| two == b"\r\n") else { return false };
     match (reply[0], std::str::from_utf8(&reply[1..end]).ok().and_then(|text| text.parse::<i64>().ok())) {
@@ -513,7 +509,7 @@ fn command(parts: &[&[u8]]) -> Vec<u8> {
     text
 }
 
-/// Returns the CPU time that this process has used, in seconds, with a resolution of 10 ms. Works only on Linux.
+/// Returns the CPU time used by this process, in seconds, with 10 ms resolution. Linux only.
 fn processor_time() -> f64 {
     let text = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields: Vec<&str> = text.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
@@ -529,7 +525,7 @@ fn loopback(operations: usize) {
     while !connections[0].ask(&command(&[b"SET", b"ready?", b"yes"])).starts_with(b"+OK") {
         thread::sleep(Duration::from_millis(50));
     }
-    println!("\nthree nodes on loopback, one client, per operation: all nodes together, sockets included");
+    println!("\ncost per operation, including sockets: total for three nodes on loopback with one client");
     println!(
         "{:8} {:>7} {:>6} {:>12} {:>15} {:>13} {:>10} {:>10}",
         "", "frames", "syncs", "allocations", "allocated bytes", "CPU time", "p50", "p99"

@@ -1,24 +1,24 @@
-//! Measures the speed of the simulator. Rates are given per second of CPU time, not of real time, so other load on the
-//! machine has little effect on them.
+//! Measures the speed of the simulator. Rates are per second of CPU time rather than wall-clock time, so they are
+//! largely unaffected by other load on the machine.
 //!
 //! ```text
 //! cargo bench --bench simulator -- [part] [number]
 //! ```
 //!
-//! - `loop [messages]` measures only the event loop: the queue, network, events and trace of a world. Each of five
-//!   nodes keeps one request in flight to every other node, and sends a new request if there is no reply within 100 ms.
-//!   The network has a latency of 1 to 10 ms and loses 1% of the messages.
-//! - `scenarios [seeds]` runs each shipped scenario with all faults and checks. Each scenario runs in its own process,
-//!   so that its peak memory can be measured separately.
-//! - `oracles [seeds]` measures how much time is spent on audits, on copies of the world in which all faults end, and
-//!   on final checks. It also measures a run with a twin, which is a second world with the same seed.
-//! - `small [seeds]` measures a tiny world (3 nodes, 1 key, 100 ms of requests), on which searches depend, and the
-//!   `partition` scenario with 1,000 actions per second.
-//! - `back` measures how long the debugger takes to go back to random moments of `partition`.
+//! - `loop [messages]` measures only the event loop: a world's queue, network, events and trace. Each of five nodes
+//!   keeps one request in flight to every other node, and sends a new request if no reply arrives within 100 ms. The
+//!   network has a latency of 1 to 10 ms and drops 1% of messages.
+//! - `scenarios [seeds]` runs each shipped scenario with all faults and checks enabled. Each scenario runs in its own
+//!   process so that its peak memory usage can be measured separately.
+//! - `oracles [seeds]` measures the time spent on audits, on copies of the world in which all faults are lifted, and on
+//!   final checks. It also measures a run with a twin, which is a second world with the same seed.
+//! - `small [seeds]` measures a tiny world (3 nodes, 1 key, 100 ms of requests), whose speed matters for searches, and
+//!   the `partition` scenario at 1,000 actions per second.
+//! - `back` measures how long the debugger takes to rewind to random points in `partition`.
 //! - `clone` measures how long it takes to copy a world with five nodes and 10,000 keys.
-//! - `jobs [seeds]` compares the speed of two threads with that of one thread.
+//! - `jobs [seeds]` compares performance with one and two threads.
 //!
-//! If no part is given, all parts run.
+//! By default, all parts of the benchmark are run.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -45,7 +45,7 @@ use kvsim::sim::world::network::{Fate, Network, NetworkPlan, Shape};
 use kvsim::sim::world::queue::Queue;
 use kvsim::sim::world::trace::Trace;
 
-/// The allocator of `kvsim`.
+/// The allocator used by `kvsim`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -65,9 +65,7 @@ fn main() {
         Some("clone") => clone(),
         Some("jobs") => jobs(number(12)),
         Some(other) => {
-            panic!(
-                "unknown part {other}; the parts are loop, scenarios, oracles, small, back, clone and jobs"
-            )
+            panic!("unknown part {other}; expected loop, scenarios, oracles, small, back, clone or jobs")
         }
         None => {
             (0..3).for_each(|_| event_loop(1_000_000));
@@ -81,8 +79,8 @@ fn main() {
     }
 }
 
-/// Returns the CPU time that this thread has used, in seconds. On systems other than Linux, returns the elapsed real
-/// time instead.
+/// Returns the CPU time used by this thread, in seconds. Falls back to elapsed wall-clock time on systems other than
+/// Linux.
 fn processor_time() -> f64 {
     static BEGAN: std::sync::OnceLock<RealInstant> = std::sync::OnceLock::new();
     let began = *BEGAN.get_or_init(RealInstant::now);
@@ -91,7 +89,7 @@ fn processor_time() -> f64 {
     nanos.map_or_else(|| began.elapsed().as_secs_f64(), |nanos| nanos / 1e9)
 }
 
-/// Runs `work`, and returns its result and the CPU time that it took, in seconds.
+/// Runs `work` and returns its result along with the CPU time it took, in seconds.
 fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
     let began = processor_time();
     let result = work();
@@ -118,12 +116,12 @@ fn read(path: &Path) -> Arc<Scenario> {
 const NODES: usize = 5;
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A node in the event loop, with its pending request to each of the other nodes, and the deadlines of these requests.
+/// A node in the event loop, with one pending request and deadline for each of the other nodes.
 #[derive(Clone, Default)]
 struct Pinger {
     next: u64,
     pending: [(u64, Instant); NODES],
-    /// The time of the scheduled wake event, if there is one.
+    /// The time of the scheduled wake event, if any.
     wake_at: Option<Instant>,
 }
 
@@ -156,8 +154,8 @@ impl Loop {
         self.send(from, to, 0, id);
     }
 
-    /// Schedules a wake event for the next deadline, unless a wake event is already scheduled at or before that time.
-    /// [`World`] does the same.
+    /// Schedules a wake event for the next deadline, unless one is already scheduled at or before that time. [`World`]
+    /// does the same.
     fn arm(&mut self, me: usize) {
         let node = &mut self.nodes[me];
         let others = node.pending.iter().enumerate().filter(|&(to, _)| to != me);
@@ -168,9 +166,9 @@ impl Loop {
         }
     }
 
-    /// Handles the next event, and returns whether the event delivered a message.
+    /// Handles the next event and returns whether it delivered a message.
     fn step(&mut self) -> bool {
-        let (at, event) = self.queue.pop().expect("there are always deadlines");
+        let (at, event) = self.queue.pop().expect("a deadline is always pending");
         self.now = at;
         event.trace(at, &mut self.trace);
         match event {
@@ -196,7 +194,7 @@ impl Loop {
                 self.arm(me);
                 false
             }
-            _ => unreachable!("nothing else is scheduled"),
+            _ => unreachable!("no other kind of event is scheduled"),
         }
     }
 }
@@ -245,7 +243,7 @@ fn scenarios(seeds: u64) {
         "scenario", "events/s", "messages/s", "ops/s", "seeds/s", "simulated", "peak MB"
     );
     for path in shipped() {
-        let bench = std::env::current_exe().expect("the path of this program");
+        let bench = std::env::current_exe().expect("the executable path should be known");
         let status = Command::new(bench)
             .args(["scenario", &seeds.to_string()])
             .arg(path)
@@ -255,8 +253,7 @@ fn scenarios(seeds: u64) {
     }
 }
 
-/// Runs one scenario, and prints the table row for this scenario. The benchmark calls this function in a separate
-/// process for each scenario.
+/// Runs one scenario and prints its table row. Called in a separate process for each scenario.
 fn scenario(path: &Path, seeds: u64) {
     let scenario = read(path);
     let (mut events, mut messages, mut operations, mut simulated) = (0, 0, 0, 0);
@@ -284,8 +281,8 @@ fn scenario(path: &Path, seeds: u64) {
     );
 }
 
-/// Prints how much time is spent on the world itself, on audits, on copies in which all faults end, and on final
-/// checks. Also prints how long a run with a twin takes. All figures are percentages of the duration of a normal run.
+/// Prints the time spent on the world itself, on audits, on copies in which all faults are lifted, and on final checks,
+/// as well as the time taken by a run with a twin. All figures are percentages of a normal run's duration.
 fn oracles(seeds: u64) {
     println!("\n{:<22}{:>9}{:>9}{:>9}{:>9}{:>9}", "scenario", "world", "audits", "heals", "checks", "twin");
     for path in shipped() {
@@ -316,14 +313,14 @@ fn oracles(seeds: u64) {
     }
 }
 
-// --- Small runs, and the debugger ---
+// --- Small runs and the debugger ---
 
 const PARTITION: &str = include_str!("../scenarios/partition.toml");
-/// The clients begin once the cluster has formed.
+/// A minimal scenario whose clients start once the cluster has formed.
 const TINY: &str =
     "[cluster]\nnodes = 3\n[run]\nduration = \"3100ms\"\n[clients]\ncount = 2\nkeys = 1\nstart = \"3s\"\n";
 
-/// Runs a scenario with all checks. Returns the mean CPU time, simulated time and number of events of a run.
+/// Runs a scenario with all checks enabled. Returns the mean CPU time, simulated time and number of events per run.
 fn mean_run(text: &str, seeds: u64) -> [f64; 3] {
     let scenario = Arc::new(Scenario::read(text, "small").expect("a scenario"));
     let (mut simulated, mut events) = (0, 0);
@@ -363,7 +360,7 @@ fn back() {
         steps.push(timed(|| session.go_to(moment - 1)).1 * 1e3);
     }
     println!();
-    for (what, mut times) in [("a jump back", jumps), ("one more step back", steps)] {
+    for (what, mut times) in [("jumping back", jumps), ("stepping back one more event", steps)] {
         times.sort_by(f64::total_cmp);
         let (mean, most) = (times.iter().sum::<f64>() / f64::from(JUMPS), times[times.len() - 1]);
         println!("{what} in a run of {events} events: {mean:.1} ms on average, at most {most:.0} ms");
@@ -372,7 +369,7 @@ fn back() {
 
 // --- Copies and threads ---
 
-/// Returns a world that has five nodes and at least 10,000 keys.
+/// Returns a world with five nodes and at least 10,000 keys.
 fn large() -> World {
     let text = "[cluster]\nnodes = 5\n[run]\nduration = \"60s\"\n[clients]\ncount = 64\nkeys = 40000\n\
                 think = { min = \"1ms\", max = \"5ms\" }\nmix = { put = 1 }\n";
@@ -388,10 +385,10 @@ fn large() -> World {
 
 fn clone() {
     let world = large();
-    // The kernel reports CPU time with a resolution of a few milliseconds, which is too coarse for a single copy.
+    // The kernel reports CPU time with a resolution of a few milliseconds, which is too coarse to time a single copy.
     const COPIES: u32 = 2_000;
     let (_, together) = timed(|| (0..COPIES).for_each(|_| drop(black_box(world.clone()))));
-    // A copy and its original share data until one of them changes it, so the first events in a copy are slower.
+    // A copy shares data with its original until either one modifies it, so a copy's first events are slower.
     let events = |mut world: World| timed(|| (0..1000).for_each(|_| assert!(world.step().is_some()))).1 * 1e3;
     let (alone, copied) = (events(large()), (0..50).map(|_| events(world.clone())).sum::<f64>() / 50.0);
     println!(
@@ -429,7 +426,7 @@ fn jobs(seeds: u64) {
         let ((alone, alone_cpu), (together, together_cpu)) = (sweep(1), sweep(2));
         println!(
             "jobs, round {round}: {seeds} seeds in {alone:.1} s with one thread and {together:.1} s with two: {:.2} of \
-             the linear speedup, {:.2} by CPU time",
+             linear speedup, {:.2} by CPU time",
             alone / together / 2.0,
             alone_cpu / together_cpu
         );

@@ -1,17 +1,17 @@
-//! Compares the storage engine with the `fjall` crate on real files. The engines run alternately, each in its own
-//! process. For each measurement, the benchmark prints the median rate of each engine. It also prints the median and
-//! the range of the ratio between the two rates. In most rows, the difference between two runs of the same engine is
-//! greater than the difference between the two engines. Only the ratio of two consecutive runs is therefore meaningful.
+//! Compares the storage engine with the `fjall` crate on real files. Runs alternate between the two engines, each in
+//! its own process. For each measurement, the benchmark prints each engine's median rate, along with the median and
+//! range of the ratio between the two. In most rows, run-to-run variation exceeds the difference between the engines,
+//! so only the ratio between consecutive runs is meaningful.
 //!
 //! ```text
 //! cargo bench --features compare --bench storage -- [entries] [value bytes] [rounds] [directory]
 //! ```
 //!
-//! By default, the benchmark runs 3 rounds with 200,000 entries and values of 100 bytes, which takes about a minute.
-//! Except for the size of their caches, both engines use their default settings in all rate measurements. The cache
-//! size is 64 MiB, except in one row, in which the caches are large enough for all data. All reads and writes come from
-//! one thread. Each engine also has its own background threads. Each value compresses to about half its size. The reads
-//! start only after all compactions have finished.
+//! By default, the benchmark runs 3 rounds with 200,000 entries and 100-byte values, which takes about a minute. Apart
+//! from the cache size, both engines use their default settings for all rate measurements. The cache is 64 MiB, except
+//! in one row, where it is large enough to hold all the data. All reads and writes are issued from a single thread,
+//! though each engine has its own background threads. Values compress to about half their size. Reads start only after
+//! all compactions have finished.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -37,21 +37,21 @@ type Open = fn(&Path, How) -> Box<dyn Store>;
 /// The settings for opening a store.
 #[derive(Clone, Copy, PartialEq)]
 enum How {
-    /// The default settings, with a cache of this size (in bytes).
+    /// The default settings, with the given cache size in bytes.
     Cache(u64),
-    /// Settings that make the store compact all its data into one sorted run without obsolete entries.
+    /// Settings that make the store compact all its data into a single sorted run with no obsolete entries.
     Compacting,
 }
 
-/// The measured operations.
+/// The store operations that the benchmark measures.
 trait Store {
     fn put(&mut self, key: &Key, value: &[u8]);
     /// Makes all earlier writes durable.
     fn sync(&mut self);
     fn get(&mut self, key: &Key) -> Option<usize>;
-    /// Reads up to `limit` entries, starting at `from`, and returns the number of entries read.
+    /// Reads up to `limit` entries starting at `from` and returns the number read.
     fn scan(&mut self, from: &[u8], limit: usize) -> usize;
-    /// Completes all background work, such as flushes and compactions.
+    /// Runs all background work, such as flushes and compactions, to completion.
     fn settle(&mut self);
 }
 
@@ -70,7 +70,7 @@ struct Ours {
 
 impl Ours {
     fn open(path: &Path, how: How) -> Ours {
-        // Threads of the previous engine may still hold the lock on the directory for a moment, so this loop retries.
+        // The previous engine's threads may still hold the directory lock for a moment, so retry.
         let mut disk = loop {
             match RealDisk::open(path) {
                 Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy => std::thread::yield_now(),
@@ -79,8 +79,8 @@ impl Ours {
         };
         let config = match how {
             How::Cache(cache_bytes) => Config { cache_bytes, ..Config::default() },
-            // The engine uses additional levels only if the data exceeds the memtable limit. With this limit, all data
-            // is compacted into the last level.
+            // The engine uses additional levels only if the data exceeds the memtable limit. With this limit,
+            // everything is compacted into the last level.
             How::Compacting => Config { memtable_bytes: 1 << 40, level0_tables: 1, ..Config::default() },
         };
         let (engine, _) = Engine::open(config, &mut disk).expect("it opens");
@@ -91,7 +91,7 @@ impl Ours {
         Ours { engine, disk, outlet, runtime, syncs, jobs, puts: 0, owed: Duration::ZERO, busy: 0 }
     }
 
-    /// Starts pending work and collects results. Waits at most `wait` for the first result.
+    /// Starts pending work and collects results, waiting up to `wait` for the first one.
     fn pump(&mut self, wait: Duration) {
         self.hand_out();
         let mut next = match wait.is_zero() {
@@ -113,11 +113,11 @@ impl Ours {
     fn hand_out(&mut self) {
         while let Some(request) = self.engine.poll_sync(&mut self.disk).expect("the disk works") {
             self.busy += 1;
-            self.syncs.send(request).expect("the thread is running");
+            self.syncs.send(request).expect("the thread should be running");
         }
         while let Some(job) = self.engine.poll_job() {
             self.busy += 1;
-            self.jobs.send(job).expect("the threads are running");
+            self.jobs.send(job).expect("the threads should be running");
         }
     }
 }
@@ -140,7 +140,7 @@ impl Store for Ours {
     }
 
     fn sync(&mut self) {
-        // This thread syncs the files itself, as the other engine does, instead of waiting for the sync thread.
+        // Like the other engine, sync on the calling thread instead of waiting for the sync thread.
         while self.engine.durable() < self.engine.appended() {
             match self.engine.poll_sync(&mut self.disk).expect("the disk works") {
                 Some(request) => {
@@ -159,7 +159,8 @@ impl Store for Ours {
     fn scan(&mut self, from: &[u8], limit: usize) -> usize {
         let (mut from, mut count) = (from.to_vec(), 0);
         while count < limit {
-            // Each batch has at most 256 entries, because about 256 values of 1 KB fit into a CPU core's cache.
+            // Batches are capped at 256 entries, because that is roughly how many 1 KB values fit in a CPU core's
+            // cache.
             let batch = (limit - count).min(256);
             let found: Vec<(Bytes, Bytes)> =
                 self.engine.scan(&from, &[0xff; 17], batch, &mut self.disk).expect("it reads");
@@ -232,8 +233,8 @@ impl Store for Fjall {
     }
 }
 
-/// Returns the key of entry `n`. If `seq` is true, the keys ascend with `n`. If `seq` is false, the keys are spread
-/// over the whole key space.
+/// Returns the key of entry `n`. If `seq` is true, keys increase with `n`; otherwise they are scattered across the key
+/// space.
 fn key(n: u64, seq: bool) -> Key {
     let mut key = *b"00000000benchkey";
     key[..8].copy_from_slice(&(if seq { n } else { mix(0, n) }).to_be_bytes());
@@ -247,7 +248,7 @@ fn value(n: u64, len: usize) -> Vec<u8> {
     value
 }
 
-/// The name and the result of each measurement. A result is a rate in operations per second, or another figure.
+/// The name and result of each measurement. A result is either a rate in operations per second or another metric.
 type Figures = Vec<(String, f64)>;
 
 struct Bench {
@@ -281,8 +282,8 @@ impl Bench {
     }
 
     fn run(&mut self, path: &Path, open: Open) {
-        // Syncs are measured first. Later, they would have to compete with writes that other measurements have left in
-        // the kernel's queues.
+        // Syncs are measured first so that they do not compete with writes left in the kernel's queues by other
+        // measurements.
         self.sync(path, open);
         let before = self.write(path, open);
         self.read(path, open);
@@ -353,8 +354,8 @@ fn disk_bytes(path: &Path) -> u64 {
     let entries = std::fs::read_dir(path).expect("a directory").filter_map(Result::ok);
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),
-        // The reserve file contains no data, so it is not counted. Blocks are counted instead of bytes, because the
-        // length of a journal includes space that has not been written to.
+        // The reserve file holds no data, so it is excluded. Usage is measured in blocks rather than bytes, because a
+        // journal's length includes unwritten space.
         Ok(metadata) if !entry.file_name().to_string_lossy().starts_with("reserve") => {
             use std::os::unix::fs::MetadataExt;
             metadata.blocks() * 512
@@ -377,23 +378,22 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// The name of each engine, and the function that opens it.
+/// Each engine's name and the function that opens it.
 const ENGINES: [(&str, Open); 2] = [
     ("ours", |path, how| Box::new(Ours::open(path, how))),
     ("fjall", |path, how| Box::new(Fjall::open(path, how))),
 ];
 
-/// Runs all measurements of one engine in a new process, so that the measured memory does not include the memory of the
-/// other engine.
+/// Runs all measurements for one engine in a new process, so that its memory figure excludes the other engine.
 fn measure(name: &str, entries: u64, value_len: usize, folder: &Path) -> Figures {
     let path = folder.join(format!("kvsim-bench-{}", std::process::id()));
-    std::fs::create_dir_all(&path).expect("a directory for the benchmark");
+    std::fs::create_dir_all(&path).expect("failed to create the benchmark directory");
     let child = std::process::Command::new(std::env::current_exe().expect("this program"))
         .args([&entries.to_string(), &value_len.to_string(), name])
         .arg(&path)
         .output()
         .expect("this program runs");
-    std::fs::remove_dir_all(&path).expect("the benchmark's own directory");
+    std::fs::remove_dir_all(&path).expect("failed to remove the benchmark directory");
     assert!(child.status.success(), "{}", String::from_utf8_lossy(&child.stderr));
     let text = String::from_utf8(child.stdout).expect("text");
     let figures = text.lines().map(|line| line.split_once('=').expect("row=figure"));
@@ -401,7 +401,7 @@ fn measure(name: &str, entries: u64, value_len: usize, folder: &Path) -> Figures
 }
 
 fn main() {
-    // `cargo bench` adds its own options, such as `--bench`, which are ignored.
+    // Ignore the flags that `cargo bench` adds, such as `--bench`.
     let typed: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
     let number = |at: usize, default: u64| match typed.get(at) {
         Some(text) => text.parse().expect("usage: [entries] [value bytes] [rounds] [directory]"),
@@ -420,8 +420,8 @@ fn main() {
     let mut results: Vec<[Figures; 2]> = Vec::new();
     for round in 0..rounds {
         let run = |(name, _): (&str, Open)| measure(name, entries, value_len, &folder);
-        // The two engines take turns running first, because the work that one run leaves in the kernel's queues slows
-        // down the next run.
+        // The engines take turns going first, because the I/O that one run leaves queued in the kernel slows down the
+        // next.
         let figures = if round.is_multiple_of(2) {
             ENGINES.map(run)
         } else {

@@ -1,9 +1,9 @@
-# The image of a node. Build it from the root of the repository, and start a single node:
+# The container image for a node. Build it from the repository root and start a single node:
 #
 #     docker build -f deploy/Dockerfile -t kvnode .
 #     docker run -e KVNODE_PASSWORD=secret -p 6379:6379 -v kvnode:/data kvnode
 #
-# Every setting in deploy/node.toml has an environment variable. For example, KVNODE_LIMITS_VALUE_MAX sets
+# Every setting in deploy/node.toml has a corresponding environment variable. For example, KVNODE_LIMITS_VALUE_MAX sets
 # limits.value_max.
 
 FROM rust:1.95-slim-bookworm AS build
@@ -21,7 +21,7 @@ ENV KVNODE_CLUSTER=kvnode
 ENV KVNODE_DATA=/data/node
 ENV KVNODE_CLIENT=0.0.0.0:6379
 ENV KVNODE_HTTP=0.0.0.0:9379
-# To let other nodes connect, change this address, and set KVNODE_SECRET.
+# To let other nodes connect, change this address and set KVNODE_SECRET.
 ENV KVNODE_PEER=127.0.0.1:7379
 ENTRYPOINT ["kvnode"]
 CMD ["serve"]

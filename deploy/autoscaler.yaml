@@ -1,5 +1,5 @@
-# Adds pods to the cluster in kubernetes.yaml when its nodes want more members. Kubernetes must be able to read the
-# metric `kvnode_nodes_wanted` as an external metric. With prometheus-adapter, this rule provides it:
+# Adds pods to the cluster in kubernetes.yaml when the cluster needs more members. Kubernetes must be able to read
+# `kvnode_nodes_wanted` as an external metric. If you use prometheus-adapter, the following rule exposes it:
 #
 #     externalRules:
 #       - seriesQuery: kvnode_nodes_wanted
@@ -8,7 +8,7 @@
 #
 #     kubectl apply -f deploy/autoscaler.yaml
 #
-# The autoscaler never removes a pod, because a member has to hand over its data first. See kubernetes.yaml.
+# The autoscaler never scales down, because a member has to hand off its data before it is removed. See kubernetes.yaml.
 
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -22,6 +22,6 @@ spec:
     - type: External
       external:
         metric: { name: kvnode_nodes_wanted }
-        target: { type: AverageValue, averageValue: "1" }   # one pod for each wanted member
+        target: { type: AverageValue, averageValue: "1" }   # one pod per desired member
   behavior:
     scaleDown: { selectPolicy: Disabled }

@@ -1,11 +1,11 @@
-# A cluster of five nodes on Kubernetes. All pods share this manifest, and differ only in their names.
+# A five-node cluster on Kubernetes. All pods share this manifest and differ only in name.
 #
 #     kubectl create secret generic kvnode --from-literal=secret="$(kvnode secret)" --from-literal=password=PASSWORD
 #     kubectl apply -f deploy/kubernetes.yaml
 #     kubectl exec kvnode-0 -- kvnode cluster status
 #
-# To add nodes, raise `replicas`. To remove the node with the highest number, first run `kvnode cluster remove`, wait
-# until the change is complete, and then lower `replicas`.
+# To add nodes, increase `replicas`. To remove the highest-numbered node, run `kvnode cluster remove`, wait for the
+# change to complete, and then decrease `replicas`.
 
 apiVersion: v1
 kind: Service

@@ -1,4 +1,4 @@
-# Alerts for a cluster. Prometheus needs the password of a user to read the metrics:
+# Alerting rules for a cluster. Prometheus needs a user's password to scrape the metrics:
 #
 #     rule_files: [prometheus-rules.yaml]
 #     scrape_configs:
@@ -14,24 +14,24 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not respond. Other replicas and stand-ins serve its keys."
+          summary: "{{ $labels.instance }} is not responding. Other replicas and stand-ins are serving its keys."
       - alert: KvnodeSlotsUnserved
         expr: kvnode_slots_unserved > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses requests for {{ $value }} of 16384 slots: too few nodes are up."
+          summary: "{{ $labels.instance }} is rejecting requests for {{ $value }} of 16384 slots: too few nodes are up."
       - alert: KvnodeReplicasMissing
         expr: max(kvnode_slots_short) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "A node has been down for half an hour. Start it, or remove it with `kvnode cluster remove`."
+          summary: "A node has been down for 30 minutes. Restart it or remove it with `kvnode cluster remove`."
       - alert: KvnodeDiskFull
         expr: rate(kvnode_facts_total{fact="disk_full"}[5m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, so the node refuses writes."
+          summary: "The disk on {{ $labels.instance }} is full, so the node is rejecting writes."
       - alert: KvnodeDamage
         expr: kvnode_damaged_tables > 0
         for: 15m
@@ -43,7 +43,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} refuses requests because of overload: add nodes."
+          summary: "{{ $labels.instance }} is rejecting requests because it is overloaded. Add more nodes."
       - alert: KvnodeOutcomesUnknown
         expr: >
           rate(kvnode_requests_total{result="unknown"}[5m])
@@ -51,10 +51,10 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "More than 1% of the requests to {{ $labels.instance }} are writes whose outcome is unknown."
+          summary: "More than 1% of requests to {{ $labels.instance }} are writes with an unknown outcome."
       - alert: KvnodeSyncsSlow
         expr: histogram_quantile(0.99, rate(kvnode_sync_seconds_bucket[5m])) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value }} s to sync, which delays every write."
+          summary: "The disk on {{ $labels.instance }} is taking {{ $value }} s to sync, which delays every write."

@@ -1,18 +1,19 @@
-//! Layer 1: the disk interface of the core. `sim::world::disk` and `real::host::disk` implement this interface, and
-//! both pass the same conformance tests.
+//! Layer 1: the core's disk interface. `sim::world::disk` and `real::host::disk` both implement it and pass the same
+//! conformance tests.
 //!
 //! The interface has the following contract:
 //!
-//! - All files are in one flat directory. The name of a file consists of its kind and its number. A file can be read,
-//!   appended to, truncated, renamed or removed. Its bytes are never overwritten.
-//! - Appended bytes are readable immediately, but are certain to survive a crash only after the file has been synced. A
-//!   change to a *directory entry* (the creation, renaming or removal of a file) is certain to survive only after the
+//! - All files live in one flat directory. A file's name consists of its kind and number. Files can be read, appended
+//!   to, truncated, renamed or removed, but their bytes are never overwritten.
+//! - Appended bytes are readable immediately but are guaranteed to survive a crash only after the file has been synced.
+//!   A change to a *directory entry* (creating, renaming or removing a file) is guaranteed to survive only after the
 //!   directory has been synced.
 //! - After a crash, each unsynced byte may be present or missing, and each unsynced change to a directory entry may or
 //!   may not have taken effect. A commit log may also end in zeros that were never appended.
-//! - After a failed sync, the content of the disk is unknown. The caller must not retry the sync or use the file again.
-//! - After any other error, the file still contains all of its old data. A failed append may have added a prefix of the
-//!   new data.
+//! - After a failed sync, the contents of the disk are undefined. The caller must not retry the sync or use the file
+//!   again.
+//! - After any other error, the file still contains all of its old data. A failed append may have written a prefix of
+//!   the new data.
 
 use core::fmt;
 
@@ -23,7 +24,7 @@ use crate::base::codec::{Decode, Encode};
 /// The purpose of a file. [`Disk::list`] sorts file names in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum FileKind {
-    /// The identity of the node: its cluster, ID and generation. The file number is always 0.
+    /// The node's identity: its cluster, ID and generation. The file number is always 0.
     Identity,
     /// The pointer to the newest manifest. The file number is always 0.
     Current,
@@ -33,14 +34,14 @@ pub enum FileKind {
     Wal,
     /// A sorted table.
     Table,
-    /// A file that will be renamed once it is complete. If a crash leaves such a file behind, it is removed when the
-    /// store is next opened.
+    /// A temporary file that is renamed once it is complete. Any left behind by a crash are removed the next time the
+    /// store is opened.
     Temp,
     /// Space reserved in case the disk fills up. The file number is always 0.
     Reserve,
-    /// The layouts of the cluster, and the node's vote on the next layout. The file number is always 0.
+    /// The cluster's layouts and the node's vote on the next layout. The file number is always 0.
     Layout,
-    /// The Merkle trees of a node that has stopped cleanly. The file number is always 0.
+    /// The Merkle trees saved at a clean shutdown. The file number is always 0.
     Trees,
 }
 
@@ -81,11 +82,14 @@ pub struct FileName {
 }
 
 impl FileName {
+    /// The temporary file through which a node replaces a small file. A crash may leave it behind.
+    pub const REPLACEMENT: FileName = FileName { kind: FileKind::Temp, number: u64::MAX };
+
     pub const fn new(kind: FileKind, number: u64) -> FileName {
         FileName { kind, number }
     }
 
-    /// Parses a name in the form that `Display` prints. Returns `None` for any other string.
+    /// Parses a name in the format produced by `Display`. Returns `None` for any other string.
     pub fn parse(name: &str) -> Option<FileName> {
         let (stem, digits) = name.split_once('-')?;
         let kind = FileKind::ALL.into_iter().find(|kind| kind.stem() == stem)?;
@@ -106,20 +110,20 @@ impl fmt::Display for FileName {
 /// The target of a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SyncTarget {
-    /// The content of one file.
+    /// The contents of one file.
     File(FileName),
-    /// The directory entries of all files. The sync covers all earlier creations, renames and removals.
+    /// The directory entries of all files. The sync covers all earlier file creations, renames and removals.
     Directory,
 }
 
-/// The reason why a disk operation failed.
+/// Why a disk operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DiskError {
     /// The file does not exist.
     NotFound,
     /// The disk is full. Space may become available later.
     Full,
-    /// The device failed to read, write or sync (`EIO`, or any error without a variant of its own).
+    /// The device failed to read, write or sync (`EIO`, or any error that has no dedicated variant).
     Io,
 }
 
@@ -127,27 +131,27 @@ impl fmt::Display for DiskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             DiskError::NotFound => "no such file",
-            DiskError::Full => "no space left on the device",
+            DiskError::Full => "no space left on device",
             DiskError::Io => "input/output error",
         })
     }
 }
 
-/// The disk of one node. The module documentation states the contract.
+/// A node's disk. See the module documentation for the contract.
 pub trait Disk {
-    /// Reads `buffer.len()` bytes, starting at `offset`. Returns the number of bytes read, which is smaller than
-    /// `buffer.len()` only if the end of the file was reached.
+    /// Reads `buffer.len()` bytes starting at `offset`. Returns the number of bytes read, which is less than
+    /// `buffer.len()` only at end of file.
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError>;
 
     /// Returns the length of the file, in bytes.
     fn len(&mut self, file: FileName) -> Result<u64, DiskError>;
 
-    /// Appends `data`, creating the file if necessary, and returns the offset at which `data` begins. The data is not
+    /// Appends `data`, creating the file if necessary, and returns the offset at which it was written. The data is not
     /// durable until the file is synced.
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError>;
 
-    /// Like [`Disk::append`], but for `len` bytes that only occupy space and are never read. `seed` determines the
-    /// bytes. They look random, so that no file system can compress them.
+    /// Like [`Disk::append`], but appends `len` bytes of padding that are never read. The bytes are generated from
+    /// `seed` and look random, so that no file system can compress them.
     fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
         let mut bytes = alloc::vec![0; len];
         crate::base::checksum::fill_with_noise(seed, &mut bytes);
@@ -162,16 +166,15 @@ pub trait Disk {
 
     fn remove(&mut self, file: FileName) -> Result<(), DiskError>;
 
-    /// Returns the names of all files, sorted. Skips names that [`FileName::parse`] does not accept.
+    /// Returns the names of all files, sorted. Skips names that [`FileName::parse`] rejects.
     fn list(&mut self) -> Result<Vec<FileName>, DiskError>;
 
-    /// Syncs `target` and blocks until the sync has finished. The node calls this function only when it starts or
-    /// stops, and when it replaces one of its small files, such as its identity. The driver runs all other syncs in the
-    /// background.
+    /// Syncs `target`, blocking until the sync completes. The node calls this only during startup and shutdown and when
+    /// replacing one of its small files, such as its identity. The driver runs all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 }
 
-/// Reads a whole file. Returns [`DiskError::Io`] if the file is longer than `limit` bytes.
+/// Reads an entire file. Returns [`DiskError::Io`] if the file is longer than `limit` bytes.
 pub fn read_all(disk: &mut dyn Disk, file: FileName, limit: u64) -> Result<Vec<u8>, DiskError> {
     let len = disk.len(file)?;
     if len > limit {

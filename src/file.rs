@@ -11,20 +11,20 @@ use serde::de::DeserializeOwned;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub message: String,
-    /// The byte range of the error in the file; `None` if the error is a missing setting.
+    /// The byte range of the error in the file; `None` for a missing setting.
     pub span: Option<Range<usize>>,
-    /// A description of the values that would be accepted instead.
+    /// A description of the allowed values.
     pub allowed: Option<String>,
 }
 
 impl Problem {
-    /// Creates an error that is located at `span`. `allowed` describes the values that would be accepted there.
+    /// Creates an error at `span`. `allowed` describes the values that are valid there.
     pub fn at(span: Range<usize>, message: impl Into<String>, allowed: impl Into<String>) -> Problem {
         Problem { message: message.into(), span: Some(span), allowed: Some(allowed.into()) }
     }
 
-    /// Formats the error like a compiler message, with the name of the file, the line, the column, a caret and the
-    /// allowed values. The result has no trailing newline. `text` is the content of the file.
+    /// Formats the error like a compiler diagnostic, with the file name, line and column, a caret and the allowed
+    /// values. The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
         let title = Level::ERROR.primary_title(&*self.message);
         let allowed = self.allowed.as_ref().map(|allowed| format!("allowed: {allowed}"));
@@ -42,7 +42,7 @@ impl Problem {
     }
 }
 
-/// Parses `text`, which is the content of a TOML file.
+/// Parses `text`, the contents of a TOML file.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     toml::from_str(text).map_err(|error| {
         let (message, allowed) = split_expected(error.message());
@@ -50,10 +50,13 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
     })
 }
 
-/// Splits the message of a parser error into the error itself and a description of the expected input.
+/// Splits a parser error message into the error itself and a description of the expected input.
 fn split_expected(message: &str) -> (String, Option<String>) {
     if message == "wanted exactly 1 element, more than 1 element" {
-        return ("too many settings".into(), Some("one; begin a new table for each additional one".into()));
+        return (
+            "too many settings".into(),
+            Some("one per table; start a new table for each setting".into()),
+        );
     }
     let Some((wrong, expected)) = message.split_once(", expected ") else { return (message.into(), None) };
     let expected = match expected {
@@ -62,8 +65,8 @@ fn split_expected(message: &str) -> (String, Option<String>) {
         "u32" => "a whole number up to 4294967295",
         "u64" | "usize" => "a whole number",
         "i32" => "a whole number from -2147483648 to 2147483647",
-        "a sequence" => "a list; the name of a table goes in double brackets here, such as [[fault]]",
-        "a string" => "a string in quotes",
+        "a sequence" => "a list; put the table name in double brackets, as in [[fault]]",
+        "a string" => "a quoted string",
         "a boolean" => "true or false",
         other if other.starts_with("struct ") => "a table",
         other => other.strip_prefix("one of ").unwrap_or(other),
@@ -76,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_parser_error_says_what_is_allowed() {
+    fn a_parser_error_describes_the_allowed_values() {
         let (wrong, allowed) = split_expected("unknown field `nodse`, expected one of `n`, `nodes`");
         assert_eq!((wrong.as_str(), allowed.as_deref()), ("unknown field `nodse`", Some("`n`, `nodes`")));
         let (_, allowed) = split_expected("invalid type: string \"x\", expected u16");

@@ -1,15 +1,15 @@
 //! kvsim: a Dynamo-style replicated key-value store, and the deterministic simulator that tests it.
 //!
-//! The core of a node ([`node`]) is a pure state machine that runs unchanged under two drivers. [`sim`] runs a whole
-//! cluster in one process, with virtual time and injected faults. [`real`] runs one node, with TCP, files and fsync.
-//! For an introduction, read [`manual::architecture`].
+//! The node core ([`node`]) is a pure state machine that runs unchanged under two drivers. [`sim`] runs a whole cluster
+//! in one process, with virtual time and injected faults. [`real`] runs a single node, using TCP, files and fsync. For
+//! an introduction, read [`manual::architecture`].
 #![no_std]
 
 extern crate alloc;
 #[cfg(any(feature = "std", test))]
 extern crate std;
 
-// The modules are listed by layer, from the lowest to the highest. No module imports a module from a higher layer.
+// The modules are listed by layer, from lowest to highest. No module imports from a higher layer.
 pub mod base;
 
 pub mod causal;

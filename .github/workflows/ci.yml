@@ -9,8 +9,6 @@ jobs:
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    env:
-      CARGO_INCREMENTAL: 0
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt && rustup default 1.95.0

@@ -1,5 +1,5 @@
-# Runs the long checks of `.ci/nightly` every night. If a sweep fails, the workflow uploads scenario files that
-# reproduce the failures. Commit each file to sim-results/regressions once the cause of the failure is fixed.
+# Runs the slow checks in `.ci/nightly` every night. If a sweep fails, the workflow uploads scenario files that
+# reproduce the failures. Commit each file to sim-results/regressions once the underlying bug is fixed.
 name: nightly
 on:
   schedule:
@@ -61,12 +61,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, storage, fuzz, upgrade, causes]
+        part: [tests, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade test builds an earlier revision
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.95.0 --profile minimal --component clippy && rustup default 1.95.0
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()

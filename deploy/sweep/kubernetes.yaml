@@ -1,14 +1,14 @@
-# Runs a sweep as an Indexed Job. Each of eight pods runs one shard, and writes its results to a shared volume.
+# Runs a sweep as an Indexed Job. Each of the eight pods runs one shard and writes its results to a shared volume.
 #
 #     kubectl apply -f deploy/sweep/kubernetes.yaml
 #     kubectl wait --for=condition=complete --timeout=2h job/kvsim-sweep
 #
 # Then merge the results in any pod that mounts the volume: kvsim merge /results/*.jsonl
 #
-# The image must contain the `kvsim` program, and its working directory must contain the `scenarios` directory. If a pod
-# is evicted, its replacement continues where the evicted pod stopped (--resume). Exit code 2 means incorrect usage, and
-# makes the job fail immediately. Exit codes 1, 3, 4 and 5 mean that a scenario failed. In that case, the pod still
-# counts as successful, because `kvsim merge` reports such failures.
+# The image must contain the `kvsim` binary, and its working directory must contain the `scenarios` directory. If a pod
+# is evicted, its replacement picks up where it left off (--resume). Exit code 2 indicates a usage error and fails the
+# job immediately. Exit codes 1, 3, 4 and 5 mean that a scenario failed; the pod still counts as successful, because
+# `kvsim merge` reports such failures.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,11 +1,11 @@
 #!/bin/bash
-# Runs a sweep as an array of eight jobs. Another job merges their results.
+# Runs a sweep as a job array with eight tasks. A separate job merges the tasks' results.
 #
 #     sbatch deploy/sweep/slurm.sh
 #     sbatch --dependency=afterany:JOBID \
 #         --wrap "kvsim merge sim-results/runs/shard-*.jsonl --junit sim-results/runs/junit.xml"
 #
-# A job that timed out or was preempted can be submitted again, and then continues where it stopped (--resume).
+# A job that timed out or was preempted can be resubmitted and will pick up where it left off (--resume).
 #SBATCH --job-name=kvsim-sweep
 #SBATCH --array=1-8
 #SBATCH --cpus-per-task=16
@@ -14,6 +14,6 @@
 #SBATCH --requeue
 set -u
 shards=8
-# The sweep stops before the job reaches its time limit, so that the results can be merged.
+# The sweep stops before the job hits its time limit so that the results can be merged.
 kvsim sweep scenarios/*.toml --seeds 0..10000 --jobs "$SLURM_CPUS_PER_TASK" --time 110m \
     --shard "$SLURM_ARRAY_TASK_ID/$shards" --results "sim-results/runs/shard-$SLURM_ARRAY_TASK_ID.jsonl" --resume

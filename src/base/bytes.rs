@@ -29,7 +29,7 @@ impl Deref for Bytes {
     }
 }
 
-/// Allows callers to look up a `&[u8]` in a map whose keys are `Bytes`. Both types hash and compare identically.
+/// Allows a map keyed by `Bytes` to be queried with a `&[u8]`. Both types hash and compare identically.
 impl core::borrow::Borrow<[u8]> for Bytes {
     fn borrow(&self) -> &[u8] {
         &self.0
@@ -54,7 +54,7 @@ impl From<&str> for Bytes {
     }
 }
 
-/// Prints a quoted string, in which all bytes other than printable ASCII are escaped.
+/// Formats the bytes as a quoted string, escaping everything except printable ASCII.
 impl fmt::Debug for Bytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"", self.0.escape_ascii())

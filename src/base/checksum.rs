@@ -1,11 +1,11 @@
-//! Checksums and hashes that are the same on every machine.
+//! Platform-independent checksums and hashes.
 //!
-//! - [`checksum`]: 64-bit XXH3 seeded with a context. It detects accidental corruption, but not attacks.
-//! - [`StableHasher`]: a hasher for `#[derive(Hash)]`. It hashes every integer as 64 bits, so that the hash of a state
-//!   is the same in every build and on every little-endian platform. (On big-endian platforms, the hash would be
-//!   different, because slices of integers are hashed as raw bytes.)
-//! - [`Digest`]: BLAKE3 truncated to 128 bits, for Merkle leaves, where a collision would hide a difference between
-//!   replicas.
+//! - [`checksum`]: 64-bit XXH3 seeded with a context. It detects accidental corruption, but not deliberate tampering.
+//! - [`StableHasher`]: a hasher for `#[derive(Hash)]`. It hashes every integer as 64 bits, so state hashes are
+//!   identical across builds and little-endian platforms. (They would differ on big-endian platforms, because integer
+//!   slices are hashed as raw bytes.)
+//! - [`Digest`]: BLAKE3 truncated to 128 bits, used for Merkle leaves, where a collision would hide a difference
+//!   between replicas.
 
 use alloc::boxed::Box;
 use core::hash::{Hash, Hasher};
@@ -13,8 +13,8 @@ use core::hash::{Hash, Hasher};
 use arrayvec::ArrayVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Returns the XXH3-64 checksum of `bytes`, seeded with `context`. If the context is derived from, for example, a file
-/// number and an offset, correct bytes at the wrong position fail the check.
+/// Returns the XXH3-64 checksum of `bytes`, seeded with `context`. Deriving the context from, say, a file number and an
+/// offset makes otherwise valid bytes fail the check if they are in the wrong place.
 pub fn checksum(context: u64, bytes: &[u8]) -> u64 {
     xxh3_64_with_seed(bytes, context)
 }
@@ -22,13 +22,13 @@ pub fn checksum(context: u64, bytes: &[u8]) -> u64 {
 /// The maximum number of bytes that a [`Digest`] buffers before it creates a BLAKE3 hasher. Most inputs are shorter.
 const GATHERED: usize = 256;
 
-/// An incremental BLAKE3 hash, truncated to 128 bits. Callers pass one small number at a time, but BLAKE3 processes
+/// An incremental BLAKE3 hash, truncated to 128 bits. Callers feed in one small integer at a time, but BLAKE3 processes
 /// whole blocks, so the input is buffered first.
 #[derive(Clone, Debug, Default)]
 pub struct Digest {
     gathered: ArrayVec<u8, GATHERED>,
     /// The hasher, which has processed all input that precedes the buffered bytes; `None` while the whole input fits in
-    /// the buffer. It is boxed, because it takes up 2 KB and is rarely needed.
+    /// the buffer. It is boxed because it takes up 2 KB and is rarely needed.
     before: Option<Box<blake3::Hasher>>,
 }
 
@@ -57,7 +57,7 @@ impl Digest {
     }
 }
 
-/// Mixes one word into a running 64-bit hash. Applies the SplitMix64 finaliser to the XOR of `state` and `word`, so
+/// Mixes one word into a running 64-bit hash by applying the SplitMix64 finaliser to the XOR of `state` and `word`, so
 /// that every input bit affects every output bit.
 pub const fn mix(state: u64, word: u64) -> u64 {
     let mut z = (state ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -66,20 +66,20 @@ pub const fn mix(state: u64, word: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Returns the hash of a state. The hash is the same in every build; see [`StableHasher`].
+/// Returns the hash of `state`, which is stable across builds; see [`StableHasher`].
 pub fn state_hash<T: Hash + ?Sized>(state: &T) -> u64 {
     let mut hasher = StableHasher::default();
     state.hash(&mut hasher);
     hasher.finish()
 }
 
-/// The minimum length, in bytes, of the byte strings that are hashed with a single call to XXH3.
+/// Byte strings of at least this many bytes are hashed with a single XXH3 call.
 const LONG: usize = 32;
 
-/// A [`Hasher`] whose result is the same on every little-endian platform. [`mix`] processes each integer as one word.
-/// XXH3 first reduces each long byte string to one word. At each checkpoint, a simulation hashes whole states, which
-/// consist mostly of small integers. A streaming XXH3 hasher would spend most of its time copying these integers into
-/// its buffer.
+/// A [`Hasher`] that produces the same result on every little-endian platform. Each integer is fed to [`mix`] as one
+/// word; long byte strings are first reduced to one word with XXH3. At each checkpoint, a simulation hashes entire
+/// states, which consist mostly of small integers. A streaming XXH3 hasher would spend most of its time copying them
+/// into its buffer.
 #[derive(Default)]
 pub struct StableHasher(u64);
 
@@ -92,7 +92,7 @@ impl Hasher for StableHasher {
         if bytes.len() >= LONG {
             return self.write_u64(xxh3_64_with_seed(bytes, 0));
         }
-        // Padding with zeros is safe: callers that hash strings of variable length also hash the length.
+        // Zero-padding is safe: callers that hash variable-length strings also hash the length.
         for part in bytes.chunks(8) {
             let mut word = [0u8; 8];
             word[..part.len()].copy_from_slice(part);
@@ -150,10 +150,10 @@ impl Hasher for StableHasher {
     }
 }
 
-/// Fills `bytes` with pseudorandom data, which no file system can compress. `seed` determines the data.
+/// Fills `bytes` with incompressible pseudorandom data derived from `seed`.
 pub fn fill_with_noise(seed: u64, bytes: &mut [u8]) {
     // A cryptographic generator would account for half of the work in a short simulation. This is a linear congruential
-    // generator with the multiplier of PCG64. Its low bits are regular, so they are mixed with the high bits.
+    // generator with the PCG64 multiplier. Its low bits are weak, so they are mixed with the high bits.
     let mut state = u128::from(mix(1, seed));
     let mut next = || {
         state = state.wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645).wrapping_add(1);
@@ -183,9 +183,9 @@ mod tests {
         assert_ne!(checksum(1, b"block"), checksum(1, b"blocl"));
     }
 
-    /// Golden values: files and frames contain hashes of these kinds, so the algorithms must never change.
+    /// Golden values: these hashes are embedded in files and frames, so the algorithms must never change.
     #[test]
-    fn golden_values() {
+    fn hashes_match_their_golden_values() {
         assert_eq!(checksum(0, b"kvsim"), 0xd2c0_f125_05f2_a177);
         let mut digest = Digest::default();
         digest.update(b"kv");
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_changes_the_state_hash() {
+    fn every_field_affects_the_state_hash() {
         assert_ne!(state_hash(&(1u8, 2usize)), state_hash(&(1u8, 3usize)));
         assert_ne!(state_hash(&Some(1u8)), state_hash(&None::<u8>));
         assert_ne!(state_hash(&("a", "b")), state_hash(&("b", "a")));

@@ -1,17 +1,16 @@
-//! Tables of the limits that each node chooses for itself, such as the sizes of pages, windows, queues and caches.
-//! Other nodes accept any choice, so nodes with different limits can work together. Every limit has a range of allowed
-//! values, and simulations draw values from that range. For example, a simulation in which each queue holds only one
-//! entry tests the code that runs when a queue is full.
+//! Tables of per-node limits, such as page, window, queue and cache sizes. Peers accept any value, so nodes with
+//! different limits can interoperate. Each limit has a valid range from which simulations draw values. For example, a
+//! simulation in which every queue holds a single entry exercises the code that handles full queues.
 //!
 //! Limits that must be the same on all nodes are constants. Most of them are in [`limits`](crate::base::limits).
 
 use alloc::format;
 use alloc::string::String;
 
-/// A limit that each node chooses for itself: one row of a table.
+/// The definition of a per-node limit: one row in a table of limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limit {
-    /// The name of the limit, as spelled in scenario files.
+    /// The name of the limit, as it appears in scenario files.
     pub name: &'static str,
     /// The smallest allowed value.
     pub min: u64,
@@ -23,7 +22,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// Returns whether this value is allowed.
+    /// Returns whether `value` is within the allowed range.
     pub fn allows(&self, value: u64) -> bool {
         (self.min..=self.max).contains(&value)
     }
@@ -34,8 +33,8 @@ impl Limit {
     }
 }
 
-/// Declares a struct with one field for each limit. Each row of the input contains the limit's description, its name,
-/// its type, its default, and its smallest and largest allowed values.
+/// Declares a struct with one field per limit. Each input row gives the limit's description, name, type, default,
+/// minimum and maximum.
 macro_rules! chosen_limits {
     (
         $(#[doc = $top:literal])+
@@ -64,7 +63,7 @@ macro_rules! chosen_limits {
                 about: concat!($($doc),+),
             },)+];
 
-            /// Returns the value of the limit called `name`, if this table contains it.
+            /// Returns the value of the limit `name`, if it is in this table.
             #[allow(clippy::cast_lossless, reason = "the fields have different widths")]
             pub fn get(&self, name: &str) -> Option<u64> {
                 match name {
@@ -73,8 +72,8 @@ macro_rules! chosen_limits {
                 }
             }
 
-            /// Sets the limit called `name` to `value`, which must be allowed. Returns false if this table does not
-            /// contain the limit.
+            /// Sets the limit `name` to `value`, which must be within the allowed range. Returns false if the table has
+            /// no such limit.
             pub fn set(&mut self, name: &str, value: u64) -> bool {
                 match name {
                     $(stringify!($name) => self.$name = value as $type,)+

@@ -1,14 +1,13 @@
-//! The only module that uses the encoding library. Other modules call functions from this module, such as
-//! [`encode_into`] and [`decode`], and derive the traits [`Encode`] and [`Decode`], which this module re-exports. So if
-//! the library were replaced, only this file would have to change. (Every format has its own version number, so old
-//! data would remain recognisable.)
+//! The only module that uses the encoding library. Other modules call its functions, such as [`encode_into`] and
+//! [`decode`], and derive the re-exported [`Encode`] and [`Decode`] traits. Replacing the library would therefore
+//! affect only this file. (Every format has its own version number, so old data would remain recognisable.)
 //!
 //! The library is bincode 2, which is no longer maintained. It has three weaknesses:
 //!
-//! - Without a memory limit, a forged length can make bincode panic or abort the process. So this module always sets a
+//! - Without a memory limit, a forged length can make bincode panic or abort the process, so this module always sets a
 //!   limit.
-//! - Bincode accepts trailing bytes. So `decode` checks that the value occupies the whole input.
-//! - Bincode decodes recursive types recursively, which can overflow the stack. So no encodable type is recursive.
+//! - Bincode accepts trailing bytes, so `decode` checks that the value consumes the entire input.
+//! - Bincode decodes recursive types recursively, which can overflow the stack, so no encodable type is recursive.
 
 use alloc::vec::Vec;
 
@@ -25,7 +24,7 @@ const CONFIG: bincode::config::Configuration<
     bincode::config::Limit<DECODE_LIMIT>,
 > = bincode::config::standard().with_limit::<DECODE_LIMIT>();
 
-/// The error for bytes that do not encode a value of the requested type.
+/// The error returned when the input is not a valid encoding of the requested type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Malformed;
 
@@ -35,11 +34,11 @@ impl core::fmt::Display for Malformed {
     }
 }
 
-/// A writer that passes each piece of the encoding to a closure.
+/// A writer that passes each chunk of encoded output to a closure.
 struct Sink<F>(F);
 
 impl<F: FnMut(&[u8])> bincode::enc::write::Writer for Sink<F> {
-    // Most pieces have a small, fixed length. Inlining turns their copies into single instructions.
+    // Most chunks have a small, fixed length, so inlining reduces each copy to a single instruction.
     #[inline(always)]
     fn write(&mut self, bytes: &[u8]) -> Result<(), bincode::error::EncodeError> {
         (self.0)(bytes);
@@ -52,7 +51,7 @@ pub fn encode_into<T: Encode>(value: &T, buffer: &mut Vec<u8>) {
     encode_with(value, |bytes| buffer.extend_from_slice(bytes));
 }
 
-/// Passes the encoding of `value` to `take` piece by piece, without building the whole encoding in memory.
+/// Streams the encoding of `value` to `take` in chunks, without buffering it all in memory.
 pub fn encode_with<T: Encode>(value: &T, take: impl FnMut(&[u8])) {
     bincode::encode_into_writer(value, Sink(take), CONFIG)
         .expect("encoding our own types into memory cannot fail");
@@ -65,21 +64,21 @@ pub fn encode<T: Encode>(value: &T) -> Vec<u8> {
     buffer
 }
 
-/// Decodes a value that must occupy all of `bytes`. This is safe for any input, because the function never allocates
-/// more than [`DECODE_LIMIT`] bytes.
+/// Decodes a value that must span all of `bytes`. Safe on arbitrary input: it never allocates more than
+/// [`DECODE_LIMIT`] bytes.
 pub fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, Malformed> {
     let (value, used) = bincode::decode_from_slice(bytes, CONFIG).map_err(|_| Malformed)?;
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
 }
 
-/// Decodes `bytes` like [`decode`], but returns a value that borrows from `bytes`.
+/// Like [`decode`], but returns a value that borrows from `bytes`.
 pub fn decode_borrowed<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, Malformed> {
     let (value, used) = bincode::borrow_decode_from_slice(bytes, CONFIG).map_err(|_| Malformed)?;
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
 }
 
-/// Implements the encoding of a type. Each value is converted into a value of another type, which is then encoded.
-/// Decoding reverses this conversion, and fails if the decoded value cannot be converted back.
+/// Implements encoding for a type by converting it to another type and encoding that. Decoding reverses the conversion
+/// and fails if the value cannot be converted back.
 macro_rules! encode_as {
     ($type:ty, $encoded:ty) => {
         impl bincode::Encode for $type {
@@ -112,7 +111,7 @@ macro_rules! encode_as {
 
 pub(crate) use encode_as;
 
-/// Implements the encoding of a type as a byte string, with the type's own `to_bytes` and `from_bytes` functions.
+/// Implements byte-string encoding for a type, using its `to_bytes` and `from_bytes` functions.
 macro_rules! encode_as_bytes {
     ($type:ty) => {
         impl bincode::Encode for $type {
@@ -149,7 +148,7 @@ impl Encode for Bytes {
 
 /// Decodes a byte string and passes it to `take` without an intermediate copy.
 ///
-/// This works because the input is always one contiguous buffer in memory.
+/// This works because the input is always a single contiguous in-memory buffer.
 pub fn decode_bytes<D: bincode::de::Decoder, T>(
     decoder: &mut D,
     take: impl FnOnce(&[u8]) -> Result<T, bincode::error::DecodeError>,
@@ -196,8 +195,7 @@ impl<T: Encode, const K: usize> Encode for Few<T, K> {
     }
 }
 
-/// Decodes a list. Like the decoder for `Vec`, this function checks the claimed length against the limit before it
-/// allocates memory.
+/// Decodes a list. Like the decoder for `Vec`, it checks the declared length against the limit before allocating.
 fn decode_few<D: bincode::de::Decoder, T, const K: usize>(
     decoder: &mut D,
     entry: impl Fn(&mut D) -> Result<T, bincode::error::DecodeError>,

@@ -4,8 +4,8 @@ use core::ops::{Deref, DerefMut};
 
 use smallvec::SmallVec;
 
-/// A list that stores up to `K` entries inline, so that cloning or decoding a short list requires no allocation. A
-/// longer list is stored on the heap. Every list is encoded like a `Vec`.
+/// A list that stores up to `K` entries inline, so that cloning or decoding a short list requires no allocation. Longer
+/// lists spill to the heap. The encoding is always that of a `Vec`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Few<T, const K: usize>(SmallVec<[T; K]>);
 

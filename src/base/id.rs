@@ -1,23 +1,22 @@
-//! Identifiers. Each kind of identifier has its own type, so that identifiers of different kinds cannot be confused.
+//! Identifier types. Each kind of identifier has its own type so that they cannot be mixed up.
 
 use core::fmt;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::name::Name;
 
-/// The permanent ID of a node. It is generated when the node first starts, stored in the node's data directory, and
-/// never reused.
+/// A node's permanent ID. It is generated on first startup, stored in the data directory, and never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct NodeId(pub u64);
 
-/// Prints a small ID, as used in simulations, in the form `n3`. Prints a generated ID as 16 hex digits.
+/// Formats small IDs (used in simulations) as `n3`, for example, and generated IDs as 16 hex digits.
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 < 1_000_000 { write!(f, "n{}", self.0) } else { write!(f, "{:016x}", self.0) }
     }
 }
 
-/// The ID of a cluster: the checksum of its name. Nodes reject frames from other clusters.
+/// A cluster's ID: the checksum of its name. Nodes reject frames from other clusters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct ClusterId(pub u64);
 
@@ -27,22 +26,23 @@ impl ClusterId {
     }
 }
 
-/// The ID of one start of a node. Peers reject all messages from [outdated](Generation::outdates) generations.
+/// The ID of one incarnation of a node, from startup to exit. Peers reject all messages from
+/// [outdated](Generation::outdates) generations.
 ///
-/// A count alone does not identify a start. If a node's disk is replaced with an older copy, the node continues from
-/// the count in that copy, and so reuses some counts.
+/// A count alone does not identify an incarnation: a node restored from an older copy of its disk resumes from the
+/// count in that copy and so reuses some counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Generation {
-    /// The number of this start of the node. Each start gets a higher number than the previous start.
+    /// The incarnation number, which increases with every restart.
     pub count: u32,
-    /// A random number that distinguishes starts with the same count. The value [`Generation::SHARED`] stands for all
-    /// of these starts.
+    /// A random number that distinguishes incarnations with the same count. The value [`Generation::SHARED`] represents
+    /// all of them.
     pub chance: u32,
 }
 
 impl Generation {
-    /// The value of `chance` that stands for all starts with the same count. It is used once two such starts are known.
-    /// No start draws this value.
+    /// The `chance` value that represents all incarnations with the same count, used once two such incarnations have
+    /// been seen. No incarnation ever draws this value.
     const SHARED: u32 = u32::MAX;
 
     /// Returns the lowest generation with this count.
@@ -50,24 +50,23 @@ impl Generation {
         Generation { count, chance: 0 }
     }
 
-    /// Returns the generation of the next start. `chance` holds 64 random bits; only the upper half is used.
+    /// Returns the generation for the next incarnation. `chance` holds 64 random bits; only the upper half is used.
     pub fn next(self, chance: u64) -> Generation {
         let chance = ((chance >> 32) as u32).min(Generation::SHARED - 1);
         Generation { count: self.count.saturating_add(1), chance }
     }
 
-    /// Returns whether a node that knows of this generation must reject messages from `other`. It must do so if `other`
-    /// has a lower count, or the same count but a different random number. Two different starts with the same count
-    /// outdate each other, because after each of these starts, the node may lack writes that it made after the other
-    /// start. A node whose own generation is outdated has to raise its count.
+    /// Returns whether a node that has seen this generation must reject messages from `other`. This is the case if
+    /// `other` has a lower count, or the same count but a different random number. Two incarnations with the same count
+    /// outdate each other, because each may lack writes made by the other. A node whose own generation is outdated must
+    /// increase its count.
     pub fn outdates(self, other: Generation) -> bool {
         other.count <= self.count && other != self
     }
 
-    /// Merges two known generations. Returns the generation with the higher count. If the two generations have the same
-    /// count but belong to different starts, returns the generation that stands for all starts with that count. Each of
-    /// the two generations is either equal to the result or outdated by it. The order of merges does not affect the
-    /// result.
+    /// Merges two known generations, returning the one with the higher count. If they have the same count but belong to
+    /// different incarnations, returns the generation that represents all incarnations with that count. Each input is
+    /// either equal to the result or outdated by it. The result is independent of merge order.
     pub fn merged(self, other: Generation) -> Generation {
         if self.count == other.count && self != other {
             return Generation { count: self.count, chance: Generation::SHARED };
@@ -75,7 +74,7 @@ impl Generation {
         self.max(other)
     }
 
-    /// Returns the generation as one number. The numbers sort in the same order as the generations.
+    /// Packs the generation into a single integer, preserving sort order.
     pub fn to_bits(self) -> u64 {
         u64::from(self.count) << 32 | u64::from(self.chance)
     }
@@ -85,7 +84,7 @@ impl Generation {
     }
 }
 
-/// Formats a list of nodes like this: `n1 n4 n5`.
+/// Formats a list of nodes as `n1 n4 n5`.
 pub struct Names<'a>(pub &'a [NodeId]);
 
 impl fmt::Display for Names<'_> {
@@ -97,7 +96,7 @@ impl fmt::Display for Names<'_> {
     }
 }
 
-/// Prints only the count, because this is the part that people compare.
+/// Prints only the count, which is the only part that is meaningful to a human reader.
 impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.count)
@@ -125,20 +124,20 @@ impl fmt::Display for Zone {
     }
 }
 
-/// A slot of the key space, in `0..SLOTS`: the unit of ownership, transfer and comparison.
+/// A key-space slot, in `0..SLOTS`: the unit of ownership, transfer and comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Slot(pub u16);
 
-/// The number of a request that is in progress on a node. It is unique until the node restarts.
+/// The ID of an in-flight request on a node. It is unique until the node restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct OpId(pub u64);
 
-/// A driver's tag for a client request. The reply contains the same tag.
+/// A driver's tag for a client request. The tag is echoed in the reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientTag(pub u64);
 
-/// The ID that a client assigns to a request. The client uses the same ID when it retries the request. The ID consists
-/// of the client's permanent random number and the number of the request.
+/// A client-assigned request ID, which stays the same across retries. It consists of the client's permanent random
+/// number and the request's sequence number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RequestId {
     pub client: u64,
@@ -150,15 +149,15 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Returns a strategy that draws counts and random numbers from small ranges, so that two generations often have
-    /// the same count or the same random number.
+    /// Returns a strategy that draws counts and random numbers from small ranges, so that generations often share a
+    /// count or a random number.
     fn generation() -> impl Strategy<Value = Generation> {
         (0..3_u32, prop_oneof![0..3_u32, Just(Generation::SHARED)])
             .prop_map(|(count, chance)| Generation { count, chance })
     }
 
     proptest! {
-        /// Gossip can arrive in any order, and the same gossip can arrive several times.
+        /// Gossip can arrive out of order and more than once.
         #[test]
         fn generations_merge_in_any_order(one in generation(), two in generation(), three in generation()) {
             prop_assert_eq!(one.merged(one), one);
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn two_starts_with_the_same_count_outdate_each_other() {
+    fn generations_with_the_same_count_outdate_each_other() {
         let (lost, restored) = (Generation::nth(4).next(7 << 32), Generation::nth(4).next(9 << 32));
         assert!(lost.outdates(restored) && restored.outdates(lost) && !lost.outdates(lost));
         assert!(!lost.outdates(restored.next(0)));

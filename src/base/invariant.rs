@@ -3,7 +3,7 @@
 
 use core::fmt;
 
-/// An invariant that was violated.
+/// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Broken(pub &'static str);
 
@@ -13,7 +13,7 @@ impl fmt::Display for Broken {
     }
 }
 
-/// Checks one invariant, which `what` states in words.
+/// Checks one invariant, described by `what`.
 pub fn holds(condition: bool, what: &'static str) -> Result<(), Broken> {
     if condition { Ok(()) } else { Err(Broken(what)) }
 }

@@ -1,4 +1,4 @@
-//! [`Map`]: a hash map that has a fixed seed and cannot be iterated over. So the order of its entries cannot leak into
+//! [`Map`]: a hash map that has a fixed seed and cannot be iterated over, so the order of its entries cannot leak into
 //! a message, a file or a hash. Where order matters, use a `BTreeMap`.
 
 use alloc::format;
@@ -12,7 +12,7 @@ use hashbrown::HashMap;
 
 use crate::base::checksum::state_hash;
 
-/// A hash map that cannot be iterated over.
+/// A hash map that does not support iteration.
 #[derive(Clone)]
 pub struct Map<K, V>(HashMap<K, V, FixedState>);
 
@@ -41,7 +41,7 @@ impl<K: Eq + Hash, V> Map<K, V> {
         self.0.get_mut(key)
     }
 
-    /// Returns the value for `key`. If the map does not contain the key, inserts `default()` first.
+    /// Returns the value for `key`, inserting `default()` first if the key is absent.
     pub fn get_or_insert_with(&mut self, key: K, default: impl FnOnce() -> V) -> &mut V {
         self.0.entry(key).or_insert_with(default)
     }
@@ -65,8 +65,8 @@ impl<K: Eq + Hash, V> Map<K, V> {
     }
 }
 
-/// Hashes the number of entries and the sum of the entries' hashes. Neither number depends on the order of the entries
-/// in memory.
+/// Hashes the entry count and the sum of the entries' hashes, neither of which depends on the order of entries in
+/// memory.
 impl<K: Eq + Hash, V: Hash> Hash for Map<K, V> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let sum = self.0.iter().fold(0u64, |sum, entry| sum.wrapping_add(state_hash(&entry)));
@@ -75,7 +75,7 @@ impl<K: Eq + Hash, V: Hash> Hash for Map<K, V> {
     }
 }
 
-/// Prints the entries sorted by the `Debug` text of their keys, because the map has no order of its own.
+/// Prints the entries sorted by the `Debug` output of their keys, because the map is unordered.
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Map<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut entries: Vec<_> = self.0.iter().map(|entry| (format!("{:?}", entry.0), entry)).collect();
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_of_a_map_does_not_depend_on_its_history() {
+    fn maps_with_the_same_entries_have_the_same_hash() {
         let mut forward = Map::default();
         let mut backward = Map::default();
         for n in 0..100u32 {

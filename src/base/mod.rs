@@ -1,4 +1,4 @@
-//! Layer 0: types shared by all other layers. This layer does not depend on any other layer.
+//! Layer 0: types shared by all other layers. This layer depends on no others.
 
 pub mod bytes;
 pub mod checksum;

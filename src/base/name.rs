@@ -1,4 +1,4 @@
-//! [`Name`]: a short string, such as an address or the name of a zone.
+//! [`Name`]: a short string, such as an address or a zone name.
 
 use core::fmt;
 use core::ops::Deref;
@@ -7,13 +7,13 @@ use smol_str::SmolStr;
 
 use crate::base::limits::NAME_MAX;
 
-/// A short string. A string of up to 23 bytes is stored inline, so that cloning or decoding it requires no allocation.
-/// The clones of a longer string share its memory.
+/// A short string. Strings of up to 23 bytes are stored inline, so cloning or decoding them does not allocate. Longer
+/// strings are shared between clones.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(SmolStr);
 
 impl Name {
-    /// Returns whether the name has an allowed length.
+    /// Returns whether the name has a valid length.
     pub fn is_valid(&self) -> bool {
         (1..=NAME_MAX).contains(&self.len())
     }
@@ -59,7 +59,7 @@ mod tests {
         assert!(!is_valid(0) && !is_valid(NAME_MAX + 1));
     }
 
-    /// The formats of messages and files are older than this type, so a name must be encoded exactly like a `String`.
+    /// The message and file formats predate this type, so a name must be encoded exactly like a `String`.
     #[test]
     fn names_are_encoded_as_strings() {
         for text in ["", "z", "127.0.0.1:7001", &"long".repeat(60)] {

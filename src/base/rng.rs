@@ -1,9 +1,9 @@
 //! Keyed randomness: every draw is a pure function of (seed, purpose, entity, ordinal).
 //!
-//! Each use of randomness has its own [`Stream`], whose key consists of the seed, the purpose and the entity (a link, a
-//! node or a client). A new kind of fault therefore does not change the draws of existing streams, and old seeds remain
-//! useful with new code. The generator is ChaCha8 (Bernstein 2008), whose output is the same on every machine. Ranges
-//! and shuffles are implemented here, because libraries do not guarantee that their algorithms will never change.
+//! Each use of randomness has its own [`Stream`], keyed by the seed, the purpose and the entity (a link, a node or a
+//! client). Adding a new kind of fault therefore does not perturb existing streams, and old seeds remain useful with
+//! new code. The generator is ChaCha8 (Bernstein 2008), whose output is the same on every machine. Ranges and shuffles
+//! are implemented here because libraries do not guarantee that their algorithms are stable.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -13,7 +13,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::base::time::Duration;
 
-/// A probability in parts per million. It is an integer, so that rounding is the same on every machine.
+/// A probability in parts per million, stored as an integer so that rounding is the same on every machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ppm(pub u32);
 
@@ -33,7 +33,7 @@ impl fmt::Display for Ppm {
     }
 }
 
-/// An endless sequence of random draws for one purpose and one entity.
+/// An infinite sequence of random draws for one purpose and one entity.
 #[derive(Clone)]
 pub struct Stream(ChaCha8Rng);
 
@@ -49,13 +49,13 @@ impl Stream {
     }
 
     /// Returns the next 64 random bits.
-    #[expect(clippy::should_implement_trait, reason = "an endless stream is never collected or zipped")]
+    #[expect(clippy::should_implement_trait, reason = "an infinite stream is never collected or zipped")]
     pub fn next(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// Moves to the draw with this number, counted from 0, and returns its 64 random bits. Subsequent calls to
-    /// [`Stream::next`] return the draws that follow.
+    /// Seeks to the draw at the given zero-based index and returns its 64 random bits. Subsequent calls to
+    /// [`Stream::next`] continue from there.
     pub fn at(&mut self, ordinal: u64) -> u64 {
         self.0.set_word_pos(u128::from(ordinal) * 2);
         self.next()
@@ -69,17 +69,17 @@ impl Stream {
 
     /// Returns a random duration in `low..=high`. Panics if `low > high`.
     pub fn between(&mut self, low: Duration, high: Duration) -> Duration {
-        assert!(low <= high, "the range ends before it begins");
+        assert!(low <= high, "`low` must not exceed `high`");
         Duration(low.0 + self.below((high.0 - low.0).saturating_add(1)))
     }
 
-    /// Returns true with probability `chance`. Always draws once, so that changing a probability does not affect later
-    /// draws.
+    /// Returns true with probability `chance`. Always consumes one draw, so that changing a probability does not affect
+    /// later draws.
     pub fn chance(&mut self, chance: Ppm) -> bool {
         self.below(1_000_000) < u64::from(chance.0)
     }
 
-    /// Returns a random element of `items`. If `items` is empty, draws nothing and returns `None`.
+    /// Returns a random element of `items`, or `None` (without consuming a draw) if it is empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
         if items.is_empty() { None } else { items.get(self.below(items.len() as u64) as usize) }
     }
@@ -92,8 +92,8 @@ impl Stream {
     }
 }
 
-/// Prints the position in the stream, in 32-bit words, and a hash of the key. The generator's own `Debug` prints
-/// neither.
+/// Prints the position in the stream, in 32-bit words, and a hash of the key. The generator's own `Debug` output
+/// includes neither.
 impl fmt::Debug for Stream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let of = crate::base::checksum::checksum(0, &self.0.get_seed());
@@ -101,7 +101,7 @@ impl fmt::Debug for Stream {
     }
 }
 
-/// Hashes the key and the position, which together are the whole state of a stream.
+/// Hashes the key and position, which together make up the stream's entire state.
 impl Hash for Stream {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         hasher.write(&self.0.get_seed());
@@ -116,7 +116,7 @@ mod tests {
 
     /// Golden values: a seed that revealed a bug years ago must still produce the same run.
     #[test]
-    fn golden_draws() {
+    fn draws_match_their_golden_values() {
         let mut stream = Stream::new(42, "net.loss", 7);
         let draws: Vec<u64> = (0..3).map(|_| stream.next()).collect();
         assert_eq!(

@@ -8,31 +8,31 @@ use crate::base::codec::{Malformed, encode_as_bytes};
 use crate::base::id::Zone;
 use crate::base::name::Name;
 
-/// The byte between the zone and the host in an encoded site. It never occurs in UTF-8. A build that knows no hosts
-/// therefore refuses such a site, instead of computing a different placement from it.
+/// The byte that separates the zone from the host in an encoded site. It never occurs in UTF-8, so a build without host
+/// support rejects such a site instead of computing a different placement from it.
 const SEPARATOR: u8 = 0xff;
 
-/// The zone of a node, and the machine on which it runs.
+/// A node's zone and the machine it runs on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Site {
     pub zone: Zone,
-    /// The name of the machine within its zone, or `None` if the node has a machine to itself. The nodes of one host
+    /// The name of the machine within its zone, or `None` if the node has a machine to itself. Nodes on the same host
     /// fail together, so at most one of them counts for a key.
     pub host: Option<Name>,
 }
 
 impl Site {
-    /// Returns whether two different nodes with these sites run on the same host.
+    /// Returns whether two distinct nodes, one at each site, run on the same host.
     pub fn shares_host(&self, other: &Site) -> bool {
         self.host.is_some() && self == other
     }
 
-    /// Returns whether the names have allowed lengths.
+    /// Returns whether the zone and host names have valid lengths.
     pub fn is_valid(&self) -> bool {
         self.zone.0.is_valid() && self.host.as_ref().is_none_or(Name::is_valid)
     }
 
-    /// Returns the number of hosts on which the nodes with these sites run.
+    /// Returns the number of distinct hosts among the given sites.
     pub fn count_hosts<'a>(sites: impl Iterator<Item = &'a Site>) -> usize {
         let mut named = BTreeSet::new();
         sites.filter(|site| site.host.is_none() || named.insert(*site)).count()
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_belongs_to_one_zone_and_nodes_without_a_host_are_alone() {
+    fn a_host_belongs_to_one_zone_and_hostless_nodes_share_no_host() {
         let sites = [("a", Some("x")), ("a", Some("x")), ("b", Some("x")), ("a", None), ("a", None)];
         let sites = sites.map(|(zone, host)| site(zone, host));
         assert_eq!(Site::count_hosts(sites.iter()), 4);

@@ -1,8 +1,8 @@
-//! Points in time and spans of time. Both are stored as whole numbers of nanoseconds in a `u64`. The range is 584
-//! years, and all calculations have the same results on every machine.
+//! Instants and durations. Both are stored as an integer number of nanoseconds in a `u64`, which gives a range of 584
+//! years and identical arithmetic on every machine.
 //!
-//! The core never reads a clock. The driver passes the readings of a monotonic clock and a wall clock ([`Now`]) to
-//! every step. So the simulator can make each clock drift, jump or freeze independently of the other clock.
+//! The core never reads a clock. Instead, the driver passes monotonic and wall-clock readings ([`Now`]) to every step,
+//! which lets the simulator make each clock drift, jump or freeze independently.
 
 use core::fmt;
 use core::ops::{Add, AddAssign};
@@ -41,7 +41,7 @@ impl Duration {
         self.0 / 1_000_000
     }
 
-    /// Parses a whole number with a unit, as described by [`SPANS`]. Returns `None` for any other text, and for spans
+    /// Parses an integer with a unit, as described by [`SPANS`]. Returns `None` for any other input and for durations
     /// that exceed [`Duration::MAX`].
     pub fn parse(text: &str) -> Option<Duration> {
         let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -63,17 +63,17 @@ impl Duration {
         Duration(self.0.saturating_mul(factor))
     }
 
-    /// Divides the span by `parts`. Panics if `parts` is zero.
+    /// Divides the duration by `parts`. Panics if `parts` is zero.
     pub const fn divided(self, parts: u64) -> Duration {
-        assert!(parts > 0, "cannot divide a span by zero");
+        assert!(parts > 0, "cannot divide a duration by zero");
         Duration(self.0 / parts)
     }
 }
 
-/// A description of the format of time spans in files and on command lines, for use in error messages.
+/// Describes the duration format used in files and on the command line, for use in error messages.
 pub const SPANS: &str = "a whole number with a unit (ns, us, ms, s, m, h or d), such as 150ms or 20s";
 
-/// Prints the span in the largest suitable unit, up to seconds: `1.5s`, `20ms`, `350us`, `7ns`.
+/// Formats the duration in the largest suitable unit, up to seconds: `1.5s`, `20ms`, `350us`, `7ns`.
 impl fmt::Display for Duration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (unit, name) = match self.0 {
@@ -99,7 +99,7 @@ pub struct Instant(pub u64);
 impl Instant {
     pub const ZERO: Instant = Instant(0);
 
-    /// Returns the time since `earlier`, or zero if `earlier` is after this point in time.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later than this instant.
     pub const fn since(self, earlier: Instant) -> Duration {
         Duration(self.0.saturating_sub(earlier.0))
     }
@@ -125,12 +125,12 @@ impl fmt::Display for Instant {
     }
 }
 
-/// A point in time on the wall clock, in nanoseconds since 1970-01-01 UTC. It is used for the stamps and lifetimes of
-/// data. It is never used for timeouts, because the wall clock may jump.
+/// A wall-clock time, in nanoseconds since 1970-01-01 UTC. It is used for data stamps and lifetimes but never for
+/// timeouts, because the wall clock can jump.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct WallTime(pub u64);
 
-/// The readings of the monotonic clock and the wall clock at the start of a step.
+/// The monotonic and wall-clock readings at the start of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
     pub mono: Instant,
@@ -143,7 +143,7 @@ mod tests {
     use alloc::string::ToString;
 
     #[test]
-    fn a_duration_prints_in_its_largest_unit() {
+    fn a_duration_prints_in_the_largest_suitable_unit() {
         assert_eq!(Duration::from_millis(1500).to_string(), "1.5s");
         assert_eq!(Duration::from_micros(20_050).to_string(), "20.05ms");
         assert_eq!(Duration::from_nanos(7).to_string(), "7ns");
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn arithmetic_saturates_at_the_end_of_time() {
+    fn arithmetic_saturates_on_overflow() {
         assert_eq!(Instant(u64::MAX) + Duration(1), Instant(u64::MAX));
         assert_eq!(Instant(1).since(Instant(2)), Duration::ZERO);
     }

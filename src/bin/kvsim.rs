@@ -1,4 +1,4 @@
-/// Faster than the system allocator for the many small values that a node allocates and frees.
+/// mimalloc is faster than the system allocator for the many small values that a node allocates and frees.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,8 +1,8 @@
-//! [`RegisterBallot`]: the number of an attempt to change a register.
+//! [`RegisterBallot`]: the number that identifies an attempt to change a register.
 //!
 //! A *register* is a key with a single value on which its replicas agree. Each change to a register is an attempt to
-//! make a majority of the replicas accept a new state (Rystsov, "CASPaxos", 2018). A replica accepts a state only if it
-//! has not promised to ignore the ballot of that state. [`quorum::register`](crate::quorum::register) explains the
+//! get a majority of the replicas to accept a new state (Rystsov, "CASPaxos", 2018). A replica accepts a state only if
+//! it has not promised to ignore that state's ballot. [`quorum::register`](crate::quorum::register) explains the
 //! protocol. (Decisions on the next layout use simpler [ballots](crate::quorum::ballot) of their own.)
 
 use alloc::vec::Vec;
@@ -11,34 +11,35 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::PROPOSERS_MAX;
 
-/// The number of an attempt. No two proposers ever use the same ballot, and each ballot belongs to a single state.
+/// The number that identifies an attempt to change a register. No two proposers ever use the same ballot, and each
+/// ballot corresponds to exactly one state.
 ///
-/// Ballots are compared field by field, in declaration order. So after a layout change, every ballot is higher than
-/// all ballots from before the change. Suppose that the order did not depend on the layouts, and that an attempt with
-/// a high round reached a single replica before the change. If the new replicas then agreed on a state with a lower
-/// round, a late proposer could mistake the earlier state for the newest.
+/// Ballots are compared field by field, in declaration order, so every ballot issued after a layout change is higher
+/// than any issued before it. Suppose instead that the ordering ignored layouts and that a high-round attempt reached a
+/// single replica before the change. If the new replicas then agreed on a state in a lower round, a late proposer could
+/// mistake the earlier state for the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RegisterBallot {
-    /// The version of the newest layout in force when the attempt began.
+    /// The version of the newest layout in effect when the attempt started.
     pub newest: u32,
-    /// The version of the oldest layout in force when the attempt began.
+    /// The version of the oldest layout in effect when the attempt started.
     pub oldest: u32,
     pub round: u64,
     pub node: NodeId,
-    /// A random number that distinguishes the starts of the node. A restarted node may have forgotten which rounds it
+    /// A random number that distinguishes the node's incarnations. A restarted node may have forgotten which rounds it
     /// used.
     pub start: u32,
 }
 
 impl RegisterBallot {
-    /// Returns the next ballot of the same proposer. A replica that accepts a state implicitly promises this ballot to
-    /// the proposer of the state.
+    /// Returns the same proposer's next ballot. By accepting a state, a replica implicitly promises this ballot to the
+    /// state's proposer.
     pub fn next(self) -> RegisterBallot {
         RegisterBallot { round: self.round.saturating_add(1), ..self }
     }
 
-    /// Returns whether the layouts in force have changed since the attempt began. `versions` contains the versions of
-    /// the newest and the oldest layout now in force.
+    /// Returns whether the layouts in effect have changed since the attempt started. `versions` holds the versions of
+    /// the newest and oldest layouts currently in effect.
     pub fn is_outdated(self, versions: (u32, u32)) -> bool {
         (self.newest, self.oldest) < versions
     }
@@ -47,22 +48,22 @@ impl RegisterBallot {
 /// The ballots of a register's state.
 ///
 /// The state also lists the earlier changes that it builds on: the last change by each of the other proposers. A
-/// proposer that was outbid can therefore find out whether its own change took effect before others changed the
-/// register. As long as a single node proposes all changes, the list is empty.
+/// preempted proposer can therefore determine whether its own change took effect before others modified the register.
+/// As long as a single node proposes all changes, the list is empty.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Accepted {
-    /// The ballot under which the state was last accepted. Another proposer may have repeated the state under a ballot
-    /// of its own.
+    /// The ballot under which the state was last accepted. Another proposer may have re-proposed the state under a
+    /// ballot of its own.
     pub ballot: RegisterBallot,
     /// The ballot under which the state was first proposed.
     pub origin: RegisterBallot,
-    /// The ballots of the last changes by other nodes, sorted. There is at most one ballot for each node.
+    /// The ballots of other nodes' last changes, sorted, with at most one per node.
     earlier: Vec<RegisterBallot>,
 }
 
 impl Accepted {
-    /// Returns the ballots of a new state that is proposed under `ballot`. `base` contains the ballots of the state
-    /// that was changed, or is `None` if the register did not exist.
+    /// Returns the ballots for a new state proposed under `ballot`. `base` holds the ballots of the previous state, or
+    /// `None` if the register did not exist.
     pub fn new(ballot: RegisterBallot, base: Option<&Accepted>) -> Accepted {
         let mut earlier = Vec::new();
         if let Some(base) = base {
@@ -73,14 +74,14 @@ impl Accepted {
         Accepted { ballot, origin: ballot, earlier }
     }
 
-    /// Returns the ballots of the same state after it is proposed again under `ballot`.
+    /// Returns the ballots of the same state after it is re-proposed under `ballot`.
     pub fn repeated(&self, ballot: RegisterBallot) -> Accepted {
         Accepted { ballot, ..self.clone() }
     }
 
-    /// Returns whether the state includes the change that was proposed under `ballot`. The node that proposed this
-    /// change must not have proposed another change since. Returns `None` if this is no longer recorded, because too
-    /// many other nodes have changed the register since.
+    /// Returns whether the state includes the change proposed under `ballot`, whose proposer must not have proposed
+    /// another change since. Returns `None` if the answer is no longer known because too many other nodes have since
+    /// changed the register.
     pub fn includes(&self, ballot: RegisterBallot) -> Option<bool> {
         let is_included = self.origin == ballot || self.earlier.contains(&ballot);
         // Only the lowest ballots are ever dropped from the list.
@@ -89,7 +90,7 @@ impl Accepted {
         (is_included || is_complete).then_some(is_included)
     }
 
-    /// Returns whether the list of earlier changes is sorted and short enough. Only ballots that were decoded from
+    /// Returns whether the list of earlier changes is sorted and within the length limit. Only ballots decoded from
     /// untrusted bytes can violate this.
     pub fn is_valid(&self) -> bool {
         self.earlier.len() <= PROPOSERS_MAX && self.earlier.is_sorted()

@@ -15,21 +15,21 @@ use crate::causal::dot::{Actor, Dot, last_before};
 /// Replicated Data Types", 2018, section 7.2.)
 ///
 /// The cloud makes the set exact. Suppose that a client made the write (a,3), the third write by actor a, without
-/// having read (a,2). The client has seen only (a,3), not all writes up to (a,3). With a plain version vector, the
-/// client's next write would discard (a,2), which the client never saw. Clouds are almost always empty, because a write
-/// leaves the cloud as soon as the gap below it is filled.
+/// having read (a,2). The client has seen only (a,3), not everything up to (a,3). With a plain version vector, its next
+/// write would discard (a,2), which it never saw. Clouds are almost always empty, because a write leaves the cloud as
+/// soon as the gap below it is filled.
 ///
-/// A clock would grow forever if it kept an entry for every actor that has ever written to the key. For this reason, a
-/// clock also has a *floor*, which is the number of a series of writes (see [`Dot`]). The set contains every write in
-/// all series below the floor, by any actor, so the clock needs no entries for these writes. A replica raises the floor
-/// once every replica has all these writes (see `node::repair::tombstones`).
+/// A clock would grow without bound if it kept an entry for every actor that has ever written to the key. It therefore
+/// also has a *floor*, which is a series number (see [`Dot`]). The set contains every write in all series below the
+/// floor, by any actor, so the clock needs no entries for those writes. A replica raises the floor once every replica
+/// has received them all (see `node::repair::tombstones`).
 ///
-/// The entries are sorted by actor. The dots in the cloud are sorted by actor and counter. Entries and dots below the
-/// floor are removed, so that each set has only one representation. [`Clock::is_valid`] checks these rules for clocks
-/// that were decoded from untrusted bytes.
+/// Entries are sorted by actor, and the dots in the cloud by actor and counter. Entries and dots below the floor are
+/// removed so that each set has a unique representation. [`Clock::is_valid`] checks these invariants for clocks decoded
+/// from untrusted bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Clock {
-    /// For each actor, the dot up to which the set contains all of that actor's writes. Up to three entries are stored
+    /// One dot per actor: the set contains all of that actor's writes up to this dot. Up to three entries are stored
     /// inline.
     entries: Few<Dot, 3>,
     cloud: Vec<Dot>,
@@ -39,13 +39,13 @@ pub struct Clock {
 impl Clock {
     pub const EMPTY: Clock = Clock { entries: Few::new(), cloud: Vec::new(), floor: 0 };
 
-    /// Returns the set of all writes in series below `floor`.
+    /// Returns a clock that covers all writes in series below `floor`.
     pub const fn of_floor(floor: u32) -> Clock {
         Clock { entries: Few::new(), cloud: Vec::new(), floor }
     }
 
-    /// Returns whether the clock satisfies the invariants of the type. Only clocks that were decoded from untrusted
-    /// bytes can violate them.
+    /// Returns whether the clock satisfies the type's invariants. Only clocks decoded from untrusted bytes can violate
+    /// them.
     pub fn is_valid(&self) -> bool {
         self.entries.len() <= ACTORS_MAX
             && self.cloud.len() <= ACTORS_MAX
@@ -57,7 +57,7 @@ impl Clock {
     }
 
     /// Returns whether the clock has neither entries nor a cloud. Even then, the set contains all writes below the
-    /// floor, but perhaps none of them was a write to this key.
+    /// floor, although none of them need have been to this key.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.cloud.is_empty()
     }
@@ -84,8 +84,7 @@ impl Clock {
         self.highest_counters().all(|counter| counter <= last_before(series))
     }
 
-    /// Returns, for each actor, the dot up to which the set contains all of that actor's writes. The dots are sorted by
-    /// actor.
+    /// Returns one dot per actor, sorted by actor. The set contains all of an actor's writes up to its dot.
     pub fn entries(&self) -> &[Dot] {
         &self.entries
     }
@@ -95,46 +94,45 @@ impl Clock {
         &self.cloud
     }
 
-    /// Returns whether the set contains the write.
+    /// Returns whether the set contains the given write.
     pub fn covers(&self, dot: Dot) -> bool {
         dot.counter <= self.contiguous(dot.actor) || self.cloud.binary_search(&dot).is_ok()
     }
 
-    /// Returns the dot of the next write by `actor`. The counter of this dot is higher than `above`, and higher than
-    /// the counters of all writes by `actor` in the set.
+    /// Returns the dot for the next write by `actor`. Its counter exceeds both `above` and the counter of every write
+    /// by `actor` in the set.
     pub fn next_dot(&self, actor: Actor, above: u64) -> Dot {
         let highest = self.highest(actor).max(above);
-        assert!(highest < u64::MAX, "the actor has no counters left");
+        assert!(highest < u64::MAX, "the actor's counter is exhausted");
         Dot { actor, counter: highest + 1 }
     }
 
-    /// Returns the highest counter that a write by `actor` in the set can have, or zero if the set cannot contain such
-    /// a write.
+    /// Returns the highest possible counter among `actor`'s writes in the set, or zero if the set cannot contain any of
+    /// them.
     pub fn highest(&self, actor: Actor) -> u64 {
         self.highest_named(actor).max(last_before(self.floor))
     }
 
-    /// Returns whether the entries or the cloud contain `actor`. They do not contain actors whose writes are all below
-    /// the floor.
+    /// Returns whether `actor` appears in the entries or the cloud. Actors whose writes are all below the floor appear
+    /// in neither.
     pub fn names(&self, actor: Actor) -> bool {
         self.highest_named(actor) > 0
     }
 
-    /// Returns the highest counter of `actor` in the entries and the cloud, or zero if neither contains the actor.
+    /// Returns the highest counter of `actor` in the entries and the cloud, or zero if it appears in neither.
     fn highest_named(&self, actor: Actor) -> u64 {
         let clouded = self.cloud.iter().filter(|dot| dot.actor == actor).map(|dot| dot.counter).max();
         self.entry(actor).max(clouded.unwrap_or(0))
     }
 
-    /// Returns a write by an actor of `life` that is newer than all writes by the same actor in `other`, if there is
-    /// such a write. If there are several, returns the write with the highest counter.
+    /// Returns a write by an actor of `life` that is newer than all of that actor's writes in `other`, if any. If there
+    /// are several, returns the one with the highest counter.
     pub fn ahead_of(&self, other: &Clock, life: Actor) -> Option<Dot> {
         let last = self.of_life(life).map(|actor| Dot { actor, counter: self.highest(actor) });
         last.filter(|dot| dot.counter > other.highest(dot.actor)).max_by_key(|dot| dot.counter)
     }
 
-    /// Returns the actors of `life` that appear in the entries or the cloud. The result may contain an actor several
-    /// times.
+    /// Returns the actors of `life` that appear in the entries or the cloud. The result may contain duplicates.
     pub fn of_life(&self, life: Actor) -> impl Iterator<Item = Actor> {
         let actors =
             self.entries.iter().map(|entry| entry.actor).chain(self.cloud.iter().map(|dot| dot.actor));
@@ -148,9 +146,9 @@ impl Clock {
         debug_assert!(self.covers(dot));
     }
 
-    /// Adds a write whose coordinator had seen the writes in `before`. If the set already contains all writes in
-    /// `before` by the same actor, the new write leaves no gap. (If a coordinator knows of none of its own writes above
-    /// the floor, it uses a new actor. For this reason, writes below the floor leave no gap either.)
+    /// Adds a write whose coordinator had seen the writes in `before`. If the set already contains all of the same
+    /// actor's writes in `before`, the new write leaves no gap. (If a coordinator has no record of its own writes above
+    /// the floor, it uses a new actor, so writes below the floor leave no gap either.)
     pub fn record_after(&mut self, before: &Clock, dot: Dot) {
         if self.contiguous(dot.actor) >= before.highest_named(dot.actor) {
             self.claim(dot);
@@ -187,7 +185,7 @@ impl Clock {
         debug_assert!(self.descends(other));
     }
 
-    /// Returns the union of both sets.
+    /// Returns the union of the two sets.
     pub fn joined(&self, other: &Clock) -> Clock {
         let mut joined = self.clone();
         joined.join(other);
@@ -199,14 +197,14 @@ impl Clock {
         self.entries.iter().map(|entry| entry.actor).chain(self.cloud.iter().map(|dot| dot.actor)).collect()
     }
 
-    /// Returns whether the set contains all writes in `other`.
+    /// Returns whether this set is a superset of `other`.
     pub fn descends(&self, other: &Clock) -> bool {
         other.floor <= self.floor
             && other.entries.iter().all(|entry| entry.counter <= self.contiguous(entry.actor))
             && other.cloud.iter().all(|&dot| self.covers(dot))
     }
 
-    /// Returns the counter up to which the set contains all writes by `actor`.
+    /// Returns the highest counter up to which the set contains every write by `actor`.
     pub fn contiguous(&self, actor: Actor) -> u64 {
         self.entry(actor).max(last_before(self.floor))
     }
@@ -233,7 +231,7 @@ impl Clock {
         }
     }
 
-    /// Moves dots of `actor` from the cloud into the entries if there is no longer a gap below them.
+    /// Moves `actor`'s dots from the cloud into the entries once the gap below them has closed.
     fn dissolve(&mut self, actor: Actor) {
         if self.cloud.is_empty() {
             return;
@@ -253,7 +251,7 @@ impl Clock {
     }
 }
 
-/// Compares clocks by causal order. Returns `None` if each clock contains a write that the other clock lacks.
+/// Compares clocks by causal order. Returns `None` if each clock contains a write that the other lacks.
 impl PartialOrd for Clock {
     fn partial_cmp(&self, other: &Clock) -> Option<Ordering> {
         match (self.descends(other), other.descends(self)) {
@@ -288,7 +286,7 @@ mod tests {
     use crate::causal::dot::base_of_series;
     use proptest::prelude::*;
 
-    /// Generates clocks that contain writes in series 0 to 2. The floor can be any of these series.
+    /// Generates clocks with writes in series 0 to 2 and a floor in the same range.
     fn clocks() -> impl Strategy<Value = Clock> {
         let entries = proptest::collection::vec((0u64..3, 0u32..2, 0u32..3, 1u64..5), 0..9);
         (entries, 0u32..3).prop_map(|(entries, floor)| {
@@ -351,7 +349,7 @@ mod tests {
         assert!(clock.next_dot(dot(9, 0).actor, 0).counter > dot(9, 2).counter);
         let mut client = Clock::EMPTY;
         client.record_after(&clock, dot(9, 3));
-        assert_eq!(client.cloud(), [], "the first write by an actor leaves no gap");
+        assert_eq!(client.cloud(), [], "an actor's first write leaves no gap");
     }
 
     #[test]
@@ -367,8 +365,8 @@ mod tests {
         assert_eq!(clock, Clock { entries: [dot(3)].into(), cloud: Vec::new(), floor: 0 });
     }
 
-    /// After a restart, a node numbers its writes starting from a higher counter. The node's own clock covers the
-    /// skipped counters. A client's clock covers them only if the client has seen all writes before the gap.
+    /// After a restart, a node resumes numbering its writes from a higher counter. Its own clock covers the skipped
+    /// counters, but a client's clock covers them only if the client has seen all writes before the gap.
     #[test]
     fn a_gap_after_a_restart_counts_as_seen_if_all_earlier_writes_are_known() {
         let dot = |counter| Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter };

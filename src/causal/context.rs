@@ -1,16 +1,16 @@
-//! The context token: opaque text that encodes the clock of the writes that a client has seen. The client returns the
-//! token with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode every
-//! reply as text.
+//! The context token: an opaque string that encodes the clock of the writes that a client has seen. The client sends
+//! the token back with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode
+//! every reply as text.
 //!
-//! The first letter of a token is its version. The rest is the Base64 encoding of two parts: the encoded [`Clock`], and
-//! a checksum (8 bytes, little-endian). The version is `t` if the key held a convergent type, and `c` if it did not.
-//! The coordinator of the next write has to distinguish the two cases: before it replaces a value of a convergent type,
-//! it must have seen everything that the write replaces. The checksum is bound to the cluster and the key. A token is
-//! rejected if it is damaged or was issued for another key or cluster. If such a token were accepted, the client's next
-//! write could silently discard writes that the client never saw.
+//! The first letter of a token is its version. The rest is the Base64 encoding of the encoded [`Clock`] followed by a
+//! checksum (8 bytes, little-endian). The version is `t` if the key held a convergent type and `c` otherwise. The
+//! coordinator of the next write needs this distinction: before replacing a value of a convergent type, it must have
+//! seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is rejected if
+//! it is corrupt or was issued for a different key or cluster. Accepting such a token could let the client's next write
+//! silently discard writes that the client never saw.
 //!
-//! The token of a register is simply its revision, as a decimal number. It needs no checksum, because a write with a
-//! wrong revision changes nothing. The two kinds of token are distinguished by their first character.
+//! A register's token is simply its revision in decimal. It needs no checksum, because a write with the wrong revision
+//! has no effect. The two kinds of token are distinguished by their first character.
 
 use alloc::string::ToString;
 
@@ -29,7 +29,7 @@ const PLAIN: u8 = b'c';
 const TYPED: u8 = b't';
 const CHECKSUM_BYTES: usize = 8;
 
-/// Returns the token for a client that has seen the writes to `key` that `clock` contains.
+/// Returns the token for a client that has seen the writes to `key` recorded in `clock`.
 pub fn seal(cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
     seal_as(PLAIN, cluster, key, clock)
 }
@@ -44,31 +44,31 @@ pub fn is_typed(token: &[u8]) -> bool {
     token.first() == Some(&TYPED)
 }
 
-/// Returns the token for a register: the revision that `clock` contains.
+/// Returns the token for a register, which is the revision recorded in `clock`.
 pub fn seal_revision(clock: &Clock) -> Bytes {
     Bytes::from(register::revision(clock).to_string().as_str())
 }
 
-/// Returns whether the token is the revision of a register.
+/// Returns whether the token is a register revision.
 pub fn is_revision(token: &[u8]) -> bool {
     token.first().is_some_and(u8::is_ascii_digit)
 }
 
 fn seal_as(version: u8, cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
-    // The inline buffer has room for at least five entries of the clock, because an encoded entry takes up at most 27
-    // bytes.
+    // The inline buffer has room for at least five clock entries, because an encoded entry takes up at most 27 bytes.
     let mut body: Few<u8, 160> = [version].into();
     codec::encode_with(clock, |bytes| body.extend_from_slice(bytes));
     let sum = checksum(binding(cluster, key), &body);
     body.extend_from_slice(&sum.to_le_bytes());
     let mut token: Few<u8, 224> = Few::filled(version, 1 + body.len().div_ceil(3) * 4);
-    let length = URL_SAFE_NO_PAD.encode_slice(&body[1..], &mut token[1..]).expect("there is enough room");
+    let length =
+        URL_SAFE_NO_PAD.encode_slice(&body[1..], &mut token[1..]).expect("the buffer should be large enough");
     Bytes::new(&token[..=length])
 }
 
-/// Returns the clock in a token. An empty token represents an empty clock, which means that the client has seen no
-/// writes. This function does not know whether the key is a register, so a node must first check that the token is of
-/// the right kind.
+/// Decodes the clock from a token. An empty token represents an empty clock, meaning that the client has seen no
+/// writes. This function does not know whether the key is a register, so the caller must first check that the token is
+/// of the right kind.
 pub fn open(cluster: ClusterId, key: &[u8], token: &[u8]) -> Result<Clock, Malformed> {
     if token.is_empty() {
         return Ok(Clock::EMPTY);

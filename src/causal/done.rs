@@ -1,4 +1,4 @@
-//! [`Done`]: the recent requests for a key. These requests are stored so that any coordinator can recognise a retry.
+//! [`Done`]: a key's recent requests, stored so that any coordinator can recognise a retry.
 
 use alloc::vec::Vec;
 
@@ -11,12 +11,12 @@ use crate::causal::dot::Dot;
 /// A request that a node has coordinated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Entry {
-    /// The stamp of the write, or a later time; see [`Done::note`].
+    /// The write's timestamp, or a later time; see [`Done::note`].
     pub stamp: WallTime,
-    /// The last dot of the request. A request with several edits has one dot for each edit, in the order of the edits.
+    /// The request's last dot. A request with several edits has one dot per edit, in edit order.
     pub dot: Dot,
     pub id: RequestId,
-    /// The number of dots that the request has in addition to the last dot.
+    /// The number of dots that the request used before its last one.
     pub before: u64,
     pub replaced: Replaced,
 }
@@ -26,25 +26,25 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Replaced {
     Nothing,
-    /// The versions that the client's context covers, which are the same on every coordinator. The number is a checksum
+    /// The versions covered by the client's context, which are the same on every coordinator. The payload is a checksum
     /// of the context.
     Seen(u64),
-    /// All versions that were stored on the coordinator.
+    /// All versions that the coordinator had stored at the time.
     Held,
-    /// The only version of a register. A client that repeats the request receives the same result again.
+    /// The only version of a register. A client that retries the request receives the same result.
     Only {
         result: i64,
     },
 }
 
 impl Entry {
-    /// Returns whether this attempt at a request must be dropped because `other`, another attempt at the same request,
-    /// was replaced.
+    /// Returns whether this attempt must be dropped because `other`, another attempt at the same request, has been
+    /// replaced.
     ///
-    /// This attempt must be kept if it replaced a version that `other` did not replace. The write that replaced `other`
-    /// did not cover that version, so this attempt is the only remaining successor of that version. This attempt must
-    /// also be kept if the client retried with a *new* context. The client may have seen the result of its first
-    /// attempt, in which case the second attempt replaced the first.
+    /// This attempt must be kept if it replaced a version that `other` did not: the write that replaced `other` did not
+    /// cover that version, so this attempt is its only remaining successor. It must also be kept if the client retried
+    /// with a *new* context, because the client may have seen the result of its first attempt, in which case the second
+    /// attempt replaced the first.
     fn goes_with(&self, other: &Entry) -> bool {
         match (self.replaced, other.replaced) {
             (Replaced::Nothing, Replaced::Nothing | Replaced::Held) => true,
@@ -53,21 +53,21 @@ impl Entry {
         }
     }
 
-    /// Returns the dots of the request, from the last to the first.
+    /// Returns the request's dots in reverse order.
     fn dots(&self) -> impl Iterator<Item = Dot> {
         let Dot { actor, counter } = self.dot;
-        // In an entry that was decoded from untrusted bytes, `before` may be any number, so it is limited here.
+        // In an entry decoded from untrusted bytes, `before` can have any value, so it is clamped here.
         let count = self.before.min(EDITS_MAX as u64);
         (0..=count).map_while(move |back| Some(Dot { actor, counter: counter.checked_sub(back)? }))
     }
 }
 
-/// The latest requests for a key, sorted by stamp. Only requests with an ID are stored. A merge keeps the latest
-/// entries of both lists, up to a fixed number. Merging is commutative, associative and idempotent, so all replicas
+/// The most recent requests for a key, sorted by stamp. Only requests with an ID are stored. A merge keeps the newest
+/// entries from both lists, up to a fixed limit. Merging is commutative, associative and idempotent, so all replicas
 /// evict the same entries.
 ///
-/// If a client retries a request whose entry has been evicted, the request is coordinated again as a new write. This
-/// write is concurrent with any write that replaced the first attempt.
+/// If a client retries a request whose entry has been evicted, the request is coordinated again as a new write, which
+/// is concurrent with any write that replaced the first attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Done(Vec<Entry>);
 
@@ -78,7 +78,7 @@ impl Done {
         &self.0
     }
 
-    /// Returns the dot and the result of a change to a register that resulted from this request.
+    /// Returns the dot and result of the register change made by this request.
     pub fn find_change(&self, id: RequestId) -> Option<(Dot, i64)> {
         self.0.iter().filter(|entry| entry.id == id).find_map(|entry| match entry.replaced {
             Replaced::Only { result } => Some((entry.dot, result)),
@@ -86,14 +86,14 @@ impl Done {
         })
     }
 
-    /// Returns the dot of the write that resulted from this request. If several coordinators processed the request,
-    /// returns the smallest dot.
+    /// Returns the dot of the write produced by this request. If several coordinators processed the request, returns
+    /// the smallest dot.
     pub fn find(&self, id: RequestId) -> Option<Dot> {
         self.0.iter().filter(|entry| entry.id == id).map(|entry| entry.dot).min()
     }
 
-    /// Returns whether the write with this `dot` is a duplicate. This is the case if `shown` returns true for a
-    /// smaller dot that belongs to another attempt at the same request.
+    /// Returns whether the write with this `dot` is a duplicate, that is, whether `shown` returns true for a smaller
+    /// dot from another attempt at the same request.
     pub fn is_twin(&self, dot: Dot, shown: impl Fn(Dot) -> bool) -> bool {
         let Some(own) = self.0.iter().find(|entry| entry.dot == dot) else { return false };
         self.0.iter().any(|entry| entry.id == own.id && entry.dot < dot && shown(entry.dot))
@@ -102,11 +102,11 @@ impl Done {
     /// Returns the dots of the writes that must be dropped because another attempt at the same request was replaced. A
     /// write that replaces the result of one attempt is meant to replace the results of all attempts.
     ///
-    /// The set of writes to drop only grows as more writes become known and are replaced, and dropping one write never
-    /// causes another write to be dropped. So they can be dropped after every merge: as long as no entry is evicted,
-    /// merges remain commutative, associative and idempotent. After an eviction, the order of merges may determine
-    /// whether the result of an attempt is dropped. Replicas still converge, because a version that one replica has
-    /// dropped disappears from all other replicas.
+    /// The set of writes to drop grows monotonically as more writes are seen and replaced, and dropping one write never
+    /// causes another to be dropped. Writes can therefore be dropped after every merge: as long as no entry is evicted,
+    /// merges remain commutative, associative and idempotent. After an eviction, whether an attempt's result is dropped
+    /// may depend on merge order. Replicas still converge, because a version dropped by one replica disappears from all
+    /// the others.
     pub fn doomed(&self, is_replaced: impl Fn(Dot) -> bool) -> Vec<Dot> {
         let mut doomed = Vec::new();
         for (at, one) in self.0.iter().enumerate() {
@@ -124,11 +124,10 @@ impl Done {
 
     /// Adds an entry for a request that this node has just coordinated. The new entry becomes the newest in the list.
     ///
-    /// The entry gets the stamp of the write, raised above all stamps in the list if necessary. Without this
-    /// adjustment, a node with a fast clock could leave entries with stamps that other clocks would not reach for
-    /// hours. Every new entry would then be sorted before these entries and be evicted immediately. (A peer that
-    /// invents a stamp near 2^64 can still cause this problem for a key. From then on, all new stamps for the key are
-    /// equal, and the dots determine the order.)
+    /// The entry takes the write's stamp, bumped above every stamp in the list if necessary. Otherwise, a node with a
+    /// fast clock could leave entries whose stamps other clocks would not reach for hours, and every new entry would
+    /// sort before them and be evicted immediately. (A peer that forges a stamp near 2^64 can still cause this problem
+    /// for a key. From then on, all new stamps for that key are equal, and entries are ordered by dot.)
     pub fn note(&mut self, entry: Entry) {
         let above = self.0.last().map_or(0, |last| last.stamp.0.saturating_add(1));
         self.add(Entry { stamp: entry.stamp.max(WallTime(above)), ..entry });
@@ -145,7 +144,7 @@ impl Done {
         other.0.iter().for_each(|&entry| self.add(entry));
     }
 
-    /// Returns whether merging `other` would change nothing.
+    /// Returns whether merging `other` would be a no-op.
     pub fn knows(&self, other: &Done) -> bool {
         let oldest = self.0.first().filter(|_| self.0.len() == DONE_MAX);
         other
@@ -173,10 +172,10 @@ mod tests {
         Entry { stamp: WallTime(stamp), dot, id, before: 0, replaced: Replaced::Nothing }
     }
 
-    /// Regression: a node whose clock was 100 minutes ahead filled the list of requests, and then its clock was
-    /// corrected. Every later request was evicted as soon as it completed.
+    /// Regression: a node whose clock was 100 minutes ahead filled the request list before its clock was corrected.
+    /// Every later request was evicted as soon as it completed.
     #[test]
-    fn requests_are_remembered_after_a_clock_ran_ahead() {
+    fn requests_are_remembered_after_a_clock_runs_ahead() {
         let mut done = Done::default();
         let ahead = 1 << 50;
         (0..DONE_MAX as u64).for_each(|number| done.note(entry(ahead + number, 1, number)));
@@ -187,7 +186,7 @@ mod tests {
         assert_eq!(
             done.find(RequestId { client: 1, number: 1000 }),
             None,
-            "the oldest entry is forgotten first"
+            "the oldest entry is evicted first"
         );
     }
 

@@ -6,41 +6,40 @@ use crate::base::codec::{Decode, Encode, encode_as};
 use crate::base::id::{NodeId, RequestId};
 use crate::base::time::WallTime;
 
-/// The identity that a node uses when it numbers its writes to a key.
+/// The identity under which a node numbers its writes to a key.
 ///
 /// A node keeps its actor for a key across restarts and crashes, so that clocks do not grow with every restart. If the
-/// node may have lost some of its writes without noticing (see `node::identity`), it begins a new *life*. In each life,
-/// a node uses different actors.
+/// node may have lost some of its writes without noticing (see `node::identity`), it starts a new *life*, with
+/// different actors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Actor {
     pub node: NodeId,
     pub epoch: u32,
 }
 
-/// The parts of an actor's epoch, from the lowest bits to the highest: random bits that distinguish keys, random bits
-/// that distinguish lives, and two bits for the role (spare or guest).
+/// The bit fields of an actor's epoch.
 const KEY_BITS: u32 = 16;
 const LIFE_BITS: u32 = 14;
 const SPARE: u32 = 1 << (KEY_BITS + LIFE_BITS);
 const GUEST: u32 = 2 << (KEY_BITS + LIFE_BITS);
 
 impl Actor {
-    /// Returns the actor for one life of `node`. The random number `chance` identifies the life.
+    /// Returns the actor for the life of `node` identified by the random number `chance`.
     pub fn of_life(node: NodeId, chance: u64) -> Actor {
         Actor { node, epoch: (chance as u32 & low(LIFE_BITS)) << KEY_BITS }
     }
 
-    /// Returns an actor of the same life for a key that has no known writes from this life. `chance` makes the actor
-    /// different each time. Suppose that this node wrote to the key earlier in this life, and then lost its copy of the
-    /// key without a trace. Because the new actor is different, the new writes do not reuse the identifiers of the old
-    /// writes. (For one in 65,536 such keys, the node happens to draw the old actor again.)
+    /// Returns an actor of the same life for a key with no known writes from this life. `chance` makes the actor
+    /// different each time. This matters if the node wrote to the key earlier in this life and then lost its copy
+    /// without a trace: with a different actor, the new writes do not reuse the old writes' identifiers. (There is a
+    /// one-in-65,536 chance of drawing the old actor again.)
     pub fn for_key(self, chance: u64) -> Actor {
         Actor { node: self.node, epoch: self.epoch & !low(KEY_BITS) | chance as u32 & low(KEY_BITS) }
     }
 
     /// Returns the spare actor, which the node uses while it cannot determine which writes it lost in a crash. A write
-    /// by a spare actor is acknowledged only once it is on the node's own disk, so the node has all acknowledged writes
-    /// by that actor.
+    /// by a spare actor is acknowledged only once it is on the node's own disk, so the node holds all of that actor's
+    /// acknowledged writes.
     pub fn spare(self) -> Actor {
         Actor { node: self.node, epoch: self.epoch | SPARE }
     }
@@ -58,7 +57,7 @@ impl Actor {
         self.epoch & GUEST != 0
     }
 
-    /// Returns whether both actors belong to the same life of the same node, and have the same role.
+    /// Returns whether both actors belong to the same life of the same node and have the same role.
     pub fn shares_life(self, other: Actor) -> bool {
         self.node == other.node && self.epoch >> KEY_BITS == other.epoch >> KEY_BITS
     }
@@ -76,34 +75,32 @@ impl fmt::Display for Actor {
 
 /// The identifier of one write to one key. An actor numbers its writes in ascending order.
 ///
-/// The upper bits of a counter contain the number of a *series* of writes and a random number. A node begins a new
-/// series each time it starts, so a restarted node assigns higher counters than it did before the restart. All nodes
-/// also begin a new series when the cluster begins to sweep deleted keys (see `node::repair::tombstones`). Counters are
-/// unique even if the node has forgotten some of its writes, or has been started from two copies of the same disk.
+/// The upper bits of a counter hold a *series* number and a random number. A node opens a new series on every startup,
+/// so it assigns higher counters after a restart than before. All nodes also open a new series when the cluster starts
+/// sweeping deleted keys (see `node::repair::tombstones`). Counters are unique even if the node has forgotten some of
+/// its writes or has been started from two copies of the same disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
     pub actor: Actor,
     pub counter: u64,
 }
 
-/// The parts of a counter, from the lowest bits to the highest: the number of the write (counted from the start of the
-/// series), the random bits, and the number of the series. If there are more writes than the lowest part can count, the
-/// number overflows into the random bits.
+/// The fields of a counter, from least to most significant: the write's sequence number within the series, the random
+/// bits, and the series number. If the sequence number overflows its field, it carries into the random bits.
 const COUNT_BITS: u32 = 24;
 const CHANCE_BITS: u32 = 16;
-/// The number of series that no sweep ever reaches. These series follow all others.
+/// The number of series at the top of the range that no sweep can ever reach.
 const SERIES_BEYOND_SWEEPS: u32 = 1 << 14;
 /// The highest series number that a sweep can reach.
 pub const SERIES_MAX: u32 = (1 << (64 - CHANCE_BITS - COUNT_BITS)) - 2 - SERIES_BEYOND_SWEEPS;
 
-/// Returns the base for the counters that a node assigns in this series. All of these counters are higher than the
-/// base.
+/// Returns the base for this series. Every counter that a node assigns in the series is greater than the base.
 pub fn base_of_series(series: u32, chance: u64) -> u64 {
     base(series.min(SERIES_MAX), chance)
 }
 
-/// Returns a base in a series that no sweep ever reaches. The base is higher than those for smaller values of `series`,
-/// unless the numbers have wrapped around, which happens after thousands of series.
+/// Returns a base in a series that no sweep ever reaches. The base increases with `series` until the numbers wrap
+/// around, which happens after thousands of series.
 pub fn base_beyond_sweeps(series: u32, chance: u64) -> u64 {
     base(SERIES_MAX + 1 + series % SERIES_BEYOND_SWEEPS, chance)
 }
@@ -112,13 +109,13 @@ fn base(series: u32, chance: u64) -> u64 {
     (u64::from(series) << CHANCE_BITS | chance & ((1 << CHANCE_BITS) - 1)) << COUNT_BITS
 }
 
-/// Returns a counter that is at least as high as the counters of all writes in series below `series`, and lower than
-/// the counters of all other writes.
+/// Returns a counter that is greater than or equal to the counter of every write in a series below `series`, and less
+/// than that of every other write.
 pub fn last_before(series: u32) -> u64 {
     base_of_series(series, 0)
 }
 
-/// Returns a new base. It is higher than all counters that were assigned while `base` was in use.
+/// Returns a new base that is higher than every counter assigned while `base` was in use.
 pub fn next_base(base: u64) -> u64 {
     base + (1 << COUNT_BITS)
 }
@@ -129,14 +126,14 @@ impl Dot {
         (self.counter >> (CHANCE_BITS + COUNT_BITS)) as u32
     }
 
-    /// Returns the number of the write, counted from the start of its series, and a number that identifies the series.
+    /// Returns the write's sequence number within its series, and an identifier for the series.
     pub fn in_series(self) -> (u64, u64) {
         (self.counter & ((1 << COUNT_BITS) - 1), self.counter >> COUNT_BITS)
     }
 }
 
-/// The encoded form of a [`Dot`]. The parts of the counter are encoded separately. They are small numbers, so their
-/// encodings together take up fewer bytes than the encoding of the whole counter.
+/// The encoded form of a [`Dot`]. The counter's fields are encoded separately because they are small numbers and take
+/// fewer bytes that way than the whole counter would.
 #[derive(Clone, Copy, Encode, Decode)]
 struct Parts {
     actor: Actor,
@@ -175,8 +172,8 @@ impl fmt::Display for Dot {
     }
 }
 
-/// The origin of a write: its actor, a lower bound on the counters of its dots, its time, and the ID that the client
-/// assigned to the request.
+/// The origin of a write: its actor, a lower bound on the counters of its dots, its timestamp, and the client-assigned
+/// request ID.
 #[derive(Clone, Copy, Debug)]
 pub struct Write {
     pub actor: Actor,
@@ -193,7 +190,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn each_key_of_a_life_has_its_own_actor() {
+    fn each_key_has_its_own_actor_within_a_life() {
         let life = Actor::of_life(NodeId(1), 0xabcdef);
         let (one, other) = (life.for_key(1), life.for_key(2));
         assert_ne!(one, other);

@@ -1,11 +1,11 @@
 //! The lifetime of a key. It is stored as part of the data, so that all replicas agree on it even if their clocks
 //! differ. Each value is stored with its expiry time. If a client changes the lifetime later, the new expiry time is
-//! stored as a separate part ([`PartContent::Expires`]), and the value remains unchanged.
+//! stored as a separate part ([`PartContent::Expires`]), leaving the value itself unchanged.
 //!
-//! Replicas do not remove data as soon as it expires. The coordinator of a read omits data that has expired according
-//! to the coordinator's clock. The coordinator of an edit first removes such data, as if a client had deleted it. If
-//! each replica removed expired data according to its own clock, replicas whose clocks are behind would restore the
-//! data. Eventually, [`expiry`](crate::node::expiry) deletes the expired data.
+//! Replicas do not remove data as soon as it expires. A read coordinator filters out data that has expired according to
+//! its own clock, and an edit's coordinator first removes such data as if a client had deleted it. If each replica
+//! removed expired data by its own clock, replicas with lagging clocks would resurrect it. The expired data is
+//! eventually deleted by [`expiry`](crate::node::expiry).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -17,8 +17,8 @@ use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version};
 use crate::causal::types::part::{Holds, PartContent};
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns the time at which a version expires. This is the time that was set when the version was written, unless
-    /// a client has since changed the lifetime of the key.
+    /// Returns a version's expiry time: the one set when the version was written, unless a client has since changed the
+    /// key's lifetime.
     pub fn version_until(&self, version: &Version<V>) -> Option<WallTime> {
         match self.last_change() {
             Some((at, until)) if at > (version.stamp, version.dot) => until,
@@ -26,7 +26,7 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the time at which the whole key expires. The parts of a convergent type expire together with the key.
+    /// Returns the expiry time of the key as a whole. The parts of a convergent type expire with the key.
     pub fn until(&self) -> Option<WallTime> {
         let last = self.versions().iter().max_by_key(|version| (version.stamp, version.dot));
         match last {
@@ -35,7 +35,7 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the last change to the key's lifetime: the stamp and the dot of the change, and the new expiry time.
+    /// Returns the last change to the key's lifetime: its stamp and dot, and the new expiry time.
     fn last_change(&self) -> Option<((WallTime, Dot), Option<WallTime>)> {
         let changes = self.parts().iter().filter_map(|part| match part.content {
             PartContent::Expires(until) => Some(((part.stamp, part.dot), until)),
@@ -54,8 +54,8 @@ impl<V: Value> SiblingsOf<V> {
 }
 
 impl Siblings {
-    /// Returns the siblings without the data that has expired by `now`, or `None` if nothing has expired. The clock
-    /// still covers the expired data.
+    /// Returns the siblings minus any data that has expired by `now`, or `None` if nothing has expired. The clock still
+    /// covers the expired data.
     pub fn without_expired(&self, now: WallTime) -> Option<Siblings> {
         let (versions, parts) = self.expired(now);
         if versions.is_empty() && !parts {
@@ -69,7 +69,7 @@ impl Siblings {
         Some(rest)
     }
 
-    /// Removes the data that has expired by `now`, so that the next edit does not build on expired data.
+    /// Removes the data that has expired by `now`, so that the next edit does not build on it.
     pub fn remove_expired(&mut self, write: Write, now: WallTime) {
         let (versions, parts) = self.expired(now);
         self.drop_versions(|dot| versions.contains(&dot));
@@ -83,14 +83,14 @@ impl Siblings {
         }
     }
 
-    /// Sets the time at which the version with this dot expires.
+    /// Sets the expiry time of the version with this dot.
     pub fn expire_at(&mut self, dot: Dot, until: Option<WallTime>) {
         if let Some(version) = self.version_mut(dot) {
             version.until = until;
         }
     }
 
-    /// Returns the dots of the versions that have expired, and whether the parts have expired.
+    /// Returns the dots of the expired versions, and whether the parts have expired.
     fn expired(&self, now: WallTime) -> (Vec<Dot>, bool) {
         let ended = self.versions().iter().filter(|version| has_passed(self.version_until(version), now));
         (
@@ -118,10 +118,10 @@ mod tests {
 
     fn edit(siblings: &mut Siblings, write: Write, update: Update) {
         siblings.remove_expired(write, write.stamp);
-        siblings.edit(write, &[Edit { field: None, update }]).expect("the edit is allowed");
+        siblings.edit(write, &[Edit { field: None, update }]).expect("the edit should succeed");
     }
 
-    /// Returns a value that was written at time 10 and expires at time 50.
+    /// Returns siblings holding a value that was written at time 10 and expires at time 50.
     fn value() -> Siblings {
         let mut siblings = Siblings::default();
         let dot = siblings.put(by(1, 10), None, Some("v".into()));
@@ -134,7 +134,7 @@ mod tests {
         let siblings = value();
         assert!(siblings.is_live(WallTime(49)) && siblings.without_expired(WallTime(49)).is_none());
         assert!(!siblings.is_live(WallTime(50)));
-        let rest = siblings.without_expired(WallTime(50)).expect("the value has expired");
+        let rest = siblings.without_expired(WallTime(50)).expect("the value should have expired");
         assert!(rest.versions().is_empty() && rest.clock() == siblings.clock());
     }
 
@@ -161,13 +161,13 @@ mod tests {
         let behind = set.clone();
         edit(&mut set, by(1, 60), Update::Add("b".into()));
         assert_eq!((set.parts().len(), set.until()), (1, None));
-        assert!(!set.merge(&behind), "the expired member does not come back");
+        assert!(!set.merge(&behind), "the expired member must not reappear");
 
         let mut counter = value();
         let dot = counter.put(by(1, 10), None, Some("5".into()));
         counter.expire_at(dot, Some(WallTime(50)));
         edit(&mut counter, by(2, 20), Update::Count(1));
-        assert_eq!(counter.until(), Some(WallTime(50)), "counting does not change the lifetime");
+        assert_eq!(counter.until(), Some(WallTime(50)), "an increment does not change the lifetime");
         assert!(!counter.is_live(WallTime(50)));
         edit(&mut counter, by(2, 60), Update::Count(1));
         let count = Edit { field: None, update: Update::Count(0) };
@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn a_lifetime_ends_with_the_last_member_and_missing_keys_have_none() {
+    fn missing_keys_and_emptied_sets_have_no_lifetime() {
         let mut set = Siblings::default();
         edit(&mut set, by(1, 10), Update::Expire(Some(WallTime(50))));
         edit(&mut set, by(1, 11), Update::Add("a".into()));
-        assert_eq!(set.until(), None, "there was no key");
+        assert_eq!(set.until(), None, "a missing key cannot be given a lifetime");
         edit(&mut set, by(1, 12), Update::Expire(Some(WallTime(50))));
         edit(&mut set, by(1, 13), Update::TakeOut("a".into()));
         edit(&mut set, by(1, 14), Update::Add("b".into()));
-        assert_eq!(set.until(), None, "this is a new set");
+        assert_eq!(set.until(), None, "a new set must not inherit the old lifetime");
     }
 }

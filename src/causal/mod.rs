@@ -1,4 +1,4 @@
-//! Layer 1: causality. Determines which versions of a value supersede other versions.
+//! Layer 1: causality. Determines which versions of a value supersede others.
 
 pub mod ballot;
 pub mod clock;

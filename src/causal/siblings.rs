@@ -1,10 +1,10 @@
 //! [`Siblings`]: everything that a replica stores about one key.
 //!
 //! This is a dotted version vector set (Almeida, Baquero, Gonçalves, Preguiça, Fonte: "Scalable and Accurate Causality
-//! Tracking for Eventually Consistent Stores", 2014), with one clock for the key and one dot for each value. Each value
-//! keeps the dot of the write that created the value. So a write discards exactly the values that its client had seen,
-//! and only writes that are truly concurrent create siblings. (In designs with one clock per value and one actor per
-//! server, the siblings multiply if clients keep writing with stale contexts.)
+//! Tracking for Eventually Consistent Stores", 2014), with one clock per key and one dot per value. Each value keeps
+//! the dot of the write that created it. A write therefore discards exactly the values that its client had seen, and
+//! only truly concurrent writes create siblings. (In designs with one clock per value and one actor per server,
+//! siblings proliferate if clients keep writing with stale contexts.)
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -24,21 +24,21 @@ use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{PartContent, TypedPart};
 
-/// The result of one write: a value, or a tombstone.
+/// The result of one write: a value or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Version<V = Bytes> {
     /// The dot of the write that created this version.
     pub dot: Dot,
-    /// The time of the write on the coordinator's hybrid clock. It determines which value is returned to clients that
-    /// want a single value, and whether a change to the key's lifetime applies to this version.
+    /// The write's timestamp, from the coordinator's hybrid clock. It determines which value is returned to clients
+    /// that expect a single value, and whether a change to the key's lifetime applies to this version.
     pub stamp: WallTime,
-    /// The time at which the version expires; `None` if it does not expire. See [`lifetime`](crate::causal::lifetime).
+    /// The version's expiry time, or `None` if it never expires. See [`lifetime`](crate::causal::lifetime).
     pub until: Option<WallTime>,
-    /// The value; `None` for a tombstone. A delete is a write like any other, so concurrent writes survive it.
+    /// The value, or `None` for a tombstone. A delete is a write like any other, so concurrent writes survive it.
     pub value: Option<V>,
 }
 
-/// The versions of a key that no known write has replaced, and the clock of all known writes.
+/// The versions of a key that have not been superseded by any known write, and a clock that covers all known writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SiblingsOf<V> {
     clock: Clock,
@@ -46,9 +46,9 @@ pub struct SiblingsOf<V> {
     versions: Few<Version<V>, 1>,
     /// The parts of a value of a convergent type, sorted by dot. `clock` covers every dot.
     parts: Vec<TypedPart>,
-    /// The recently coordinated requests, stored so that retries can be recognised.
+    /// Recently coordinated requests, stored to detect retries.
     done: Done,
-    /// The ballots of the state, if the key is a register. A register always has a single version.
+    /// If the key is a register, the ballots of its current state. A register always has a single version.
     accepted: Option<Box<Accepted>>,
 }
 
@@ -62,14 +62,14 @@ impl<V> SiblingsOf<V> {
     };
 }
 
-/// Siblings that own their values.
+/// A sibling set that owns its values.
 pub type Siblings = SiblingsOf<Bytes>;
 
-/// Siblings whose values are borrowed from the buffer into which the siblings were read. Most siblings are only
-/// inspected, or will soon be replaced, so no copy of their values is needed.
+/// Siblings whose values are borrowed from the read buffer. Most siblings are only inspected or are about to be
+/// replaced, so there is no need to copy their values.
 pub type SiblingsRef<'a> = SiblingsOf<&'a [u8]>;
 
-/// Data that is stored together with the dot of its write.
+/// An item tagged with the dot of the write that created it.
 trait Dotted {
     fn dot(&self) -> Dot;
 }
@@ -99,7 +99,8 @@ impl<V: Value> Version<V> {
 }
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns the clock of all known writes, including replaced ones. Clients receive this clock as their context.
+    /// Returns the clock that covers all known writes, including replaced ones. Clients receive this clock as their
+    /// context.
     pub fn clock(&self) -> &Clock {
         &self.clock
     }
@@ -124,8 +125,8 @@ impl<V: Value> SiblingsOf<V> {
         &self.done
     }
 
-    /// Returns the siblings of a key for which a replica stores nothing. The replica has received every write in all
-    /// series below `floor`, so any such write to this key has been deleted.
+    /// Returns the siblings for a key that the replica has no record of. The replica has received every write in all
+    /// series below `floor`, so any such write to this key must have been deleted.
     pub fn missing(floor: u32) -> SiblingsOf<V> {
         SiblingsOf { clock: Clock::of_floor(floor), ..SiblingsOf::EMPTY }
     }
@@ -138,7 +139,7 @@ impl<V: Value> SiblingsOf<V> {
             && self.done.entries().is_empty()
     }
 
-    /// Returns whether the key has no value. Any remaining data only records which writes have been replaced.
+    /// Returns whether the key has no value. Any remaining data merely records which writes have been replaced.
     pub fn is_deleted(&self) -> bool {
         self.versions.iter().all(|version| version.value.is_none())
             && self
@@ -159,8 +160,8 @@ impl<V: Value> SiblingsOf<V> {
         self.clock.raise_floor(floor);
     }
 
-    /// Returns whether the siblings satisfy the invariants of the type and the limits on merged siblings. Only siblings
-    /// that were decoded from untrusted bytes, or merged with such siblings, can violate them.
+    /// Returns whether the siblings satisfy the type's invariants and the limits on merged siblings. Only siblings
+    /// decoded from untrusted bytes, or merged with such siblings, can violate them.
     pub fn is_valid(&self) -> bool {
         self.clock.is_valid()
             && self.done.is_valid()
@@ -173,24 +174,24 @@ impl<V: Value> SiblingsOf<V> {
             && (self.accepted.is_none() || self.versions.len() == 1 && self.parts.is_empty())
     }
 
-    /// Returns the ballots of the state, if the key is a register.
+    /// If the key is a register, returns the ballots of its current state.
     pub fn accepted(&self) -> Option<&Accepted> {
         self.accepted.as_deref()
     }
 
-    /// Returns the ballot under which the state was last accepted, if the key is a register.
+    /// If the key is a register, returns the ballot under which its state was last accepted.
     pub fn ballot(&self) -> Option<RegisterBallot> {
         self.accepted.as_ref().map(|accepted| accepted.ballot)
     }
 
-    /// Returns the total size of all values and parts, in bytes. The size of a part includes its overhead.
+    /// Returns the total size of all values and parts, in bytes. Part sizes include overhead.
     pub fn value_bytes(&self) -> usize {
         let values =
             self.versions.iter().map(|version| version.value.as_ref().map_or(0, |value| value.len()));
         values.chain(self.parts.iter().map(TypedPart::weight)).sum()
     }
 
-    /// Returns the latest stamp of all versions and parts.
+    /// Returns the latest timestamp among all versions and parts.
     pub fn last_stamp(&self) -> WallTime {
         let versions = self.versions.iter().map(|version| version.stamp);
         versions.chain(self.parts.iter().map(|part| part.stamp)).max().unwrap_or_default()
@@ -207,12 +208,13 @@ impl<V: Value> SiblingsOf<V> {
         dots.any(|dot| dot.actor == actor)
     }
 
-    /// Returns whether merging `other` would change nothing.
+    /// Returns whether merging `other` would be a no-op.
     pub fn knows<W: Value>(&self, other: &SiblingsOf<W>) -> bool {
         if self.accepted.is_some() || other.accepted.is_some() {
             return !self.yields_to(other) && other.clock.floor() <= self.clock.floor();
         }
-        // A merge would drop versions that are present here but already replaced in `other`, which would be a change.
+        // If a version is present here but already replaced in `other`, a merge would drop it, which counts as a
+        // change.
         let replaced = |dot: Dot, stands: bool| other.clock.covers(dot) && !stands;
         self.clock.descends(&other.clock)
             && !self.versions.iter().any(|version| replaced(version.dot, other.holds(version.dot)))
@@ -220,9 +222,9 @@ impl<V: Value> SiblingsOf<V> {
             && self.done.knows(&other.done)
     }
 
-    /// Returns whether a merge replaces this state of a register with `other`. The state with the higher ballot
-    /// replaces the other state. An empty set replaces the other set if the clock of the empty set covers the other
-    /// set's version: the version was deleted, and its tombstone has been removed.
+    /// Returns whether a merge would replace this register state with `other`. The state with the higher ballot wins.
+    /// An empty set wins if its clock covers the other set's version: the version was deleted and its tombstone has
+    /// since been removed.
     fn yields_to<W: Value>(&self, other: &SiblingsOf<W>) -> bool {
         match (self.ballot(), other.ballot()) {
             (Some(_), None) => {
@@ -233,9 +235,9 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the stored data that the coordinator of `write` did not know of but needs: the clock and the parts of
-    /// convergent types. Plain values are omitted, because the coordinator replaces them without having seen them.
-    /// Returns `None` if `write` covers everything that is stored here, or if `write` has already been replaced here.
+    /// Returns the stored data that the coordinator of `write` needs but has not seen: the clock and the parts of
+    /// convergent types. Plain values are omitted because the coordinator can replace them without seeing them. Returns
+    /// `None` if `write` covers everything stored here or has already been replaced here.
     pub fn beside(&self, write: &Siblings) -> Option<Siblings> {
         if self.accepted.is_some() || write.accepted.is_some() {
             return None;
@@ -252,24 +254,24 @@ impl<V: Value> SiblingsOf<V> {
         Some(Siblings { clock, parts, ..Siblings::EMPTY })
     }
 
-    /// Returns a copy of the siblings that owns its values.
+    /// Returns an owned copy of the siblings.
     pub fn to_owned(&self) -> Siblings {
         let versions = self.versions.iter().map(Version::to_owned).collect();
         let (clock, parts, done) = (self.clock.clone(), self.parts.clone(), self.done.clone());
         Siblings { clock, versions, parts, done, accepted: self.accepted.clone() }
     }
 
-    /// Returns the siblings that result from a write, and the dot of the write. `context` is the clock that the client
-    /// sent with the write. If `context` is `None`, the write replaces everything that is stored here.
+    /// Returns the siblings that result from a write, along with the write's dot. `context` is the clock that the
+    /// client sent with the write; if it is `None`, the write replaces everything stored here.
     ///
-    /// The new version replaces the versions that `context` covers, and becomes a sibling of the remaining versions.
-    /// The clock of the key absorbs the context, because the write supersedes everything that the client saw, including
-    /// writes that this replica never received. A write that replaces a counter leaves a record of the counter's totals
-    /// (see [`counter`](crate::causal::types::counter)). So if the key may hold a counter, the coordinator must already
-    /// have seen everything that the context covers.
+    /// The new version replaces the versions covered by `context` and becomes a sibling of the rest. The key's clock
+    /// absorbs the context, because the write supersedes everything that the client saw, including writes that this
+    /// replica never received. A write that replaces a counter leaves a record of the counter's totals (see
+    /// [`counter`](crate::causal::types::counter)). If the key may hold a counter, the coordinator must therefore
+    /// already have seen everything that the context covers.
     pub fn after_put(&self, write: Write, context: Option<&Clock>, value: Option<Bytes>) -> (Siblings, Dot) {
         let replaced = match context {
-            // Without a request ID, a retry cannot be recognised, so there is nothing to record.
+            // Without a request ID, a retry cannot be detected, so there is nothing to record.
             Some(_) if write.id.is_none() => Replaced::Nothing,
             Some(context) => Replaced::Seen(checksum(0, &codec::encode(context))),
             None if self.versions.is_empty() && self.parts.is_empty() => Replaced::Nothing,
@@ -278,7 +280,8 @@ impl<V: Value> SiblingsOf<V> {
         self.after_replacing(write, context, replaced, value)
     }
 
-    /// Applies a write that replaces what `context` covers. Returns the resulting siblings and the dot of the write.
+    /// Applies a write that replaces everything covered by `context`. Returns the resulting siblings and the write's
+    /// dot.
     pub fn after_replacing(
         &self,
         write: Write,
@@ -286,7 +289,7 @@ impl<V: Value> SiblingsOf<V> {
         replaced: Replaced,
         value: Option<Bytes>,
     ) -> (Siblings, Dot) {
-        // Without a context, the write replaces everything that is stored here.
+        // Without a context, the write replaces everything stored here.
         let covers = |dot: Dot| context.is_none_or(|seen| seen.covers(dot));
         let mut gone: BTreeMap<Option<Bytes>, Vec<TypedPart>> = BTreeMap::new();
         for part in self.parts.iter().filter(|part| covers(part.dot)) {
@@ -316,25 +319,24 @@ impl<V: Value> SiblingsOf<V> {
 }
 
 impl Siblings {
-    /// Marks the siblings as the state of a register that was accepted under these ballots.
+    /// Marks the siblings as a register state accepted under these ballots.
     pub fn accept(&mut self, accepted: Accepted) {
         self.accepted = Some(Box::new(accepted));
     }
 
-    /// Returns the version with the latest stamp. If several versions have this stamp, returns the one with the largest
-    /// dot, so that every replica chooses the same version. The result can be a tombstone.
+    /// Returns the version with the latest stamp, which may be a tombstone. Ties go to the largest dot, so every
+    /// replica chooses the same version.
     pub fn last_written(&self) -> Option<&Version> {
         self.versions.iter().max_by_key(|version| (version.stamp, version.dot))
     }
 
-    /// Returns whether `version` is a duplicate of another version. Duplicates arise if two coordinators process the
-    /// same request.
+    /// Returns whether `version` duplicates another version, which happens when two coordinators process the same
+    /// request.
     pub fn is_twin(&self, version: &Version) -> bool {
         self.done.is_twin(version.dot, |dot| self.holds(dot))
     }
 
-    /// Applies a write by `actor`, and returns the dot of the write. `context` is the clock that the client sent with
-    /// the write.
+    /// Applies a write by `actor` and returns its dot. `context` is the clock that the client sent with the write.
     pub fn write(&mut self, actor: Actor, context: &Clock, stamp: WallTime, value: Option<Bytes>) -> Dot {
         self.put(Write { actor, above: 0, stamp, id: None }, Some(context), value)
     }
@@ -346,14 +348,14 @@ impl Siblings {
         dot
     }
 
-    /// Returns the next dot of the write's actor, and adds it to the clock.
+    /// Allocates the next dot for the write's actor, adds it to the clock and returns it.
     pub(in crate::causal) fn number(&mut self, write: Write) -> Dot {
         let dot = self.clock.next_dot(write.actor, write.above);
         self.clock.claim(dot);
         dot
     }
 
-    /// Records the request that caused a write, together with the last dot of the request and the number of its dots.
+    /// Records the request that produced a write, along with the request's last dot and dot count.
     pub(in crate::causal) fn remember(&mut self, write: Write, dot: Dot, dots: u64, replaced: Replaced) {
         if let Some(id) = write.id {
             let before = dots.saturating_sub(1);
@@ -362,12 +364,12 @@ impl Siblings {
         self.drop_replaced();
     }
 
-    /// Drops the results of all attempts at a request once the result of one attempt has been replaced. Suppose that
-    /// only a partitioned replica has kept the result of the first attempt. If this result were not dropped, it could
-    /// reappear long after the result of a later attempt was acknowledged and replaced.
+    /// Drops the results of all attempts at a request once any one of them has been replaced. Otherwise, a first
+    /// attempt that survived only on a partitioned replica could reappear long after a later attempt was acknowledged
+    /// and replaced.
     ///
-    /// Parts of counters stay, because each of them contains everything that its actor has ever counted. A step that
-    /// was counted twice is recognised by its request ID ([`counter`](crate::causal::types::counter)).
+    /// Counter parts are kept because each holds its actor's running total. An increment that was applied twice is
+    /// detected by its request ID ([`counter`](crate::causal::types::counter)).
     fn drop_replaced(&mut self) {
         let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot);
         let mut doomed = self.done.doomed(|dot| self.clock.covers(dot) && !stands(dot));
@@ -392,7 +394,7 @@ impl Siblings {
         self.parts.insert(at, part);
     }
 
-    /// Adds a part with a new dot, and returns the dot.
+    /// Adds a part with a new dot and returns that dot.
     pub(in crate::causal) fn leave(
         &mut self,
         write: Write,
@@ -404,8 +406,8 @@ impl Siblings {
         dot
     }
 
-    /// Records the totals that a counter had reached when its parts were deleted. `gone` contains the deleted parts.
-    /// Adds nothing if these parts did not include a counter.
+    /// Records the totals that a counter had reached when its parts, `gone`, were deleted. Does nothing if none of
+    /// those parts belonged to a counter.
     pub(in crate::causal) fn leave_cleared(
         &mut self,
         write: Write,
@@ -428,7 +430,7 @@ impl Siblings {
         self.versions.iter_mut().find(|version| version.dot == dot)
     }
 
-    /// Merges the siblings of another replica, and returns whether anything changed.
+    /// Merges in another replica's siblings and returns whether anything changed.
     pub fn merge(&mut self, other: &Siblings) -> bool {
         let is_news = !self.knows(other);
         if is_news {
@@ -437,7 +439,7 @@ impl Siblings {
         is_news
     }
 
-    /// Merges `other` without first checking whether the merge changes anything.
+    /// Merges `other` without first checking whether that would change anything.
     pub fn join<W: Value>(&mut self, other: &SiblingsOf<W>) {
         if self.accepted.is_some() || other.accepted.is_some() {
             let floor = self.clock.floor().max(other.clock.floor());
@@ -468,13 +470,13 @@ fn are_named<T: Dotted>(all: &[T], clock: &Clock) -> bool {
         && all.iter().all(|one| one.dot().counter > 0 && clock.covers(one.dot()))
 }
 
-/// Returns whether a version survives a merge. It survives if the other replica also has the version, or has not seen
+/// Returns whether a version survives a merge, which it does if the other replica either also has it or has not seen
 /// the write that created it.
 fn stays<T: Dotted>(dot: Dot, theirs: &[T], their_clock: &Clock) -> bool {
     holds(theirs, dot) || !their_clock.covers(dot)
 }
 
-/// Returns those versions of the other replica that were created by writes unknown to this replica.
+/// Returns the other replica's versions whose writes this replica has not seen.
 fn news<'a, T: Dotted>(theirs: &'a [T], our_clock: &Clock) -> impl Iterator<Item = &'a T> {
     theirs.iter().filter(|one| !our_clock.covers(one.dot()))
 }

@@ -1,4 +1,4 @@
-//! `kvnode`: the command line of a real node.
+//! `kvnode`: the command-line interface for a real node.
 
 mod bench;
 mod cluster;
@@ -35,7 +35,7 @@ use crate::real::tools::top::{self, Show};
 /// The exit code for every failure other than invalid input.
 const FAILED: u8 = 1;
 
-/// A node of a Dynamo-style replicated key-value store that Redis clients can use.
+/// A node of a Dynamo-style replicated key-value store for Redis clients.
 #[derive(Debug, Parser)]
 #[command(name = "kvnode", version, arg_required_else_help = true)]
 struct Typed {
@@ -45,39 +45,39 @@ struct Typed {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run one node.
+    /// Run a single node.
     Serve(Serve),
-    /// Run a small cluster on this machine to try things out.
+    /// Run a small local cluster for experimentation.
     Dev(Dev),
     /// Show or change the members of a running cluster.
     ///
-    /// If the node has a password, set the environment variable KVNODE_PASSWORD (and KVNODE_USER, if the user is not
-    /// `default`).
+    /// If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for users other
+    /// than `default`).
     Cluster(Cluster),
-    /// Watch the requests, latencies, queues and repairs of each node in a running cluster.
+    /// Monitor requests, latencies, queues and repairs on each node of a running cluster.
     ///
-    /// If the node has a password, set the environment variable KVNODE_PASSWORD (and KVNODE_USER, if the user is not
-    /// `default`).
+    /// If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for users other
+    /// than `default`).
     Top(Top),
-    /// Measure the throughput and the latency of a running cluster, or of another Redis server.
+    /// Measure the throughput and latency of a running cluster, or of any Redis-compatible server.
     ///
-    /// This command first writes all keys (`bench:000000000000` and so on), and then starts the measurement. It does
-    /// not delete the keys afterwards. If the node has a password, set the environment variable KVNODE_PASSWORD (and
-    /// KVNODE_USER, if the user is not `default`).
+    /// This command preloads all keys (`bench:000000000000` and so on) before measuring, and does not delete them
+    /// afterwards. If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for
+    /// users other than `default`).
     Bench(Bench),
-    /// Copy the data of a running node, and verify the copy.
+    /// Back up a running node and verify the backup.
     ///
-    /// Run this command on the node's machine, as a user who can read the node's files. If the node has a password, set
-    /// the environment variable KVNODE_PASSWORD (and KVNODE_USER, if the user is not `default`).
+    /// Run this command on the node's machine, as a user with read access to the node's files. If the node requires a
+    /// password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for users other than `default`).
     Backup(Backup),
-    /// Copy a backup to the data directory of a node that is about to start.
+    /// Restore a backup into a node's data directory before starting the node.
     Restore(Restore),
-    /// Print a new random secret to put in the configuration of every node in a cluster.
+    /// Generate a random secret to put in the configuration of every node in a cluster.
     Secret,
-    /// Check or explain the configuration of a node.
+    /// Check or explain a node's configuration.
     #[command(subcommand)]
     Config(Question),
-    /// Inspect the data directory of a stopped node without changing it.
+    /// Inspect a stopped node's data directory without modifying it.
     #[command(subcommand)]
     Data(Data),
 }
@@ -86,7 +86,7 @@ enum Command {
 struct Serve {
     #[command(flatten)]
     given: Given,
-    /// Stop cleanly when standard input ends, so that the node does not outlive its parent process.
+    /// Shut down cleanly when standard input is closed, so that the node does not outlive its parent process.
     #[arg(long)]
     until_eof: bool,
 }
@@ -96,41 +96,41 @@ struct Dev {
     /// The number of nodes.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..=50))]
     nodes: u16,
-    /// Store the data in this directory, and keep the directory [default: a temporary directory, removed at the end].
+    /// Store data in this directory and keep it on exit [default: a temporary directory, removed on exit].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The first client port; peer ports are 1000 higher, and HTTP ports 2000 [default: any free ports].
+    /// The first client port; peer ports are 1000 higher, and HTTP ports 2000 higher [default: any free ports].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=63_000))]
     base_port: Option<u16>,
 }
 
 #[derive(Debug, Args)]
 struct Top {
-    /// The host and the client port of any node in the cluster.
+    /// The host and client port of any node in the cluster.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
     node: String,
     #[command(flatten)]
     tls: Tls,
-    /// Print one screen and exit.
+    /// Print a single snapshot and exit.
     #[arg(long)]
     once: bool,
-    /// Print one JSON object and exit.
+    /// Print a single JSON object and exit.
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, Args)]
 struct Backup {
-    /// The new directory for the copy. If it is on the same file system as the node's data, the copy consists mostly of
-    /// hard links.
+    /// The directory to create for the backup. If it is on the same file system as the node's data, the backup consists
+    /// mostly of hard links.
     #[arg(value_name = "DIR")]
     target: PathBuf,
-    /// The host and the client port of the node.
+    /// The node's host and client port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
     node: String,
     #[command(flatten)]
     tls: Tls,
-    /// Print one JSON object instead of text.
+    /// Print a single JSON object instead of text.
     #[arg(long)]
     json: bool,
 }
@@ -142,14 +142,14 @@ struct Restore {
     backup: PathBuf,
     #[command(flatten)]
     settings: Settings,
-    /// Print one JSON object instead of text.
+    /// Print a single JSON object instead of text.
     #[arg(long)]
     json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum Data {
-    /// Verify every checksum. The exit code is 1 if something is damaged.
+    /// Verify all checksums. Exits with code 1 if anything is corrupt.
     Verify(Folder),
     /// List files with their levels, sizes and key ranges.
     Dump(Folder),
@@ -160,12 +160,12 @@ struct Folder {
     /// The data directory.
     #[arg(value_name = "DIR")]
     path: PathBuf,
-    /// Print one JSON object instead of text.
+    /// Print a single JSON object instead of text.
     #[arg(long)]
     json: bool,
 }
 
-/// Returns the filter that the environment variable `KVNODE_LOG` describes.
+/// Returns the log filter specified by the `KVNODE_LOG` environment variable.
 fn log_filter() -> Result<Targets, String> {
     let Ok(text) = env::var("KVNODE_LOG") else { return Ok(Targets::new().with_default(Level::INFO)) };
     text.parse().map_err(|error| {
@@ -176,7 +176,7 @@ fn log_filter() -> Result<Targets, String> {
     })
 }
 
-/// Runs `kvnode` with the arguments of this process.
+/// Runs `kvnode` with the process's command-line arguments.
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let typed = Typed::parse();
@@ -227,24 +227,24 @@ fn serve(typed: Serve) -> ExitCode {
     }
 }
 
-/// Reports that the configuration is invalid.
+/// Reports an invalid configuration.
 fn refuse(report: &str) -> ExitCode {
     eprintln!("{report}");
     ExitCode::from(BAD_INPUT)
 }
 
-/// Prints the result of a command, or its error.
-#[allow(clippy::print_stdout, reason = "the text is the output of the command")]
+/// Prints a command's result or error.
+#[allow(clippy::print_stdout, reason = "the text is the command's output")]
 fn print(result: io::Result<String>) -> ExitCode {
     finish(result.map(|text| say!("{}", text.trim_end())))
 }
 
-#[allow(clippy::print_stdout, reason = "the secret is the output of the command")]
+#[allow(clippy::print_stdout, reason = "the secret is the command's output")]
 fn secret() -> ExitCode {
     finish(Secret::random().map(|secret| say!("{}", secret.text())))
 }
 
-#[allow(clippy::print_stdout, reason = "the report is the output of the command")]
+#[allow(clippy::print_stdout, reason = "the report is the command's output")]
 fn look(folder: &Folder, verify: bool) -> ExitCode {
     match data::look(&folder.path, verify, folder.json) {
         Ok(report) => {
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clap_accepts_the_command_line() {
+    fn the_command_line_definition_is_valid() {
         <Typed as clap::CommandFactory>::command().debug_assert();
     }
 }

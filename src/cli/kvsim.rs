@@ -28,7 +28,7 @@ use clap::Parser;
 use self::typed::{Command, Typed};
 use crate::cli::BAD_INPUT;
 
-/// Runs `kvsim` with the arguments of this process.
+/// Runs `kvsim` with the process's command-line arguments.
 pub fn main() -> ExitCode {
     // If the arguments are invalid, the process exits here with code 2.
     let result = match Typed::parse().command {

@@ -1,7 +1,7 @@
 //! Layer 5: the command-line interfaces of `kvnode` and `kvsim`.
 
-/// Prints a line to standard output. If standard output is closed early, as in `kvsim list | head -1`, this is not an
-/// error: the command must still write its files and return its usual exit code.
+/// Prints a line to standard output. It is not an error if standard output is closed early, as in `kvsim list | head
+/// -1`: the command must still write its files and return its usual exit code.
 macro_rules! say {
     ($($text:tt)*) => {{
         let line = std::format!($($text)*);
@@ -13,5 +13,6 @@ macro_rules! say {
 pub mod kvnode;
 pub mod kvsim;
 
-/// The exit code for bad usage, a bad configuration or scenario file, or a file that cannot be read or written.
+/// The exit code for a usage error, an invalid configuration or scenario file, or a file that cannot be read or
+/// written.
 const BAD_INPUT: u8 = 2;

@@ -1,10 +1,10 @@
 #![doc = include_str!("links.txt")]
 #![doc = include_str!("README.md")]
 
-/// Declares a module for each page. The module contains only the page's text.
+/// Declares one module per manual page, containing only that page's text.
 ///
-/// The pages link to each other by labels, which each page defines at its end for readers on the web. Rustdoc reads the
-/// definitions in `links.txt` first, and the first definition of a label wins.
+/// The pages link to each other through reference labels, which are defined at the bottom of each page so that they
+/// work on the web. Rustdoc reads the definitions in `links.txt` first, and the first definition of a label wins.
 macro_rules! pages {
     ($($page:ident,)+) => {
         $(

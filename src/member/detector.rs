@@ -1,49 +1,49 @@
-//! The two-observer rule, which decides when a member counts as down. [`ClusterView`](crate::member::view::ClusterView)
-//! measures how long members have been silent, and applies the rule.
+//! The two-observer rule, which determines when a member is declared down.
+//! [`ClusterView`](crate::member::view::ClusterView) measures how long members have been silent, and applies the rule.
 //!
-//! One observer is not enough: a member may look silent merely because a link is broken, or because the observer itself
-//! is overloaded or paused. An accusation counts only if this node has received it directly from the accuser. A node
-//! makes an accusation only if it has observed the silence itself or learned of the silence from two other nodes. By
-//! induction, at least two distinct observers are behind every declaration that a member is down. A repeated accusation
+//! One observer is not enough: a member may appear silent merely because a link is broken, or because the observer
+//! itself is overloaded or paused. An accusation counts only if this node has received it directly from the accuser. A
+//! node makes an accusation only if it has observed the silence itself or learned of it from two other nodes. By
+//! induction, a member is declared down only on the evidence of at least two distinct observers. A repeated accusation
 //! does not count twice, and a lying peer counts as only one observer, even if it claims to speak for other members. An
-//! accusation refers to one heartbeat of one generation, so any later sign of life refutes the accusation.
+//! accusation refers to one heartbeat of one generation, so any later sign of life refutes it.
 //!
-//! Known gaps: frames are not signed, so a malicious peer that can connect under several identities counts as several
-//! observers. If a peer invents a higher heartbeat or generation for another member, other nodes believe this claim.
+//! Known limitations: frames are not signed, so a malicious peer that can connect under several identities counts as
+//! several observers. If a peer forges a higher heartbeat or generation for another member, other nodes accept it.
 
 use alloc::collections::BTreeMap;
 
 use crate::base::id::{Generation, NodeId};
 use crate::base::time::{Duration, Instant};
 
-/// The number of distinct observers that are needed to declare a member down.
+/// The number of distinct observers required to declare a member down.
 const OBSERVERS: usize = 2;
 /// The largest cluster size at which one observer is enough, because each member has at most one possible observer. The
 /// drawback is that two members may declare each other down when only the link between them is broken.
 pub const ONE_CONVICTS: usize = 2;
-/// The maximum number of accusers stored per member. Further accusers would not affect the result.
+/// The maximum number of accusers stored per member. Storing more would not affect the outcome.
 const KEPT_MAX: usize = 8;
 
-/// A sign of life: a generation, and the last heartbeat that was seen in this generation.
+/// A sign of life: a generation, and the last heartbeat seen in that generation.
 pub type Sign = (Generation, u64);
 
-/// An accusation by one observer: the last sign of life that the observer has seen, and the time at which this node
-/// last received the accusation.
+/// One observer's accusation: the last sign of life that the observer has seen, and the time at which this node last
+/// received the accusation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Voice {
     last: Sign,
     heard: Instant,
 }
 
-/// The accusations against one member, with at most one accusation from each observer.
+/// The accusations against a member, with at most one per observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Charges {
     by: BTreeMap<NodeId, Voice>,
 }
 
 impl Charges {
-    /// Records the accusation by `voice`, which has seen no sign of life after `last`. Returns whether this adds an
-    /// accuser.
+    /// Records an accusation from the observer `voice`, which has seen no sign of life after `last`. Returns whether
+    /// the accuser is new.
     pub fn hear(&mut self, voice: NodeId, last: Sign, now: Instant) -> bool {
         let room = self.by.len() < KEPT_MAX || self.by.contains_key(&voice);
         room && self.by.insert(voice, Voice { last, heard: now }).is_none()
@@ -56,9 +56,9 @@ impl Charges {
         self.by.len() < before
     }
 
-    /// Drops accusations that have not been repeated for `ttl`, because the accusers may have failed or seen a sign of
-    /// life. If the member is down, accusations stay until a sign of life refutes them, because nodes stop repeating an
-    /// accusation once every member knows of it. Returns whether any accusation was dropped.
+    /// Drops accusations that have not been renewed within `ttl`, because the accusers may have failed or seen a sign
+    /// of life. If the member is down, accusations are kept until a sign of life refutes them, because nodes stop
+    /// repeating an accusation once every member knows of it. Returns whether any accusation was dropped.
     pub fn lapse(&mut self, ttl: Duration, members: usize, now: Instant) -> bool {
         let before = self.by.len();
         if !self.convict(members) {
@@ -72,7 +72,7 @@ impl Charges {
         self.by.remove(&voice);
     }
 
-    /// Returns whether `voice` accuses the member.
+    /// Returns whether the observer `voice` has accused the member.
     pub fn has(&self, voice: NodeId) -> bool {
         self.by.contains_key(&voice)
     }
@@ -83,7 +83,7 @@ impl Charges {
         self.by.iter().all(|(&by, voice)| by != accused && voice.last >= sign)
     }
 
-    /// Returns the observers that accuse the member.
+    /// Returns the observers that have accused the member.
     pub fn voices(&self) -> alloc::vec::Vec<NodeId> {
         self.by.keys().copied().collect()
     }
@@ -92,15 +92,14 @@ impl Charges {
         self.by.is_empty()
     }
 
-    /// Returns whether enough distinct observers accuse the member for it to count as down. `members` is the size of
-    /// the cluster.
+    /// Returns whether enough distinct observers accuse the member to declare it down. `members` is the cluster size.
     pub fn convict(&self, members: usize) -> bool {
         self.by.len() >= if members <= ONE_CONVICTS { 1 } else { OBSERVERS }
     }
 
-    /// Returns the sign of life to which this node's own accusation refers. This is the second highest of the signs of
-    /// life that the observers have reported, or the only reported sign. The highest sign may have been invented by a
-    /// single malicious peer. If an accusation referred to an invented sign, no real sign of life could refute it.
+    /// Returns the sign of life that this node's own accusation refers to. This is the second-highest sign of life
+    /// reported by the observers, or the only one if there is just one. The highest could have been forged by a single
+    /// malicious peer, and no genuine sign of life could refute an accusation based on it.
     pub fn last(&self) -> Option<Sign> {
         let mut signs: alloc::vec::Vec<Sign> = self.by.values().map(|voice| voice.last).collect();
         signs.sort_unstable();
@@ -115,14 +114,14 @@ mod tests {
     const ONE: Generation = Generation::nth(1);
 
     #[test]
-    fn an_invented_heartbeat_is_not_passed_on() {
+    fn a_forged_heartbeat_is_not_propagated() {
         let mut charges = Charges::default();
         charges.hear(NodeId(1), (ONE, 7), Instant(0));
         charges.hear(NodeId(2), (ONE, u64::MAX), Instant(0));
         assert!(charges.convict(3));
         assert_eq!(charges.last(), Some((ONE, 7)));
         assert!(charges.refute((ONE, 8)));
-        assert!(!charges.convict(3), "the honest accusation was refuted, and the liar is only one observer");
+        assert!(!charges.convict(3), "the honest accusation was refuted, and the liar counts only once");
     }
 
     #[test]

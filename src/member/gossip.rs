@@ -13,7 +13,7 @@ use crate::member::load::Load;
 use crate::ring::layout::LayoutId;
 
 /// The maximum number of members that one message can describe in addition to its sender. This bounds the cost of
-/// gossip, whatever the size of the cluster.
+/// gossip, regardless of cluster size.
 pub const NEWS_MAX: usize = 64;
 /// The maximum number of members whose descriptions one message can request.
 pub const WANTED_MAX: usize = 16;
@@ -21,7 +21,7 @@ pub const WANTED_MAX: usize = 16;
 pub const ACCUSATIONS_MAX: usize = 64;
 
 chosen_limits! {
-    /// The limits on the messages that a node sends.
+    /// Limits on outgoing messages.
     GossipLimits:
     /// Members that a gossip message describes, besides its sender.
     gossip_news: usize = NEWS_MAX, 16 to NEWS_MAX;
@@ -31,7 +31,7 @@ chosen_limits! {
     gossip_accusations: usize = ACCUSATIONS_MAX, 1 to ACCUSATIONS_MAX;
 }
 
-/// The description that a member publishes about itself. It is constant within a generation.
+/// A member's published description of itself, which is constant within a generation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Card {
     pub node: NodeId,
@@ -39,13 +39,13 @@ pub struct Card {
     /// A random number that identifies the node's disk.
     pub birth: u64,
     pub address: Address,
-    /// The address for clients, if the node has one.
+    /// The address at which clients reach the node, if any.
     pub clients: Option<Address>,
     pub site: Site,
     pub capacity: u16,
 }
 
-/// The news about a member: its card, and its latest state as far as the sender of the message knows.
+/// News about a member: its card and its latest state, as known to the sender.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct News {
     pub card: Card,
@@ -55,36 +55,37 @@ pub struct News {
     pub standing: Standing,
 }
 
-/// The information that a node publishes about its place in the layout.
+/// The layout-related status that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Standing {
-    /// The ID of the newest layout under which the node has all the data of its slots on its disk.
+    /// The ID of the newest layout for which the node has all of its slots' data on disk.
     pub whole: LayoutId,
     pub join: Join,
-    /// Whether the node has left the cluster and still has its data. It must not join again with this data, because the
+    /// Whether the node has left the cluster but still has its data. It must not rejoin with this data, because the
     /// cluster may have forgotten that some of the keys were deleted in the meantime.
     pub has_old_data: bool,
-    /// Whether the node may have forgotten its vote on the next layout, although it still has its disk.
+    /// Whether the node may have lost the record of its vote on the next layout, even though it still has its disk.
     pub has_lost_vote: bool,
     pub sweep: SweepProgress,
     pub load: Load,
-    /// The size of the node's tables and log, in units of 1,024 bytes.
+    /// The size of the node's tables and log, in KiB (1,024 bytes).
     pub stored_kib: u64,
-    /// The progress of the transfer to the node; `None` if the node lacks no slots.
+    /// The progress of the node's incoming transfer, or `None` if it is not missing any slots.
     pub transfer: Option<TransferProgress>,
-    /// The bytes per second of the latest large transfer to the node; zero if there was none.
+    /// The throughput of the node's most recent large incoming transfer, in bytes per second, or zero if there has been
+    /// none.
     pub pace: u64,
 }
 
-/// The condition under which a node becomes a member.
+/// Determines when a node becomes a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Join {
-    /// When an operator adds the node.
+    /// The node becomes a member when an operator adds it.
     #[default]
     Manual,
     /// At once.
     Auto,
-    /// For as long as the [load](crate::member::load) calls for more members.
+    /// The node is a member only while the [load](crate::member::load) requires additional members.
     Spare,
 }
 
@@ -103,27 +104,28 @@ impl Join {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TransferProgress {
     pub percent: u8,
-    /// The remaining time at the pace so far; `None` while the transfer makes no progress.
+    /// The estimated time remaining, based on the rate so far; `None` while the transfer is stalled.
     pub seconds_left: Option<u32>,
 }
 
-/// The progress of a node in the [sweeps](crate::node::repair::tombstones) of its cluster. Each field contains the
-/// number of a series of writes.
+/// A node's progress in the [sweeps](crate::node::repair::tombstones) of its cluster. Each field is a write series
+/// number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SweepProgress {
-    /// The series to which the node assigns its new writes. All operations that it began in earlier series have ended.
+    /// The series to which the node assigns its new writes. All operations that it started in earlier series have
+    /// completed.
     pub numbered: u32,
     /// The newest series that all nodes had reached in `numbered` at a time when this node kept no hints.
     pub delivered: u32,
-    /// The newest series that all nodes had reached in `delivered` before this node found its data to be the same as
-    /// that of every other replica.
+    /// The newest series that all nodes had reached in `delivered` before this node verified that its data matched that
+    /// of every other replica.
     pub compared: u32,
     /// The newest series that all nodes have reached in `compared`, as recorded on this node's disk.
     pub known: u32,
 }
 
 impl SweepProgress {
-    /// Returns the progress that both nodes have made: the lower value of each field.
+    /// Returns the field-wise minimum, that is, the progress that both nodes have made.
     pub fn least(self, other: SweepProgress) -> SweepProgress {
         SweepProgress {
             numbered: self.numbered.min(other.numbered),
@@ -134,7 +136,7 @@ impl SweepProgress {
     }
 }
 
-/// An accusation: the sender states that the heartbeat of `accused` has remained at `heartbeat` for too long. The
+/// An accusation: the sender claims that the heartbeat of `accused` has been stuck at `heartbeat` for too long. The
 /// sender has either observed this silence itself or learned of it from enough observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Accusation {
@@ -149,16 +151,16 @@ pub struct Gossip {
     pub sender: News,
     pub others: Vec<News>,
     pub accusations: Vec<Accusation>,
-    /// The ID of the newest layout that the sender knows.
+    /// The ID of the newest layout known to the sender.
     pub layout: LayoutId,
     /// Whether the sender expects a reply.
     pub wants_reply: bool,
-    /// The members that the sender knows only by ID. The reply should contain the descriptions of these members.
+    /// The members that the sender knows only by ID. The reply should contain their descriptions.
     pub wanted: Vec<NodeId>,
 }
 
 impl Gossip {
-    /// Returns a message that describes only its sender, and requests no reply.
+    /// Returns a message that describes only its sender and does not request a reply.
     pub fn of(sender: News, layout: LayoutId) -> Gossip {
         let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
         Gossip { sender, others, accusations, layout, wants_reply: false, wanted }
@@ -172,7 +174,7 @@ impl Gossip {
             && self.others.iter().chain([&self.sender]).all(News::is_valid)
     }
 
-    /// Returns the newest series of writes that any node described in this message has published.
+    /// Returns the newest write series published by any node described in this message.
     pub fn newest_series(&self) -> u32 {
         let news = self.others.iter().chain([&self.sender]);
         news.map(|news| news.standing.sweep.numbered).max().unwrap_or_default()
@@ -181,8 +183,8 @@ impl Gossip {
 
 impl News {
     /// Returns the news as it applies to `generation`. If the news is from a different generation (for example, because
-    /// two starts share a count), the heartbeat in the news is ignored, and the described member has to publish its
-    /// place in the layout again.
+    /// two incarnations share a counter value), its heartbeat is ignored, and the described member must republish its
+    /// layout status.
     pub fn in_generation(&self, generation: Generation) -> News {
         if self.card.generation == generation {
             return self.clone();

@@ -1,31 +1,30 @@
 //! Local health: a measure of how far a node can trust its own observations. To a node that is paused, overloaded or
-//! cut off, all other nodes look silent. For this reason, a node in poor health waits longer before it accuses other
-//! nodes (the "local health multiplier" of Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More
-//! Accurate Failure Detection", 2018).
+//! isolated, all other nodes appear silent. A node in poor health therefore waits longer before accusing other nodes
+//! (the "local health multiplier" of Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate
+//! Failure Detection", 2018).
 
 use crate::base::time::Duration;
 
-/// The worst score. A node with this score waits nine times as long as a healthy node.
+/// The worst possible health score. A node with this score waits nine times as long as a healthy node.
 const WORST: u8 = 8;
 
-/// A health score. A healthy node has a score of 0, and higher scores are worse.
+/// A health score: 0 is healthy, and higher is worse.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Health(u8);
 
-/// The symptoms that a node has noticed in itself during one round of gossip.
+/// The symptoms that a node has observed in itself during one gossip round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Symptoms {
     /// Whether the round started late, which means that the node was not scheduled in time.
     pub late: bool,
-    /// Whether no message arrived, although several messages were due.
+    /// Whether no messages arrived even though several were expected.
     pub deaf: bool,
-    /// Whether other members accuse this node.
+    /// Whether other members have accused this node.
     pub accused: bool,
 }
 
 impl Health {
-    /// Updates the score after one round. The score rises by one if there were any symptoms, and falls by one if there
-    /// were none.
+    /// Updates the score after a round: increments it if there were any symptoms, and decrements it otherwise.
     pub fn note(&mut self, symptoms: Symptoms) {
         self.0 = match symptoms == Symptoms::default() {
             true => self.0.saturating_sub(1),
@@ -33,7 +32,7 @@ impl Health {
         };
     }
 
-    /// Returns how long this node waits when a healthy node would wait for `span`.
+    /// Scales `span`, the timeout of a healthy node, according to this node's health.
     pub fn stretch(self, span: Duration) -> Duration {
         span.saturating_mul(1 + u64::from(self.0))
     }
@@ -56,7 +55,7 @@ mod tests {
             assert_eq!(health.stretch(Duration(10)), Duration(10 * (count as u64 + 2)));
         }
         (0..20).for_each(|_| health.note(symptoms[0]));
-        assert_eq!(health.stretch(Duration(10)), Duration(90), "the score has a limit");
+        assert_eq!(health.stretch(Duration(10)), Duration(90), "the score is capped");
         (0..8).for_each(|_| health.note(Symptoms::default()));
         assert_eq!(health, Health::default());
     }

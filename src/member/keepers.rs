@@ -1,9 +1,8 @@
-//! [`Keepers`]: the members that keep hints, and the targets of these hints.
+//! [`Keepers`]: the members that keep hints, and the targets of those hints.
 //!
-//! A read of a key also has to involve the members that keep hints for the key's replicas, because the hints may
-//! contain acknowledged writes that these replicas lack. For this reason, every member publishes the targets of its
-//! hints together with its heartbeat. When a node learns that a member is up again, it learns of the member's hints at
-//! the same time.
+//! A read must also contact the members that keep hints for the key's replicas, because the hints may contain
+//! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with
+//! its heartbeat, so a node learns of a member's hints as soon as it learns that the member is back up.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -13,14 +12,14 @@ use crate::base::id::NodeId;
 /// The maximum number of targets that a member publishes. A member that keeps hints for more nodes publishes only
 /// [`MANY`].
 pub const TARGETS_MAX: usize = 32;
-/// A placeholder that stands for any node.
+/// A wildcard that matches any node.
 const MANY: NodeId = NodeId(u64::MAX);
 
-/// For each target, the members that keep hints for it.
+/// A map from each target to the members that keep hints for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Keepers(BTreeMap<NodeId, BTreeSet<NodeId>>);
 
-/// Returns the list that a member publishes if it keeps hints for these `targets`.
+/// Returns the target list that a member publishes when it keeps hints for `targets`.
 pub fn published(targets: Vec<NodeId>) -> Vec<NodeId> {
     if targets.len() > TARGETS_MAX { [MANY].into() } else { targets }
 }
@@ -46,13 +45,13 @@ impl Keepers {
         [target, MANY].iter().any(|target| self.0.get(target).is_some_and(|all| all.contains(&keeper)))
     }
 
-    /// Returns the members that might have hints for any of these `targets`.
+    /// Returns the members that might have hints for any of `targets`.
     pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
         let known = targets.into_iter().chain([MANY]).filter_map(|target| self.0.get(&target));
         known.flatten().copied().collect()
     }
 
-    /// Returns whether no member keeps hints, which is the usual case.
+    /// Returns true if no member has any hints, which is the usual case.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -63,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keepers_are_found_by_their_latest_targets() {
+    fn keepers_are_indexed_by_their_latest_targets() {
         let mut keepers = Keepers::default();
         let targets = [NodeId(1), NodeId(2)];
         keepers.change(NodeId(9), &[], &targets);

@@ -1,45 +1,46 @@
-//! The load of the members, and the number of members that this load calls for.
+//! Measures the load on each member and derives the required cluster size.
 //!
-//! Latency is not a signal, because it also rises if a single key is busy, and more members do not help in that case.
+//! Latency is not used as a signal, because it also rises when a single key is hot, and more members do not help in
+//! that case.
 
 use core::cmp::Ordering;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::time::{Duration, Instant};
 
-/// The mean load, in percent, that a cluster has after it has grown.
+/// The target mean load, in percent, after a cluster grows.
 const TARGET: usize = 60;
 /// The mean load above which a cluster grows.
 const BUSY: usize = 70;
 const FULL: usize = 80;
-/// The mean disk usage above which a cluster grows even though a member is down or data is moving.
+/// The mean disk usage above which a cluster grows even if a member is down or data is moving.
 const URGENT: usize = 90;
-/// A cluster shrinks if the remaining members would have less than this load.
+/// The load threshold for shrinking: a cluster shrinks if the load on the remaining members would stay below it.
 const IDLE: usize = 50;
 
-/// What a driver measures about its machine.
+/// Resource usage, as measured by the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Usage {
-    /// The total time for which the node's thread has worked, since any fixed moment.
+    /// The cumulative busy time of the node's thread since an arbitrary fixed point.
     pub worked: Duration,
-    /// The used share of the file system, in percent.
+    /// File system usage, in percent.
     pub fill: u8,
 }
 
 /// The load that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Load {
-    /// The recent share of the time in which the node's thread has worked, in percent.
+    /// The recent utilisation of the node's thread, in percent.
     pub busy: u8,
-    /// The used share of the file system, in percent.
+    /// File system usage, in percent.
     pub fill: u8,
 }
 
-/// Turns successive measurements into a smoothed load.
+/// Converts successive measurements into a smoothed load.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct LoadMeter {
     last: Option<(Instant, Duration)>,
-    /// The moving average of the busy share, in thousandths.
+    /// The moving average of the thread's utilisation, in thousandths.
     busy: u64,
 }
 
@@ -54,22 +55,22 @@ impl LoadMeter {
     }
 }
 
-/// The state of a cluster, as far as it matters for its size.
+/// The cluster state that determines the desired cluster size.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClusterLoad {
     pub members: usize,
-    /// The sums of the loads of all members.
+    /// The total load across all members.
     pub busy: usize,
     pub fill: usize,
-    /// The number of members that the replicas and the zones need.
+    /// The minimum number of members required by the replica count and the zones.
     pub least: usize,
-    /// Whether a member is down or data is moving. Both cause a load that does not last.
+    /// Whether a member is down or data is moving. Both cause transient load.
     pub is_disturbed: bool,
     pub has_hints: bool,
 }
 
 impl ClusterLoad {
-    /// Returns the number of members that would suit this load. A cluster at most doubles, and shrinks by one member at
+    /// Returns the desired cluster size for this load. A cluster at most doubles in size, and shrinks by one member at
     /// a time.
     pub fn wanted(self) -> usize {
         let ClusterLoad { members, busy, fill, least, is_disturbed, has_hints } = self;
@@ -85,15 +86,15 @@ impl ClusterLoad {
     }
 }
 
-/// Lets a change of size wait until the need for it has lasted.
+/// Defers resizing until the load has been high or low for a sustained period.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Trend {
-    /// The number of members and the direction of the change, and the time since which both have been the same.
+    /// The member count and resize direction, and the time when either last changed.
     steady: Option<((usize, Ordering), Instant)>,
 }
 
 impl Trend {
-    /// Returns the number of members that the cluster should have now.
+    /// Returns the current desired cluster size.
     pub fn follow(
         &mut self,
         load: ClusterLoad,
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_follows_the_processors_and_the_disks() {
+    fn the_cluster_size_tracks_cpu_and_disk_usage() {
         for (load, wanted) in [
             (load(5, 70, 80), 5),
             (load(5, 71, 0), 6),
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lasting_load_changes_the_size() {
+    fn only_sustained_load_resizes_the_cluster() {
         let mut trend = Trend::default();
         let mut follow = |busy, at| trend.follow(load(5, busy, 0), Duration(10), Duration(100), Instant(at));
         assert_eq!(
@@ -158,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn noise_of_ten_percent_never_undoes_a_change(
+        fn ten_percent_load_noise_never_reverses_a_resize(
             members in 3..200usize, busy in 0..=100usize, noise in 90..=110usize
         ) {
             let before = load(members, busy, 0);

@@ -1,4 +1,4 @@
-//! Decides which members watch each other. In a small cluster, every member watches all other members. In a large
+//! Determines which members watch each other. In a small cluster, every member watches all the others. In a large
 //! cluster, this would require too many messages, so each member is watched only by its nearest neighbours on a ring of
 //! hashed IDs. Every node computes the same ring. The watchers' observations spread to the other members as rumours.
 
@@ -11,12 +11,12 @@ use crate::base::id::NodeId;
 /// The number of members that watch each node. A node can be declared down only if at least two of these members are
 /// up.
 pub const WATCHED: usize = 8;
-/// The maximum number of members that a node considers in each direction on the ring. This limits the cost of a round
+/// The maximum number of members that a node considers in each direction on the ring. This bounds the cost of a round
 /// even if almost all members are down.
 const LOOKED_AT_MAX: usize = 64;
 const PLACE_SEED: u64 = 0x7761_7463_6865_7231;
 
-/// All members in ring order.
+/// The set of all members, in ring order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ring(BTreeSet<(u64, NodeId)>);
 

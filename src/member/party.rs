@@ -1,4 +1,4 @@
-//! Tests of views that gossip with each other, in small and large groups.
+//! Tests in which small and large groups of cluster views gossip with each other.
 
 use alloc::vec::Vec;
 
@@ -13,7 +13,7 @@ use crate::ring::layout::LayoutId;
 const EVERY: Duration = Duration::from_secs(1);
 const SUSPECT_AFTER: Duration = Duration::from_secs(5);
 
-/// A group of nodes that share one clock. The test decides which messages arrive.
+/// A group of nodes that share one clock. The test controls which messages are delivered.
 pub(super) struct Party {
     pub views: Vec<ClusterView>,
     now: Instant,
@@ -45,7 +45,7 @@ fn only(sender: News) -> Gossip {
 }
 
 impl Party {
-    /// Creates `count` nodes that know each other.
+    /// Creates `count` nodes that already know about each other.
     pub fn new(count: u64) -> Party {
         let view = |node| {
             ClusterView::new(card(node, 1), EVERY, SUSPECT_AFTER, GossipLimits::default(), Instant::ZERO)
@@ -81,7 +81,7 @@ impl Party {
 }
 
 #[test]
-fn a_dead_node_is_declared_down_by_all_and_comes_back() {
+fn a_dead_node_is_declared_down_by_all_peers_and_recovers() {
     let mut party = Party::new(4);
     party.run(8, |_, _| true, |node| node != 3);
     assert!((0..3).all(|by| party.down(by, 3) && !party.usable(by, 3)));
@@ -90,10 +90,10 @@ fn a_dead_node_is_declared_down_by_all_and_comes_back() {
     assert!((0..3).all(|by| !party.down(by, 3) && party.usable(by, 3)));
 }
 
-/// The link between nodes 0 and 1 is broken. At first, these two nodes suspect each other, but then they receive each
+/// The link between nodes 0 and 1 is broken. At first, the two nodes suspect each other, but then they receive each
 /// other's heartbeats through node 2.
 #[test]
-fn members_on_a_broken_link_are_not_declared_down() {
+fn members_with_a_broken_link_are_not_declared_down() {
     let mut party = Party::new(3);
     party.run(20, |from, to| from + to != 1, |_| true);
     assert!((0..3).all(|by| (0..3).all(|node| !party.down(by, node))));
@@ -126,7 +126,7 @@ fn an_echoed_accusation_does_not_count_as_a_second_observer() {
         party.now += EVERY;
         let now = party.now;
         party.views[0].beat(now);
-        // Node 1 receives every heartbeat from node 2, but does not forward any heartbeat to node 0.
+        // Node 1 receives every heartbeat from node 2, but forwards none of them to node 0.
         party.views[2].beat(now);
         let alive = party.views[2].tell(&mut party.rng, Audience::Anybody, LayoutId::default());
         party.views[1].merge(NodeId(2), &alive, now);
@@ -148,7 +148,7 @@ fn accusing(party: &mut Party, from: usize, accused: u64, heartbeat: u64) -> Gos
     gossip
 }
 
-/// A peer counts as one observer, however many accusations it sends. A member cannot accuse itself.
+/// A peer counts as one observer, no matter how many accusations it sends. A member cannot accuse itself.
 #[test]
 fn a_liar_counts_as_only_one_observer() {
     let mut party = Party::new(5);
@@ -161,7 +161,7 @@ fn a_liar_counts_as_only_one_observer() {
     party.views[0].merge(NodeId(2), &own_word, now);
     assert!(!party.down(0, 2));
     let relayed = party.views[0].tell(&mut party.rng, Audience::Anybody, LayoutId::default());
-    assert!(relayed.accusations.is_empty(), "a node that heard one accusation does not vouch for it");
+    assert!(relayed.accusations.is_empty(), "a node must not vouch for a lone second-hand accusation");
     let second = accusing(&mut party, 3, 2, 100);
     party.views[0].merge(NodeId(3), &second, now);
     assert!(party.down(0, 2), "two observers are enough");
@@ -190,10 +190,10 @@ fn one_accusation_no_longer_suffices_after_a_third_member_joins() {
 }
 
 /// Gossip does not describe members that are down, because an old heartbeat could be mistaken for a new one. However, a
-/// node with a new disk must learn of its own earlier life. If it did not, its generation would stay too low, and its
+/// node with a new disk must learn of its previous incarnation. Otherwise, its generation would stay too low, and its
 /// peers would reject it forever.
 #[test]
-fn a_member_that_is_down_learns_of_itself_when_it_asks() {
+fn a_member_marked_down_learns_of_its_previous_incarnation() {
     for count in [4, 60] {
         let mut crowd = Crowd::new(count);
         crowd.rounds_until(|node| node != 3, |view| view.is_down(NodeId(3)));
@@ -207,7 +207,7 @@ fn a_member_that_is_down_learns_of_itself_when_it_asks() {
     }
 }
 
-/// Node 0 pauses for a minute. When it resumes, all other nodes look silent, but the cause is its own pause.
+/// Node 0 pauses for a minute. When it resumes, all other nodes appear silent, but only because of its own pause.
 #[test]
 fn a_paused_node_does_not_declare_healthy_members_down() {
     let mut party = Party::new(4);
@@ -220,7 +220,7 @@ fn a_paused_node_does_not_declare_healthy_members_down() {
     assert!((1..4).all(|by| party.usable(by, 0) && !party.down(by, 0)));
 }
 
-/// Two nodes pause at the same time and resume together. To both of them, all other nodes look silent.
+/// Two nodes pause at the same time and resume together. To both of them, all other nodes appear silent.
 #[test]
 fn two_paused_nodes_do_not_declare_healthy_members_down() {
     let mut party = Party::new(5);
@@ -231,10 +231,10 @@ fn two_paused_nodes_do_not_declare_healthy_members_down() {
 }
 
 /// Nodes 0 and 1 receive messages only from each other, and start rounds at twice the usual interval, which does not
-/// count as a pause. To both of them, all other nodes look silent. However, both nodes wait longer than usual before
-/// they accuse other nodes, because late rounds are a symptom of poor health.
+/// count as a pause. To both of them, all other nodes appear silent. However, both wait longer than usual before
+/// accusing anyone, because late rounds are a symptom of poor health.
 #[test]
-fn slow_nodes_wait_longer_before_they_accuse() {
+fn slow_nodes_wait_longer_before_accusing() {
     let silent_for = |slow: bool| {
         let mut party = Party::new(5);
         let start = party.now;
@@ -280,11 +280,11 @@ fn a_lower_generation_is_rejected_and_a_higher_one_replaces_the_member() {
     assert_eq!(party.views[0].generation(NodeId(1)), Some(Generation::nth(3)));
 }
 
-/// The disk of node 1 was replaced by a copy from before the node's latest start, so two different starts have the same
-/// number. In the end, every node rejects both starts, regardless of which start it hears of first. Node 1 learns that
-/// it has to raise its generation.
+/// Node 1's disk was replaced by a copy from before its latest restart, so two different incarnations have the same
+/// number. Eventually, every node rejects both, regardless of which it hears of first. Node 1 learns that it must
+/// increase its generation.
 #[test]
-fn two_starts_with_the_same_count_are_both_outdated() {
+fn two_incarnations_with_the_same_generation_count_are_both_outdated() {
     let start = |count, chance| Card { generation: Generation { count, chance }, ..card(1, 0) };
     for (first, second) in [(start(3, 5), start(3, 9)), (start(3, 9), start(3, 5))] {
         let mut party = Party::new(3);
@@ -302,7 +302,7 @@ fn two_starts_with_the_same_count_are_both_outdated() {
             assert_eq!(told(&mut party, start, 2000), [Change::Refused(NodeId(1))]);
         }
 
-        // The news of the first start is enough to tell node 1 about its other life, even though this news contains a
+        // News of the first incarnation is enough for node 1 to detect the conflict, even though that news carries a
         // lower heartbeat.
         let me = ClusterView::new(second, EVERY, SUSPECT_AFTER, GossipLimits::default(), Instant::ZERO);
         let gossip = Gossip { others: [news(first.clone(), 0).sender].into(), ..news(card(2, 1), 1) };
@@ -343,7 +343,7 @@ fn gossip_messages_are_bounded_in_clusters_of_any_size() {
 }
 
 #[test]
-fn a_message_that_reaches_a_limit_is_recognised() {
+fn a_message_that_reaches_a_limit_is_detected() {
     for (gossip_news, is_full) in [(16, true), (NEWS_MAX, false)] {
         let limits = GossipLimits { gossip_news, ..GossipLimits::default() };
         let mut view = ClusterView::new(card(0, 1), EVERY, SUSPECT_AFTER, limits, Instant::ZERO);
@@ -381,12 +381,12 @@ fn the_number_of_members_in_a_view_is_limited() {
     assert_eq!(hear(MEMBERS_MAX as u64), MEMBERS_MAX);
 }
 
-/// Members that gossip as real nodes do. Each member sends gossip to two random members, which reply, and to two of its
-/// watchers.
+/// A group of members that gossip like real nodes. Each member sends gossip to two random members, which reply, and to
+/// two of its watchers.
 struct Crowd {
     party: Party,
     told: u64,
-    /// The number of messages that were sent to each member.
+    /// The number of messages sent to each member.
     heard: Vec<u64>,
     longest: usize,
 }
@@ -413,7 +413,7 @@ impl Crowd {
         Crowd { party, told: 0, heard: alloc::vec![0; count as usize], longest: 0 }
     }
 
-    /// Sends one message, and returns the members whose descriptions the message requests.
+    /// Sends one message and returns the members whose descriptions it requests.
     fn tell(
         &mut self,
         from: usize,
@@ -461,14 +461,14 @@ impl Crowd {
                 return round;
             }
         }
-        panic!("some nodes still lack the news after 100 rounds");
+        panic!("the news did not reach all nodes within 100 rounds");
     }
 }
 
 /// A member of a large cluster sends no more messages per round than a member of a small cluster. No live member is
 /// declared down, and all members learn of a failure or a recovery within a few rounds.
 #[test]
-fn a_large_cluster_costs_each_member_no_more_than_a_small_one() {
+fn per_member_gossip_cost_does_not_grow_with_cluster_size() {
     for count in [30, 240] {
         let mut crowd = Crowd::new(count);
         for _ in 0..40 {
@@ -486,7 +486,7 @@ fn a_large_cluster_costs_each_member_no_more_than_a_small_one() {
         let most = crowd.heard.iter().max().expect("members");
         assert!(
             (10..=160).contains(&crowd.heard[7]),
-            "the member that is down received {} messages in ten rounds",
+            "the failed member received {} messages in ten rounds",
             crowd.heard[7]
         );
         assert!(*most <= 240, "one member received {most} messages in ten rounds");
@@ -496,11 +496,11 @@ fn a_large_cluster_costs_each_member_no_more_than_a_small_one() {
     }
 }
 
-/// If a node has a layout, but does not know the members yet, it does not wait for random gossip to describe the last
-/// few members. It explicitly requests the descriptions of all unknown members until it knows them. A request for a
-/// member that does not exist costs only the bytes of the member's ID.
+/// If a node has a layout but does not yet know its members, it does not wait for random gossip to describe the last
+/// few members. It explicitly requests the descriptions of all unknown members until it has received them. Requesting a
+/// nonexistent member costs only the bytes of its ID.
 #[test]
-fn unknown_members_of_the_layout_are_requested_explicitly() {
+fn descriptions_of_unknown_layout_members_are_requested_explicitly() {
     let rounds = |expected: u64| {
         let mut crowd = Crowd::new(240);
         (0..40).for_each(|_| crowd.round(|_| true));
@@ -512,7 +512,7 @@ fn unknown_members_of_the_layout_are_requested_explicitly() {
         crowd.party.views[7] = fresh;
         let rounds = crowd.rounds_until(|_| true, |view| view.count() == 240);
         let wanted = crowd.tell(7, 8, Audience::Anybody, &|_| true);
-        assert_eq!(wanted.len() as u64, expected.saturating_sub(240), "only unknown members are wanted");
+        assert_eq!(wanted.len() as u64, expected.saturating_sub(240), "only unknown members are queried");
         rounds
     };
     let (by_chance, by_name, with_strangers) = (rounds(0), rounds(240), rounds(242));
@@ -521,14 +521,14 @@ fn unknown_members_of_the_layout_are_requested_explicitly() {
 }
 
 #[test]
-fn questions_and_answers_about_members_are_bounded() {
+fn member_queries_and_replies_are_bounded() {
     let mut crowd = Crowd::new(500);
     let Party { views, rng, .. } = &mut crowd.party;
     views[0].expect((0..1000).map(NodeId));
     let question = views[0].tell(rng, Audience::Anybody, LayoutId::default());
     assert!(question.wants_reply && question.wanted.len() == WANTED_MAX && question.is_valid());
     let other = views[0].tell(rng, Audience::Anybody, LayoutId::default());
-    assert_ne!(other.wanted, question.wanted, "each message must request different members");
+    assert_ne!(other.wanted, question.wanted, "each message must ask about different members");
     assert!(!Gossip { wants_reply: false, ..question.clone() }.is_valid());
     let many: Vec<NodeId> = (1..200).map(NodeId).collect();
     assert!(!Gossip { wanted: many.clone(), ..question }.is_valid());

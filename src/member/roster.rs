@@ -1,7 +1,7 @@
 //! [`Roster`]: the other members that this node knows of. Each member gets a permanent index when this node first
 //! learns of the member. A gossip message describes dozens of members, and the records of all members of a large
-//! cluster do not fit into the CPU cache. For this reason, a single lookup finds the index of a member, and the records
-//! are stored contiguously in index order.
+//! cluster do not fit in the CPU cache. A single lookup therefore finds a member's index, and the records are stored
+//! contiguously in index order.
 
 use core::ops::{Index, IndexMut};
 
@@ -12,11 +12,11 @@ use crate::base::map::Map;
 use crate::base::time::Instant;
 use crate::member::gossip::{Card, News, Standing};
 
-/// The index of a member in one roster. Members are numbered in the order in which they became known.
+/// A member's index in a roster. Members are numbered in the order in which they were discovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerIndex(pub u32);
 
-/// Another member of the cluster.
+/// This node's record of another cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Peer {
     pub card: Card,
@@ -24,12 +24,13 @@ pub struct Peer {
     /// The nodes for which the member keeps hints.
     pub keeps_for: Vec<NodeId>,
     pub standing: Standing,
-    /// The time, by this node's clock, at which the heartbeat last increased, or at which this node began to watch the
-    /// member if that was later.
+    /// The local time at which the heartbeat last advanced or this node started watching the member, whichever is
+    /// later.
     pub advanced: Instant,
-    /// Whether this node has seen no new heartbeat from the member for too long. Only watched members can be suspected.
+    /// Whether this node has gone too long without a new heartbeat from the member. Only watched members can be
+    /// suspected.
     pub suspected: bool,
-    /// The version of the member's build; `None` until this generation of the member has gossiped with this node.
+    /// The member's build version, or `None` until this generation of the member has gossiped with this node.
     pub version: Option<u8>,
 }
 
@@ -46,7 +47,7 @@ impl Peer {
     }
 }
 
-/// All other members by index, and the index of each member by its ID.
+/// The list of all other members, with a map from node ID to list index.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Roster {
     indexes: Map<NodeId, PeerIndex>,
@@ -70,9 +71,9 @@ impl Roster {
         self.index_of(node).map(|index| &mut self[index])
     }
 
-    /// Adds a member that is not known yet.
+    /// Adds a previously unknown member.
     pub fn add(&mut self, member: Peer) -> PeerIndex {
-        let index = PeerIndex(u32::try_from(self.members.len()).expect("the number of members is limited"));
+        let index = PeerIndex(u32::try_from(self.members.len()).expect("the member count is bounded"));
         let earlier = self.indexes.insert(member.card.node, index);
         assert!(earlier.is_none(), "a member must be added only once");
         self.members.push(member);
@@ -86,7 +87,7 @@ impl Roster {
         members
     }
 
-    /// Returns each index once. The iteration starts at `first` and continues with index 0 after the last index.
+    /// Iterates over all indices, starting at `first` and wrapping around to index 0.
     pub fn around(&self, first: usize) -> impl Iterator<Item = PeerIndex> {
         let len = self.members.len();
         (first..len).chain(0..first.min(len)).map(|index| PeerIndex(index as u32))
@@ -113,7 +114,7 @@ mod tests {
     use crate::member::party::card;
 
     #[test]
-    fn members_are_found_by_id_and_by_index() {
+    fn members_can_be_looked_up_by_id_and_by_index() {
         let mut roster = Roster::default();
         for node in [5, 3, 9] {
             let index = roster.add(Peer::new(

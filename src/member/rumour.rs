@@ -1,8 +1,8 @@
-//! Rumours: news that spreads quickly. Most gossip describes randomly chosen members. With such gossip alone, the
-//! number of rounds until every node knows of a change would be proportional to the cluster size. For this reason, each
-//! node sends recent changes first, and repeats them a number of times that is proportional to the logarithm of the
-//! cluster size. These changes then reach every node within a logarithmic number of rounds (Demers et al., "Epidemic
-//! Algorithms for Replicated Database Maintenance", 1987; SWIM, 2002, uses the same method).
+//! Rumours: news that spreads quickly. Most gossip describes randomly chosen members. With random gossip alone, the
+//! number of rounds needed for a change to reach every node would be linear in the cluster size. Each node therefore
+//! sends recent changes first, and repeats them a number of times proportional to the logarithm of the cluster size.
+//! These changes then reach every node within a logarithmic number of rounds (Demers et al., "Epidemic Algorithms for
+//! Replicated Database Maintenance", 1987; SWIM, 2002, uses the same technique).
 
 use alloc::vec::Vec;
 
@@ -10,26 +10,26 @@ use crate::member::roster::PeerIndex;
 
 /// The number of times that a rumour is repeated for each doubling of the cluster size.
 const TOLD_PER_DOUBLING: u8 = 3;
-/// The count that marks a member without news.
+/// The sentinel value of the repetition count for a member with no news.
 const NOTHING: u8 = u8::MAX;
 
-/// The members with news, and the number of times that this node has sent each rumour or received it again.
+/// Tracks which members have news, and how many times this node has sent each rumour or received a duplicate of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Rumours {
     /// The count for each member, by index. For most members, the count is [`NOTHING`]. When a large cluster forms,
-    /// every node has rumours about all members and updates the counts with each message. For this reason, each count
-    /// is a byte in a single array.
+    /// every node has rumours about all members and updates the counts with each message, so the counts are stored in a
+    /// flat byte array.
     counts: Vec<u8>,
-    /// The number of rumours that have not ended yet.
+    /// The number of active rumours.
     running: usize,
 }
 
-/// Returns how many times 1 must be doubled to exceed `members`.
+/// Returns the bit length of `members`, that is, how many times 1 must be doubled to exceed it.
 pub fn doublings(members: usize) -> u32 {
     usize::BITS - members.leading_zeros()
 }
 
-/// Returns the number of repetitions of a rumour in a cluster with this number of `members`: `per_doubling` for each
+/// Returns how many times a rumour is repeated in a cluster with the given number of `members`: `per_doubling` for each
 /// doubling of the cluster size.
 fn times(per_doubling: u8, members: usize) -> u8 {
     per_doubling * u8::try_from(doublings(members)).expect("a 64-bit number has at most 64 doublings")
@@ -63,15 +63,14 @@ impl Rumours {
     }
 
     /// Returns up to `limit` members that the next message should describe. The newest rumours take precedence. The
-    /// rumours about these members count as sent.
+    /// selected rumours are counted as sent.
     pub fn take(&mut self, limit: usize, members: usize) -> Vec<PeerIndex> {
         if self.running == 0 {
             return Vec::new();
         }
         let mut with_count = [0usize; NOTHING as usize + 1];
         self.counts.iter().for_each(|&count| with_count[usize::from(count)] += 1);
-        // All rumours with a count lower than `below` fit into the message, and so do some of the rumours with exactly
-        // this count.
+        // All rumours with a count less than `below` fit in the message, as do some with exactly that count.
         let (mut below, mut room) = (0, limit);
         while below < NOTHING && with_count[usize::from(below)] <= room {
             room -= with_count[usize::from(below)];
@@ -85,13 +84,13 @@ impl Rumours {
                 newest.push(PeerIndex(index));
             }
         }
-        assert_eq!(newest.len(), limit.min(self.running), "`running` must be the number of rumours");
+        assert_eq!(newest.len(), limit.min(self.running), "`running` must equal the number of rumours");
         newest.iter().for_each(|&member| self.count(member, members));
         newest
     }
 
-    /// Counts a repetition of a rumour: this node has sent the rumour, or has learned that another node already knows
-    /// it.
+    /// Records one repetition of a rumour: this node has sent the rumour, or has learned that another node already
+    /// knows it.
     pub fn count(&mut self, member: PeerIndex, members: usize) {
         let Some(count) = self.counts.get_mut(member.0 as usize).filter(|count| **count != NOTHING) else {
             return;
@@ -109,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_rumour_is_sent_first_and_ends_in_time() {
+    fn the_newest_rumour_is_sent_first_and_expires_on_time() {
         let mut rumours = Rumours::default();
         rumours.start(PeerIndex(1));
         assert_eq!(rumours.take(1, 1000), [PeerIndex(1)]);
@@ -119,9 +118,9 @@ mod tests {
         assert_eq!(told, 29, "three repetitions for each of ten doublings, minus the one already sent");
     }
 
-    /// If one message cannot hold all equally new rumours, the remaining rumours are sent in the next message.
+    /// If one message cannot hold all rumours of the same age, the rest are sent in the next one.
     #[test]
-    fn a_rumour_that_does_not_fit_is_sent_next() {
+    fn a_rumour_that_does_not_fit_goes_in_the_following_message() {
         let mut rumours = Rumours::default();
         (0..5).for_each(|index| rumours.start(PeerIndex(index)));
         assert_eq!(rumours.take(3, 1000), [0, 1, 2].map(PeerIndex));
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn an_introduction_is_repeated_less_often_than_a_failure() {
+    fn an_introduction_is_repeated_fewer_times_than_news_of_a_failure() {
         let mut rumours = Rumours::default();
         rumours.introduce(PeerIndex(1), 1000);
         let told = (0..1000).take_while(|_| !rumours.take(2, 1000).is_empty()).count();
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rumour_that_is_received_again_is_repeated_less_often() {
+    fn a_rumour_that_is_received_again_is_repeated_fewer_times() {
         let mut rumours = Rumours::default();
         rumours.start(PeerIndex(1));
         (0..29).for_each(|_| rumours.count(PeerIndex(1), 1000));

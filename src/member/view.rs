@@ -1,11 +1,10 @@
 //! [`ClusterView`]: what one node believes about the cluster.
 //!
-//! Each node sends a bounded number of messages of bounded size per round, regardless of the size of the cluster. It
-//! sends its heartbeats to the few members that watch it ([`crate::member::neighbours`]). Changes spread to all members
-//! as rumours ([`crate::member::rumour`]). Each message also describes a few randomly chosen members, so that every
-//! node eventually learns everything, even if all rumours are lost. Random selection alone is slow to cover the last
-//! few of a thousand members, so a node explicitly requests the descriptions of members that are in the layout but
-//! unknown to the node.
+//! Each node sends a bounded number of bounded-size messages per round, regardless of cluster size. It sends heartbeats
+//! to the few members that watch it ([`crate::member::neighbours`]). Changes spread to all members as rumours
+//! ([`crate::member::rumour`]). Each message also describes a few randomly chosen members, so every node's view
+//! eventually converges even if all rumours are lost. Random sampling alone is slow to cover the last few of a thousand
+//! members, so a node explicitly requests the descriptions of any layout members it has not yet heard of.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -28,7 +27,7 @@ use crate::ring::layout::LayoutId;
 
 /// The largest cluster size at which every message describes the whole cluster.
 const SMALL: usize = 24;
-/// The number of randomly chosen members that each message describes in a larger cluster.
+/// The number of randomly chosen members described in each message when the cluster is too large to describe in full.
 const SAMPLE: usize = 8;
 /// The average number of nodes that contact a silent member per round.
 const SILENT_CONTACTS: usize = 8;
@@ -36,45 +35,44 @@ const SILENT_CONTACTS: usize = 8;
 /// waits longer.
 const NEAR_DOUBLINGS: u32 = 4;
 
-/// The number of members that each call to [`ClusterView::invariants`] checks.
+/// The number of members checked per call to [`ClusterView::invariants`].
 const LOOKED_AT: usize = 4;
 
-/// The maximum number of times that a node raises its generation in order to overtake another of its lives. After that,
+/// The maximum number of times a node raises its generation to supersede another of its lives. Beyond that,
 /// the node concludes that the other life is still running.
 const RAISES_MAX: u32 = 8;
 
 /// A change in a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
-    /// A member is new or has restarted.
+    /// A member has joined or restarted.
     Joined(Card),
     Up(NodeId),
     Down(NodeId),
-    /// A message described an outdated generation of the member.
+    /// A message described a stale generation of the member.
     Refused(NodeId),
-    /// This node withholds an accusation against the member, because this node itself is in poor health.
+    /// This node is withholding an accusation against the member because its own health is poor.
     Withheld(NodeId),
-    /// A sign of life has refuted an accusation against the member, which had not been declared down.
+    /// A sign of life refuted an accusation against the member before the member was declared down.
     Cleared(NodeId),
-    /// An accusation against the member has not been repeated in time, and no longer counts.
+    /// An accusation against the member has expired because it was not renewed in time.
     Lapsed(NodeId),
-    /// Another member accuses this node.
+    /// Another member has accused this node.
     Accused,
-    /// This node was paused, so it has restarted the timeouts of the other members.
+    /// This node was paused, so it has reset its timeouts for the other members.
     Paused,
 }
 
 /// The recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience<'a> {
-    /// A member that watches this node. It also watches many of the members that this node watches, so the message
-    /// describes these members.
+    /// A member that watches this node. The two nodes watch many of the same members, so the message describes those
+    /// members.
     Neighbour,
-    /// A member that requested a reply or has missed news, and the members whose descriptions it requested. The message
-    /// also describes the recipient itself, because a node that has lost its disk does not know of its own earlier
-    /// life.
+    /// A member that requested a reply or has missed news, along with the members it asked about. The message also
+    /// describes the recipient itself, because a node that has lost its disk is unaware of its previous life.
     Asker(NodeId, &'a [NodeId]),
-    /// Any member. The message requests a reply.
+    /// An arbitrary member, from which the message requests a reply.
     Anybody,
 }
 
@@ -82,12 +80,11 @@ pub enum Audience<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Belief {
     pub node: NodeId,
-    /// Whether this node has seen no new heartbeat from the member for too long.
+    /// Whether this node has gone too long without a new heartbeat from the member.
     pub suspected: bool,
-    /// Whether the member counts as down, because enough observers accuse it.
+    /// Whether the member is considered down because enough observers have accused it.
     pub down: bool,
-    /// The observers that accuse the member, as far as this node knows. Observers whose accusations have been refuted
-    /// are not included.
+    /// The observers known to have accused the member, excluding those whose accusations have been refuted.
     pub accusers: Vec<NodeId>,
 }
 
@@ -104,15 +101,15 @@ impl fmt::Display for Belief {
     }
 }
 
-/// What one node believes about the cluster. The node never forgets a member, and never stops contacting any member, so
-/// that both sides of a long partition find each other again.
+/// What one node believes about the cluster. The node never forgets a member or stops contacting it, so the two sides
+/// of a long partition eventually reconnect.
 #[derive(Clone, Debug, Hash)]
 pub struct ClusterView {
     me: News,
     members: Roster,
-    /// The IDs of the layout's members whose descriptions this node has not received yet.
+    /// The IDs of layout members whose descriptions this node has not yet received.
     unheard: BTreeSet<NodeId>,
-    /// All other members. Their order changes whenever this node chooses the members to contact.
+    /// A list of all other members, which is reshuffled whenever this node chooses which ones to contact.
     deck: Vec<PeerIndex>,
     ring: Ring,
     watched: Vec<NodeId>,
@@ -123,20 +120,20 @@ pub struct ClusterView {
     health: Health,
     /// Whether any message has arrived since the last round.
     heard: bool,
-    /// Whether a message has accused this node since the last round.
+    /// Whether this node has received an accusation against itself since the last round.
     accused: bool,
     every: Duration,
     suspect_after: Duration,
     last_beat: Instant,
-    /// The number of times that this node has raised its own generation.
+    /// The number of times this node has raised its own generation.
     raises: u32,
     limits: GossipLimits,
 }
 
 impl ClusterView {
-    /// Creates the view of a node that does not know of any other member yet. The node calls [`ClusterView::beat`] at
-    /// intervals of `every`. It suspects a watched member whose heartbeat has not risen for `suspect_after`. In
-    /// clusters of 16 or more nodes, it waits longer.
+    /// Creates the view of a node that has not yet discovered any other members. The node calls [`ClusterView::beat`]
+    /// at intervals of `every`. It suspects a watched member whose heartbeat has not advanced for `suspect_after`, or
+    /// longer in clusters of 16 or more nodes.
     pub fn new(
         me: Card,
         every: Duration,
@@ -169,7 +166,8 @@ impl ClusterView {
         }
     }
 
-    /// Returns all members, including this node, sorted by ID, and whether each member is believed to be up.
+    /// Returns all members, including this node, sorted by ID. Each comes with a flag indicating whether it is believed
+    /// to be up.
     pub fn members(&self) -> Vec<(&Card, bool)> {
         let others = self.members.by_node().into_iter().map(|member| &member.card);
         let mut members: Vec<_> = others.map(|card| (card, !self.is_down(card.node))).collect();
@@ -193,8 +191,8 @@ impl ClusterView {
         })
     }
 
-    /// Checks the invariants of the view. The simulator calls this function after every step, so each call checks only
-    /// a few members. Different members are checked in each round.
+    /// Checks the view's invariants. The simulator calls this after every step, so each call checks only a few members,
+    /// and the selection changes every round.
     pub fn invariants(&self) -> Result<(), Broken> {
         let (me, count) = (self.me.card.node, self.members.len() + 1);
         holds(self.members.index_of(me).is_none(), "a node does not list itself among the other members")?;
@@ -203,7 +201,7 @@ impl ClusterView {
         holds(listed == (count, count), "the deck and the ring list every member")?;
         let mut unheard = self.unheard.iter().take(LOOKED_AT);
         let unknown = unheard.all(|&node| node != me && self.members.index_of(node).is_none());
-        holds(unknown, "a node asks only about unknown members")?;
+        holds(unknown, "a node only asks about unknown members")?;
         let first = (self.me.heartbeat as usize).checked_rem(self.members.len()).unwrap_or(0);
         self.members.around(first).take(LOOKED_AT).map(|index| &self.members[index]).try_for_each(|member| {
             let node = member.card.node;
@@ -227,7 +225,7 @@ impl ClusterView {
         !self.is_down(node) && self.members.get(node).is_some_and(|member| !member.suspected)
     }
 
-    /// Returns whether `node` is down, which means that enough observers accuse it.
+    /// Returns whether `node` is down, that is, accused by enough observers.
     pub fn is_down(&self, node: NodeId) -> bool {
         self.down.contains(&node)
     }
@@ -237,7 +235,7 @@ impl ClusterView {
         self.down.iter().copied()
     }
 
-    /// Returns the members that keep hints, as far as this node knows. They include this node if it keeps hints itself.
+    /// Returns the members known to keep hints, including this node if it keeps any.
     pub fn keepers(&self) -> &Keepers {
         &self.keepers
     }
@@ -249,14 +247,13 @@ impl ClusterView {
         self.me.keeps_for = targets;
     }
 
-    /// Adds a member that this node knew in an earlier run. The member counts as up until its heartbeats fail to
-    /// arrive.
+    /// Adds a member remembered from a previous run. The member is assumed to be up until its heartbeats time out.
     pub fn restore(&mut self, card: Card, now: Instant) -> Vec<Change> {
         self.hear(&News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }, now)
     }
 
-    /// Sets what this node publishes about its place in the layout. A change increments the heartbeat, because nodes
-    /// ignore news without a higher heartbeat.
+    /// Sets the standing in the layout that this node publishes. A change increments the heartbeat, because nodes
+    /// ignore news unless it carries a higher heartbeat.
     pub fn publish(&mut self, standing: Standing) {
         self.me.heartbeat += u64::from(self.me.standing != standing);
         self.me.standing = standing;
@@ -270,7 +267,7 @@ impl ClusterView {
         self.me.standing
     }
 
-    /// Returns what `node`, which may be this node, has published about its place in the layout.
+    /// Returns the layout status published by `node`, which may be this node.
     pub fn standing(&self, node: NodeId) -> Standing {
         if node == self.me.card.node {
             return self.me.standing;
@@ -278,12 +275,12 @@ impl ClusterView {
         self.members.get(node).map(|member| member.standing).unwrap_or_default()
     }
 
-    /// Returns the generation of `node`, if it is known.
+    /// Returns the generation of `node`, if known.
     pub fn generation(&self, node: NodeId) -> Option<Generation> {
         self.members.get(node).map(|member| member.card.generation)
     }
 
-    /// Returns the version of the build that `node` runs, if it is known.
+    /// Returns the build version that `node` is running, if known.
     pub fn version(&self, node: NodeId) -> Option<u8> {
         self.members.get(node)?.version
     }
@@ -294,11 +291,11 @@ impl ClusterView {
         }
     }
 
-    /// Looks for another life of this node in `gossip`: a later generation, a different generation with the same count,
-    /// or a higher heartbeat in the same generation. Returns the card of the other life, and whether that life
-    /// must still be running. If the other life has ended (because its disk was lost or replaced by an old copy), this
-    /// node overtakes it by raising its own generation a few times, however many peers remember that life. A node that
-    /// has to raise its generation again and again is competing with a running copy of itself.
+    /// Searches `gossip` for another life of this node: a later generation, a different generation with the same
+    /// count, or a higher heartbeat in the same generation. Returns that life's card, and whether it must still
+    /// be running. If it has terminated (because its disk was lost or replaced by an old copy), this node supersedes it
+    /// after raising its own generation a few times, no matter how many peers remember it. A node that has to keep
+    /// raising its generation is competing with a running copy of itself.
     pub fn other_life<'a>(&self, gossip: &'a Gossip) -> Option<(&'a Card, bool)> {
         let (me, heartbeat) = (self.me.card.generation, self.me.heartbeat);
         let of_me = |news: &&News| news.card.node == self.me.card.node;
@@ -308,23 +305,23 @@ impl ClusterView {
         is_other.then_some((&told.card, self.raises >= RAISES_MAX))
     }
 
-    /// Returns whether the sender of `gossip` knows this node, but knows of no [other life](ClusterView::other_life) of
-    /// this node.
+    /// Returns whether the sender of `gossip` knows of this node and has not seen [another
+    /// incarnation](ClusterView::other_life) of it.
     pub fn is_told_of(&self, gossip: &Gossip) -> bool {
         gossip.others.iter().any(|news| news.card.node == self.me.card.node)
             && self.other_life(gossip).is_none()
     }
 
-    /// Adopts a higher generation, and the birth number of the node's current disk.
+    /// Switches to a higher generation and records the random number that identifies the node's current disk.
     pub fn reborn(&mut self, generation: Generation, birth: u64) {
         assert!(generation > self.me.card.generation, "generations only rise");
         (self.me.card.generation, self.me.card.birth) = (generation, birth);
         self.raises += 1;
     }
 
-    /// Starts a round: increments this node's heartbeat and checks for watched members that have become silent. The
-    /// node calls this function at intervals of `every`. If a call comes much too late, the node was paused and cannot
-    /// judge the silence of other members, so it restarts their timeouts.
+    /// Starts a round: increments this node's heartbeat and checks for watched members that have gone silent. The node
+    /// calls this at intervals of `every`. If a call comes far too late, the node was paused and cannot draw
+    /// conclusions from other members' silence, so it resets their timeouts.
     pub fn beat(&mut self, now: Instant) -> Vec<Change> {
         let since = now.since(self.last_beat);
         let paused = since > self.every.saturating_mul(3);
@@ -350,8 +347,8 @@ impl ClusterView {
     }
 
     /// Returns how long a heartbeat may remain unchanged before the member is suspected. In a large cluster, heartbeats
-    /// take more hops, and more members mean more opportunities for a false alarm. Both effects grow with the logarithm
-    /// of the cluster size.
+    /// take more hops, and more members mean more opportunities for false positives. Both effects grow logarithmically
+    /// with cluster size.
     fn patience(&self) -> Duration {
         let doublings = doublings(self.count()).max(NEAR_DOUBLINGS);
         self.suspect_after.saturating_mul(doublings.into()).divided(NEAR_DOUBLINGS.into())
@@ -407,13 +404,13 @@ impl ClusterView {
         self.judge(index)
     }
 
-    /// Sets the members of the layout. The next messages request the descriptions of unknown members.
+    /// Sets the members of the layout. Subsequent messages request the descriptions of unknown members.
     pub fn expect(&mut self, members: impl Iterator<Item = NodeId>) {
         let unknown = |node: &NodeId| *node != self.me.card.node && self.members.index_of(*node).is_none();
         self.unheard = members.filter(unknown).collect();
     }
 
-    /// Returns some of the unknown members, chosen at random.
+    /// Returns a random sample of the unknown members.
     fn wanted(&self, rng: &mut Stream) -> Vec<NodeId> {
         let count = self.unheard.len();
         let max = self.limits.gossip_wanted;
@@ -455,13 +452,14 @@ impl ClusterView {
         gossip
     }
 
-    /// Returns whether a message from this node has reached one of its limits and may therefore omit some news.
+    /// Returns whether an outgoing message has reached one of its limits, and so may be missing some news.
     pub fn is_full(&self, gossip: &Gossip) -> bool {
         let GossipLimits { gossip_news, gossip_accusations, .. } = self.limits;
         gossip.others.len() >= gossip_news || gossip.accusations.len() >= gossip_accusations
     }
 
-    /// Builds a message that tells `node` about its own later life. The message describes no other members.
+    /// Builds a message that notifies `node` that a later incarnation of it exists. The message describes no other
+    /// members.
     pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
         Some(Gossip {
             others: [self.members.get(node)?.news()].into(),
@@ -476,23 +474,23 @@ impl ClusterView {
         {
             gossip.accusations.push(Accusation { accused: node, generation, heartbeat });
         }
-        // Members that are down are omitted, because a recipient that does not know the last heartbeat of such a member
-        // would mistake this heartbeat for a sign of life.
+        // Members that are down are omitted, because a recipient that has not seen such a member's last heartbeat would
+        // mistake it for a sign of life.
         if !self.is_down(node) && gossip.others.len() < self.limits.gossip_news {
             gossip.others.push(member.news());
         }
     }
 
-    /// Returns the last sign of life of a member if this node accuses the member. A node accuses a member if it has
-    /// observed the silence itself, or if enough other nodes accuse the member.
+    /// Returns a member's last sign of life if this node accuses it. A node accuses a member if it has observed the
+    /// silence first-hand, or if enough other nodes accuse that member.
     fn vouched(&self, node: NodeId) -> Option<Sign> {
         let charges = self.charges.get(&node)?;
         if charges.has(self.me.card.node) || self.is_down(node) { charges.last() } else { None }
     }
 
-    /// Chooses the members to contact in this round: `count` random members, and occasionally a silent member. The
-    /// whole cluster contacts each silent member only a few times per round. Without this limit, a member whose replies
-    /// are lost would receive messages from all other members in every round.
+    /// Chooses the members to contact in this round: `count` random members, and occasionally a silent member. Across
+    /// the whole cluster, each silent member is contacted only a few times per round. Without this limit, a member
+    /// whose replies are lost would receive messages from every other member in every round.
     pub fn targets(&mut self, rng: &mut Stream, count: usize) -> Vec<NodeId> {
         let mut targets = Vec::with_capacity(count + 1);
         let mut at = 0;
@@ -512,8 +510,8 @@ impl ClusterView {
         targets
     }
 
-    /// Returns the next `count` of the members that watch this node, in rotation. Returns an empty list if all members
-    /// watch each other.
+    /// Returns the next `count` of this node's watchers in round-robin order, or an empty list if all members watch
+    /// each other.
     pub fn watchers(&self, count: usize) -> Vec<NodeId> {
         if self.members.len() <= WATCHED {
             return Vec::new();
@@ -540,7 +538,7 @@ impl ClusterView {
         changes
     }
 
-    /// Merges the description of one member.
+    /// Merges a single member's description.
     fn hear(&mut self, news: &News, now: Instant) -> Vec<Change> {
         let (node, count) = (news.card.node, self.count());
         if node == self.me.card.node {
@@ -568,8 +566,8 @@ impl ClusterView {
             return Vec::new();
         }
         (member.heartbeat, member.advanced, member.suspected) = (news.heartbeat, now, false);
-        // While a cluster forms, the standing of all nodes changes at the same time, and no node waits for the news. So
-        // these changes do not become rumours.
+        // While a cluster is forming, every node's standing changes at the same time and no node is waiting for the
+        // news, so these changes are not spread as rumours.
         let is_awaited = member.standing.whole != news.standing.whole && news.standing.whole.version > 1;
         member.standing = news.standing;
         if member.keeps_for != news.keeps_for {
@@ -589,10 +587,10 @@ impl ClusterView {
         self.ring.insert(news.card.node);
         self.unheard.remove(&news.card.node);
         self.rumours.introduce(index, self.count());
-        assert_eq!(self.members.len(), self.deck.len(), "the deck contains each member once");
+        assert_eq!(self.members.len(), self.deck.len(), "the deck lists each member exactly once");
         let mut changes = Vec::from([Change::Joined(news.card.clone())]);
         if self.count() == ONE_CONVICTS + 1 {
-            // With a third member, one observer is no longer enough.
+            // Once a third member joins, one observer is no longer enough to declare a member down.
             let down: Vec<PeerIndex> =
                 self.down.iter().filter_map(|&node| self.members.index_of(node)).collect();
             changes.extend(down.into_iter().filter_map(|index| self.judge(index)));
@@ -622,7 +620,7 @@ impl ClusterView {
         let index = self.members.index_of(node).filter(|_| node != from)?;
         let member = &self.members[index];
         if last < (member.card.generation, member.heartbeat) {
-            // `from` has missed a later sign of life.
+            // `from` has missed a more recent sign of life from the accused member.
             if self.vouched(node).is_none() && !self.rumours.has(index) {
                 self.rumours.start(index);
             }
@@ -635,7 +633,7 @@ impl ClusterView {
         self.judge(index)
     }
 
-    /// Updates the state of a member from the accusations against it, and returns the change.
+    /// Updates a member's state based on the accusations against it, and returns the change.
     fn judge(&mut self, index: PeerIndex) -> Option<Change> {
         let (node, count) = (self.members[index].card.node, self.count());
         let down = self.charges.get(&node).is_some_and(|charges| charges.convict(count));

@@ -1,12 +1,11 @@
 //! [`Arrivals`]: the forwarded writes (*forwards*) that this node has received, with their outcomes. This record
 //! prevents the node from coordinating the same write twice.
 //!
-//! A sender forwards a write again if no reply arrives. The network may also deliver any frame twice, with any delay
-//! between the copies. If this node knows the outcome of a repeated forward, it repeats its reply. But it remembers
-//! only a limited number of forwards, so it cannot always distinguish a repeated forward from a new forward that was
-//! delayed. When in doubt, the node ignores the forward, because coordinating a write twice could undo later writes.
-//! The outcome of an ignored write remains unknown. (IPsec rejects replayed packets in the same way: RFC 4303, section
-//! 3.4.3.)
+//! A sender resends a forward if no reply arrives. The network may also deliver any frame twice, with any delay between
+//! the copies. If this node knows the outcome of a duplicate forward, it resends its reply. However, it remembers only
+//! a limited number of forwards, so it cannot always tell a duplicate from a delayed new forward. When in doubt, the
+//! node ignores the forward, because coordinating a write twice could undo later writes. The outcome of an ignored
+//! write remains unknown. (IPsec rejects replayed packets in the same way: RFC 4303, section 3.4.3.)
 
 use alloc::collections::BTreeMap;
 
@@ -14,17 +13,17 @@ use crate::base::id::{Generation, NodeId, OpId};
 use crate::node::request::Outcome;
 use crate::node::wire::Sender;
 
-/// The latest forwards that this node has received from each peer.
+/// The most recent forwards received from each peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Arrivals(BTreeMap<NodeId, Received>);
 
-/// The forwards that a peer has sent during one of its generations. A peer numbers its operations in ascending order.
+/// The forwards received from one generation of a peer. Peers number their operations in ascending order.
 #[derive(Clone, Debug, Hash)]
 struct Received {
     generation: Generation,
-    /// The forwards with the highest numbers. The outcome of a forward is `None` until this node knows it.
+    /// The highest-numbered forwards and their outcomes. An outcome is `None` until it is known.
     latest: BTreeMap<OpId, Option<Outcome>>,
-    /// The highest number that was removed from `latest`.
+    /// The highest operation number evicted from `latest`.
     forgotten: Option<OpId>,
 }
 
@@ -38,8 +37,7 @@ pub enum Arrival {
 }
 
 impl Arrivals {
-    /// Records a forward, and returns what this node already knew about the forward. Remembers up to `max` forwards
-    /// from each sender.
+    /// Records a forward and returns what was already known about it. Retains up to `max` forwards per sender.
     pub fn insert(&mut self, Sender { node, generation, .. }: Sender, op: OpId, max: usize) -> Arrival {
         let new = || Received { generation, latest: BTreeMap::new(), forgotten: None };
         let received = self.0.entry(node).or_insert_with(new);
@@ -57,7 +55,7 @@ impl Arrivals {
         if received.latest.len() > max {
             received.forgotten = received.latest.pop_first().map(|(op, _)| op);
         }
-        // The forward that was just removed from `latest` may be the new forward itself, which still counts as new.
+        // The forward just evicted from `latest` may be the one that was inserted; it still counts as new.
         Arrival::New
     }
 
@@ -92,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_from_a_restarted_peer_is_new_but_one_from_its_earlier_life_is_not() {
+    fn a_forward_from_a_restarted_peer_is_new_but_one_from_its_previous_run_is_not() {
         let mut arrivals = Arrivals::default();
         let mut is_new = |sender, op| arrivals.insert(sender, OpId(op), 1) == Arrival::New;
         assert!(is_new(sender(1, 1), 9) && is_new(sender(1, 1), 10));
@@ -102,27 +100,27 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_forward_gets_its_outcome_again() {
+    fn a_duplicate_forward_receives_the_recorded_outcome() {
         let mut arrivals = Arrivals::default();
         let outcome = Outcome::Rejected(Rejection::Stopping);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::New);
-        assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Known, "it has no outcome yet");
+        assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Known, "no outcome is known yet");
         arrivals.answered(NodeId(1), OpId(9), &outcome);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Answered(outcome));
     }
 
     proptest! {
         #[test]
-        fn a_forward_is_taken_at_most_once_and_refused_only_if_it_is_late(
+        fn a_forward_is_accepted_at_most_once_and_rejected_only_if_late(
             ops in proptest::collection::vec(0u64..20, 0..60), max in 1usize..5,
         ) {
             let mut arrivals = Arrivals::default();
             let mut taken = Vec::new();
             for op in ops {
                 let is_new = arrivals.insert(sender(1, 1), OpId(op), max) == Arrival::New;
-                prop_assert!(!is_new || !taken.contains(&op), "{} was taken twice", op);
+                prop_assert!(!is_new || !taken.contains(&op), "{} was accepted twice", op);
                 let later = taken.iter().filter(|&&other| other > op).count();
-                prop_assert!(is_new || taken.contains(&op) || later >= max, "{} is new but was refused", op);
+                prop_assert!(is_new || taken.contains(&op) || later >= max, "{} is new but was rejected", op);
                 taken.extend(is_new.then_some(op));
             }
         }

@@ -1,4 +1,4 @@
-//! [`Config`]: the settings of a node, which come from an operator's file or from a scenario.
+//! [`Config`]: a node's settings, taken from a configuration file or a scenario.
 
 use alloc::format;
 use alloc::string::String;
@@ -15,23 +15,23 @@ use crate::node::limits::{self, Limits};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage;
 
-/// The shortest interval between two rounds of a periodic task.
+/// The minimum interval between runs of a periodic task.
 const EVERY_MIN: Duration = Duration::from_millis(1);
 
-/// The settings of a node.
+/// A node's settings.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
-    /// The cluster to which this node belongs. The node refuses frames from other clusters.
+    /// The cluster this node belongs to. Frames from other clusters are rejected.
     pub cluster: ClusterId,
-    /// The identifier of this node. If this setting is `None`, the node chooses an identifier when it first starts.
+    /// This node's ID. If `None`, the node generates one on first startup.
     pub node: Option<NodeId>,
     /// The address at which peers reach this node.
     pub address: Address,
-    /// The address at which clients reach this node. The node does not use this address itself, but reports it to the
-    /// other nodes.
+    /// The address at which clients reach this node. The node does not use this address itself, but advertises it to
+    /// its peers.
     pub clients: Option<Address>,
-    /// The failure domains of this node. The replicas of a key are placed on distinct hosts and, as far as possible, in
-    /// distinct zones.
+    /// This node's failure domains. A key's replicas are placed on distinct hosts and, as far as possible, in distinct
+    /// zones.
     pub site: Site,
     /// The weight that determines this node's share of the data: 1 to [`CAPACITY_MAX`]. A node with twice the weight
     /// stores about twice as much data.
@@ -41,40 +41,40 @@ pub struct Config {
     pub seeds: Vec<Address>,
     /// The number of hosts, including the founder's, that must be up before the founder creates the cluster.
     pub founders: u16,
-    /// When the node becomes a member. With [`Join::Manual`], it also proposes no automatic layout changes.
+    /// Controls when the node becomes a member. With [`Join::Manual`], the node also refrains from proposing automatic
+    /// layout changes.
     pub join: Join,
-    /// The time for which the load must be high before the cluster wants more members.
+    /// How long the load must stay high before the cluster requests a scale-out.
     pub grow_after: Duration,
-    /// The time for which the load must be low before the cluster wants one member fewer.
+    /// How long the load must stay low before the cluster requests a scale-in by one member.
     pub shrink_after: Duration,
-    /// The number of replicas of each key.
+    /// The number of replicas per key.
     pub n: u8,
-    /// The prefixes of strong keys. If this node founds the cluster, its setting applies to the whole cluster for good.
-    /// In all other cases, the setting has no effect.
+    /// The strong-key prefixes. The founder's setting applies permanently to the whole cluster; on any other node, the
+    /// setting has no effect.
     pub strong: StrongPrefixes,
-    /// The consistency settings that apply unless a request or its connection sets other values.
+    /// The default consistency settings, which a request or its connection can override.
     pub consistency: Consistency,
-    /// The age at which a hint is dropped, unless an acknowledged write may depend on the hint. If a replica was down
-    /// for longer than this, Merkle repair brings the replica up to date, which is cheaper than delivering a large
-    /// number of hints.
+    /// The age at which a hint is dropped, unless an acknowledged write may depend on it. A replica that has been down
+    /// for longer catches up through Merkle repair, which is cheaper than delivering a large number of hints.
     pub hint_age_max: Duration,
-    /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not raise
+    /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not advance
     /// the stamps of later writes.
     pub clock_skew_max: Duration,
     /// The maximum size of a value, in bytes: 1 to [`VALUE_MAX`].
     pub value_max: u32,
     /// The interval at which this node gossips and advances its heartbeat.
     pub gossip_every: Duration,
-    /// The time after which this node suspects a member that has sent no new heartbeat.
+    /// How long a member may go without a new heartbeat before this node suspects it.
     pub suspect_after: Duration,
-    /// The interval at which this node compares its Merkle trees with those of another node.
+    /// The interval at which this node compares its Merkle trees with a peer's.
     pub exchange_every: Duration,
-    /// The interval at which this node checks one of its tables, to find damage in data that is never read. At a rate
-    /// of one 8 MB table per minute, checking 100 GB takes about nine days.
+    /// The interval at which this node scrubs one of its tables to detect corruption in data that is never read. At one
+    /// 8 MB table per minute, scrubbing 100 GB takes about nine days.
     pub scrub_every: Duration,
-    /// The minimum interval between two sweeps, which remove the tombstones of deleted keys. Zero turns sweeps off. A
-    /// tombstone is kept for at least this long, because a client may retry an older write. All nodes must have the
-    /// same setting.
+    /// The minimum interval between sweeps, which remove the tombstones of deleted keys. Zero disables sweeps.
+    /// Tombstones are retained for at least this long, because a client may retry an older write. The setting must be
+    /// the same on all nodes.
     pub sweep_every: Duration,
     pub limits: Limits,
     pub gossip: GossipLimits,
@@ -82,7 +82,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns the default settings of a node at `address` that founds `cluster` by itself.
+    /// Returns the default settings for a node at `address` that founds `cluster` on its own.
     pub fn new(cluster: ClusterId, address: Address) -> Config {
         Config {
             cluster,
@@ -113,24 +113,24 @@ impl Config {
         }
     }
 
-    /// Rejects settings that cannot work, either alone or in combination with other settings. The error identifies the
-    /// invalid field.
+    /// Rejects settings that are invalid, either individually or in combination. The error identifies the offending
+    /// field.
     pub fn validate(&self) -> Result<(), ConfigError> {
         let refuse =
             |field, message, allowed: &str| Err(ConfigError { field, message, allowed: allowed.into() });
         if self.n == 0 || self.n > N_MAX {
-            return refuse("n", format!("n = {} is not possible", self.n), "1 to 7");
+            return refuse("n", format!("n = {} is not valid", self.n), "1 to 7");
         }
         self.consistency.validate(self.n)?;
         if !self.strong.is_valid() {
             let allowed = format!("up to {PREFIXES_MAX} prefixes of 1 to {NAME_MAX} bytes");
-            return refuse("strong", "these prefixes of strong keys are not possible".into(), &allowed);
+            return refuse("strong", "invalid strong-key prefixes".into(), &allowed);
         }
         if !(1..=CAPACITY_MAX).contains(&self.capacity) {
-            return refuse("capacity", format!("capacity = {} is not possible", self.capacity), "1 to 1000");
+            return refuse("capacity", format!("capacity = {} is not valid", self.capacity), "1 to 1000");
         }
         if self.seeds.is_empty() {
-            return refuse("seeds", "there are no seeds".into(), "at least one address");
+            return refuse("seeds", "no seeds are configured".into(), "at least one address");
         }
         let names = self.seeds.iter().map(|seed| ("seeds", &seed.0));
         let names = names.chain([("address", &self.address.0), ("zone", &self.site.zone.0)]);
@@ -140,16 +140,16 @@ impl Config {
             return refuse(field, format!("invalid name in {field}"), "names of 1 to 256 bytes");
         }
         if self.value_max == 0 || self.value_max as usize > VALUE_MAX {
-            let message = format!("value_max = {} is not possible", self.value_max);
+            let message = format!("value_max = {} is not valid", self.value_max);
             return refuse("value_max", message, "1 byte to 1 MiB");
         }
         if self.founders == 0 {
-            return refuse("founders", "founders = 0 is not possible".into(), "at least 1");
+            return refuse("founders", "founders = 0 is not valid".into(), "at least 1");
         }
         for limit in limits::all() {
             let value = self.limit(limit.name).unwrap_or_default();
             if !limit.allows(value) {
-                let message = format!("{} = {value} is not possible", limit.name);
+                let message = format!("{} = {value} is not valid", limit.name);
                 return refuse(limit.name, message, &limit.allowed());
             }
         }
@@ -158,12 +158,12 @@ impl Config {
             [("gossip_every", gossip_every), ("exchange_every", exchange_every), ("scrub_every", scrub_every)]
         {
             if span < EVERY_MIN {
-                return refuse(field, format!("{field} = {span} is not possible"), "1ms or more");
+                return refuse(field, format!("{field} = {span} is not valid"), "1ms or more");
             }
         }
         if suspect_after <= gossip_every {
             let message =
-                format!("suspect_after = {suspect_after} is not possible with gossip_every = {gossip_every}");
+                format!("suspect_after = {suspect_after} is not valid with gossip_every = {gossip_every}");
             return refuse("suspect_after", message, "longer than gossip_every");
         }
         Ok(())
@@ -174,7 +174,7 @@ impl Config {
         self.limits.get(name).or_else(|| self.gossip.get(name)).or_else(|| self.storage.get(name))
     }
 
-    /// Sets the limit called `name`. If the name or the value is invalid, the error lists the allowed names or values.
+    /// Sets the limit called `name`. If the name or value is invalid, the error lists what is allowed.
     pub fn set_limit(&mut self, name: &str, value: u64) -> Result<(), String> {
         let names = || limits::all().map(|limit| limit.name).collect::<Vec<_>>().join(", ");
         let limit = limits::all().find(|limit| limit.name == name).ok_or_else(names)?;
@@ -227,10 +227,10 @@ mod tests {
     }
 
     #[test]
-    fn the_error_for_a_limit_outside_its_range_states_the_range() {
+    fn an_out_of_range_limit_is_rejected_with_the_allowed_range() {
         let mut config = config();
         config.storage.level0_tables = 0;
-        let error = config.validate().expect_err("compaction needs a trigger");
+        let error = config.validate().expect_err("a compaction threshold of 0 is invalid");
         assert_eq!((error.field, &*error.allowed), ("level0_tables", "1 to 100"));
     }
 }

@@ -1,9 +1,9 @@
-//! The consistency knobs of a request: one table with the type and the default of each knob, and the rule that decides
-//! which setting applies.
+//! The consistency knobs of a request: a single table that lists the type and default of each knob, and the rule for
+//! which setting takes precedence.
 //!
-//! A knob can be set in a request, for a connection, or in the configuration of the node that the client contacted. The
-//! setting nearest to the request wins ([`Options::or`], [`Options::resolve`]). A forwarded request carries the
-//! resolved values, so the defaults of other nodes do not affect the request.
+//! A knob can be set per request, per connection, or in the configuration of the node that the client contacted. The
+//! most specific setting wins ([`Options::or`], [`Options::resolve`]). A forwarded request carries the resolved values,
+//! so other nodes' defaults do not affect it.
 //!
 //! Instead of setting individual knobs, most users choose a [`Word`], which sets several knobs at once
 //! ([`Options::of`]).
@@ -21,7 +21,7 @@ use crate::quorum::tally::Level;
 
 macro_rules! knobs {
     ($($(#[doc = $doc:literal])+ $name:ident: $type:ty = $default:expr,)+) => {
-        /// The knobs that one source sets. `None` leaves a knob to the next source. The sources, in order, are the
+        /// The knobs set by one source. `None` defers to the next source. In order of precedence, the sources are the
         /// request, its connection and the node.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
         pub struct Options {
@@ -48,26 +48,25 @@ macro_rules! knobs {
         }
 
         impl Options {
-            /// The names of all knobs, as spelled in files and commands (commands ignore case).
+            /// The names of all knobs, as spelled in files and commands (commands are case-insensitive).
             pub const NAMES: &[&str] = &[$(stringify!($name),)+];
 
-            /// Returns these settings, completed with the values that `farther` sets for the other knobs.
+            /// Returns these settings, with any unset knobs filled in from `farther`.
             pub fn or(&self, farther: &Options) -> Options {
                 Options { $($name: self.$name.or(farther.$name),)+ }
             }
 
-            /// Returns the settings that `nearer` inherits from this source: those for the knobs that `nearer` does not
-            /// set.
+            /// Returns the settings that `nearer` inherits from these options, that is, those it does not override.
             pub fn except(&self, nearer: &Options) -> Options {
                 Options { $($name: self.$name.filter(|_| nearer.$name.is_none()),)+ }
             }
 
-            /// Returns a value for every knob: the value that is set here or, if there is none, the node's default.
+            /// Returns a value for every knob, falling back to the node's default for any that are unset.
             pub fn resolve(&self, node: &Consistency) -> Consistency {
                 Consistency { $($name: self.$name.unwrap_or(node.$name),)+ }
             }
 
-            /// Returns whether every knob is set. In a request that one node sends to another, every knob must be set.
+            /// Returns whether every knob is set, as is required in requests between nodes.
             pub fn is_resolved(&self) -> bool {
                 $(self.$name.is_some())&&+
             }
@@ -77,13 +76,13 @@ macro_rules! knobs {
                 self.values().any(|(set, _)| set == name)
             }
 
-            /// Returns the name of each knob that is set, and its value in the text form that [`Options::set`] accepts.
+            /// Returns the name and value of each knob that is set, in the text form accepted by [`Options::set`].
             pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
                 let all = [$((stringify!($name), self.$name.as_ref().map(Setting::print)),)+];
                 all.into_iter().filter_map(|(name, value)| Some((name, value?)))
             }
 
-            /// Sets the knob called `name` to the value written in `text`. The error lists the allowed values, or all
+            /// Sets the knob called `name` to the value parsed from `text`. The error lists the allowed values, or all
             /// names if there is no such knob.
             pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
                 match name {
@@ -102,8 +101,8 @@ macro_rules! knobs {
 knobs! {
     /// The number of replicas that must reply to a read.
     r: Level = Level::Quorum,
-    /// The number of replicas that must acknowledge a write. A replica acknowledges a write once the write is on the
-    /// replica's disk or, if `dw` allows this, in its memory.
+    /// The number of replicas that must acknowledge a write. A replica acknowledges a write once it has the write on
+    /// disk or, if `dw` allows, in memory.
     w: Level = Level::Quorum,
     /// The number of actual replicas that must reply to a read. Stand-ins do not count, even if `sloppy` is set.
     pr: Level = Level::Count(0),
@@ -111,18 +110,18 @@ knobs! {
     pw: Level = Level::Count(0),
     /// The number of replicas that must have a write on disk.
     dw: Durability = Durability::AsAcknowledged,
-    /// The minimum number of distinct zones that the responding replicas must span. 0 means that there is no minimum.
+    /// The minimum number of distinct zones that the responding replicas must span. 0 means no minimum.
     zones: u8 = 0,
-    /// Whether other nodes count towards `r` and `w` in place of replicas that do not respond. For a write, such a node
-    /// counts once it has stored the write on its disk as a hint.
+    /// Whether other nodes count towards `r` and `w` in place of unresponsive replicas. For a write, such a node counts
+    /// once it has stored the write on disk as a hint.
     sloppy: bool = true,
-    /// The maximum time that a request waits for its quorum. After this time, the client receives an error that states
-    /// how many nodes have replied.
+    /// The maximum time a request waits for its quorum. On timeout, the client receives an error stating how many nodes
+    /// replied.
     timeout: Duration = Duration::from_secs(2),
 }
 
 impl Options {
-    /// Returns the settings that `word` stands for.
+    /// Returns the knob settings for the consistency mode `word`.
     pub fn of(word: Word) -> Options {
         let sloppy = word == Word::Available;
         let (r, w) = (Some(Level::Quorum), Some(Level::Quorum));
@@ -130,14 +129,14 @@ impl Options {
     }
 }
 
-/// A setting that cannot work, either alone or in combination with other settings.
+/// A setting that is invalid, either on its own or in combination with others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
-    /// The invalid field, as spelled in files.
+    /// The invalid field, as spelled in configuration files.
     pub field: &'static str,
-    /// A description of the problem, which includes the invalid value.
+    /// A description of the problem, including the invalid value.
     pub message: String,
-    /// The values that would work.
+    /// The allowed values.
     pub allowed: String,
 }
 
@@ -148,11 +147,11 @@ impl fmt::Display for ConfigError {
 }
 
 impl Consistency {
-    /// Rejects settings that can never be satisfied if each key has `n` replicas. The number of available zones depends
-    /// on the layout, so requests that need too many zones are rejected individually.
+    /// Rejects settings that can never be satisfied with `n` replicas per key. The number of available zones depends on
+    /// the layout, so requests that need too many zones are rejected at request time.
     pub fn validate(&self, n: u8) -> Result<(), ConfigError> {
         let refuse = |field, value: &dyn fmt::Display, why: &str, allowed| {
-            let message = format!("{field} = {value} is not possible{why}");
+            let message = format!("{field} = {value} is not valid{why}");
             Err(ConfigError { field, message, allowed })
         };
         let too_many = format!(" with n = {n}");
@@ -215,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_nearest_setting_of_each_knob_wins(
+        fn the_most_specific_setting_of_each_knob_wins(
             request in options(), connection in options(), node in options(), rest in options(),
         ) {
             let built_in = Consistency { timeout: TIMEOUT_MAX, ..Consistency::default() };
@@ -231,7 +230,7 @@ mod tests {
             prop_assert_eq!(got.timeout, request.timeout.or(connection.timeout).unwrap_or(node.timeout));
             let sent = Options::from(got);
             prop_assert!(sent.is_resolved());
-            prop_assert_eq!(sent.resolve(&built_in), got, "the defaults of other nodes have no effect");
+            prop_assert_eq!(sent.resolve(&built_in), got, "other nodes' defaults have no effect");
             let inherited = connection.except(&request);
             prop_assert_eq!(request.or(&inherited), request.or(&connection));
             prop_assert!(!inherited.values().any(|(name, _)| request.sets(name)));
@@ -239,13 +238,12 @@ mod tests {
             for (name, value) in request.values() {
                 prop_assert_eq!(read.set(name, &value), Ok(()));
             }
-            prop_assert_eq!(read, request, "a printed setting parses to the same value");
+            prop_assert_eq!(read, request, "settings round-trip through their text form");
         }
 
-        /// A word sets only R, W and `sloppy`. All other knobs keep the values that were set for the connection or the
-        /// node.
+        /// A consistency mode sets only R, W and `sloppy`. All other knobs keep their connection or node settings.
         #[test]
-        fn a_word_decides_who_counts_towards_a_majority(n in 1u8..=7, farther in options(), at in 0usize..2) {
+        fn a_mode_determines_who_counts_towards_a_quorum(n in 1u8..=7, farther in options(), at in 0usize..2) {
             let word = [Word::Available, Word::Quorum][at];
             let got = Options::of(word).or(&farther).resolve(&Consistency::default());
             let majority = Ok(n / 2 + 1);
@@ -258,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_available_and_only_some_keys_are_linearizable() {
+    fn the_default_mode_is_available_and_only_strong_keys_are_linearizable() {
         let default = Options::of(Word::Available).resolve(&Consistency::default());
         assert_eq!(default, Consistency::default());
         assert_eq!(Word::parse("available"), Ok(Word::Available));
@@ -266,10 +264,9 @@ mod tests {
         assert_eq!(Word::parse("strong"), Err("available or quorum".into()));
     }
 
-    /// For each rejection, the client interface looks up the knob by its name, so every such name must be in
-    /// [`Options::NAMES`].
+    /// The client interface looks up each rejection's knob by name, so every such name must be in [`Options::NAMES`].
     #[test]
-    fn every_knob_in_a_rejection_is_in_the_table() {
+    fn every_knob_named_in_a_rejection_is_in_the_table() {
         use crate::quorum::need::Knob;
         let all = [Knob::R, Knob::Pr, Knob::W, Knob::Pw, Knob::Dw, Knob::Zones, Knob::Timeout];
         assert!(all.iter().all(|knob| Options::NAMES.contains(&knob.to_string().as_str())));

@@ -1,8 +1,7 @@
-//! [`Context`]: everything that a mechanism of a node may read and use during one step.
+//! [`Context`]: everything available to a node's mechanisms during one step.
 //!
-//! A mechanism has no access to the node or to any other mechanism except the replica, where it stores data. If a
-//! mechanism needs something from another mechanism, it sends a message to its own node. The node handles this message
-//! like a message from a peer.
+//! A mechanism has no access to the node or to any other mechanism except the replica, where it stores data. To request
+//! something from another mechanism, it sends a message to its own node, which handles it like any message from a peer.
 
 use alloc::collections::VecDeque;
 
@@ -27,7 +26,7 @@ use crate::node::timer::{Timer, Timers};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
-/// The state that all mechanisms of a node share.
+/// The state shared by all of a node's mechanisms.
 #[derive(Clone, Debug, Hash)]
 pub struct Shared {
     pub config: Config,
@@ -38,12 +37,12 @@ pub struct Shared {
     pub clients: Foreground,
     pub responses: Responses,
     pub arrivals: Arrivals,
-    /// Messages from this node to itself. The queue is always empty between two steps.
+    /// Messages from this node to itself. The queue is always empty between steps.
     pub own: VecDeque<Message>,
 }
 
 impl Shared {
-    /// Combines the shared state with this node's view of the cluster and the driver's `env`, for one step.
+    /// Builds the context for one step from the shared state, this node's view of the cluster, and the driver's `env`.
     pub fn context<'a>(
         &'a mut self,
         view: &'a ClusterView,
@@ -71,7 +70,7 @@ impl Shared {
     }
 }
 
-/// The state that all mechanisms share, this node's view of the cluster, and the time, disk and outbox of the step.
+/// The state shared by all mechanisms, this node's view of the cluster, and the current step's time, disk and outbox.
 pub struct Context<'a> {
     pub config: &'a Config,
     pub identity: &'a Identity,
@@ -83,7 +82,7 @@ pub struct Context<'a> {
     pub ops: &'a mut OpNumbers,
     /// The latencies of the requests that this node coordinates.
     pub clients: &'a mut Foreground,
-    /// A record of how quickly the other nodes respond to this node, and of the nodes that have stopped responding.
+    /// Tracks peers' response times and which peers have stopped responding.
     pub responses: &'a mut Responses,
     /// The writes that other nodes have forwarded to this node.
     pub arrivals: &'a mut Arrivals,
@@ -105,8 +104,8 @@ impl Context<'_> {
         node == self.me() || self.view.usable(node)
     }
 
-    /// Returns whether this node is a replica of the key. While the cluster is forming, every node counts as a replica
-    /// of every key.
+    /// Returns whether this node is a replica of the key. While the cluster is forming, every node is considered a
+    /// replica of every key.
     pub fn is_replica(&self, key: &[u8]) -> bool {
         self.placement.is_none_or(|placement| placement.owns(self.me(), slot_of(key)))
     }
@@ -116,7 +115,7 @@ impl Context<'_> {
         self.placement.is_some_and(|placement| placement.is_strong(key))
     }
 
-    /// Returns the clock in the context token that a client has sent for the key.
+    /// Returns the clock encoded in a client's context token for the key.
     pub fn open_token(&self, key: &[u8], token: &[u8]) -> Result<Clock, Rejection> {
         if !token.is_empty() && context::is_revision(token) != self.is_strong(key) {
             return Err(Rejection::Context);
@@ -131,13 +130,12 @@ impl Context<'_> {
         node == self.me() || self.view.usable(node) && !is_silent()
     }
 
-    /// Returns whether `node` was silent and has not responded since. Requests that go to only one node avoid such a
-    /// node.
+    /// Returns whether `node` went silent and has not responded since. Single-target requests avoid such nodes.
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
         node != self.me() && self.responses.is_in_doubt(node, self.view.generation(node))
     }
 
-    /// Records that `node` has not responded in time to a request sent at `asked`.
+    /// Records that `node` failed to respond in time to a request sent at `asked`.
     pub fn note_absent(&mut self, node: NodeId, asked: Instant) -> Absence {
         let retry = self.retry_silent();
         self.responses.absent(node, self.view.generation(node), asked, retry)
@@ -151,7 +149,7 @@ impl Context<'_> {
         }
     }
 
-    /// Records that the generation `life` of `node` is about to stop.
+    /// Records that the given generation (`life`) of `node` is about to stop.
     pub fn note_stopping(&mut self, node: NodeId, life: Generation) {
         let retry = self.retry_silent();
         if self.view.generation(node) == Some(life) {
@@ -159,14 +157,14 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the time until which requests pass over a node that has just fallen silent. After that time, a request
-    /// tests whether the node responds again.
+    /// Returns the time until which requests skip a node that has just gone silent. After that, a request probes
+    /// whether the node has recovered.
     fn retry_silent(&self) -> Instant {
         self.now.mono + self.config.suspect_after
     }
 
-    /// Returns this node's zone. The zone in the layout takes precedence over the configured zone, because the other
-    /// nodes use the zone in the layout as well.
+    /// Returns this node's zone. The zone in the layout takes precedence over the configured zone, because that is the
+    /// one the other nodes use.
     pub fn zone(&self) -> &Zone {
         let member = self.placement.and_then(|placement| placement.layout().member(self.me()));
         member.map_or(&self.config.site.zone, |member| &member.site.zone)
@@ -185,51 +183,48 @@ impl Context<'_> {
         self.out.facts.push(fact);
     }
 
-    /// Assigns a number to an operation that waits for other nodes, and sets a timer for the `deadline` of the
-    /// operation.
+    /// Assigns a number to an operation that waits for other nodes, and sets a timer for its `deadline`.
     pub fn begin_op(&mut self, deadline: Instant) -> OpId {
         let op = self.ops.next();
         self.timers.set(deadline, Timer::Op(op));
         op
     }
 
-    /// Assigns a number to a question that belongs to operations in progress. The question has no deadline of its own.
+    /// Assigns a number to a query made on behalf of operations in progress. The query has no deadline of its own.
     pub fn begin_question(&mut self) -> OpId {
         self.ops.next()
     }
 
-    /// Sets a timer that fires if an operation is still open after `patience`. Returns the time at which the timer
-    /// fires.
+    /// Sets a timer that fires if an operation is still pending after `patience`. Returns the timer's expiry time.
     pub fn wait(&mut self, op: OpId, patience: Duration) -> Instant {
         let late = self.now.mono + patience;
         self.timers.set(late, Timer::Late(op));
         late
     }
 
-    /// Cancels the deadline of an operation that has ended.
+    /// Cancels a completed operation's deadline timer.
     pub fn end_op(&mut self, op: OpId, deadline: Instant) {
         self.timers.cancel(deadline, Timer::Op(op));
     }
 
-    /// Cancels a timer that was set by [`Context::wait`].
+    /// Cancels a timer set by [`Context::wait`].
     pub fn end_wait(&mut self, op: OpId, late: Instant) {
         self.timers.cancel(late, Timer::Late(op));
     }
 }
 
-/// The generator of a node's operation numbers, which are unique across all mechanisms.
+/// Generates a node's operation numbers, which are unique across all mechanisms.
 #[derive(Clone, Debug, Hash)]
 pub struct OpNumbers(u64);
 
 impl OpNumbers {
-    /// Creates a generator that begins at a random number, so that a late reply to an operation from an earlier run
-    /// does not match an operation from this run. `chance` is a random number, of which only the upper 48 bits are
-    /// used.
+    /// Creates a generator with a random starting point, so that a late reply to an operation from a previous run
+    /// cannot be mistaken for one from this run. `chance` is a random number; only its upper 48 bits are used.
     pub fn new(chance: u64) -> OpNumbers {
         OpNumbers((chance >> 16).max(1))
     }
 
-    /// Returns the number of the next operation.
+    /// Returns the next operation number.
     pub fn peek(&self) -> OpId {
         OpId(self.0)
     }

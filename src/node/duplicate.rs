@@ -1,10 +1,10 @@
-//! [`DuplicateCheck`]: keeps a second process from taking over the identity of a running node. Such a process comes
+//! [`DuplicateCheck`]: prevents a second process from taking over a running node's identity. Such a process results
 //! from a copied data directory, or from two configurations with the same `node`.
 //!
-//! A node has reason to doubt its identity if its disk last ran at another address, or if its peers know of a later
-//! life at another address. Usually, the node has just moved. To make sure, it gossips with that address before it does
-//! anything else. If a process with the same identity replies, the node halts. Otherwise, the node continues after a
-//! few rounds. So the process that the cluster already works with stays, and the newcomer is never seen by the cluster.
+//! A node has reason to doubt its identity if its disk was last used at a different address, or if its peers know of a
+//! later life at another address. Usually, the node has simply moved. To make sure, it gossips with that address before
+//! doing anything else. If a process with the same identity replies, the node halts; otherwise, it proceeds after a few
+//! rounds. The established process therefore keeps running, and the cluster never sees the newcomer.
 
 use alloc::boxed::Box;
 
@@ -18,20 +18,20 @@ use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Send, Target};
 use crate::node::replica::store::Store;
 
-/// The number of gossip rounds in which a node asks at its other address.
+/// The number of gossip rounds for which a node probes the address of a possible duplicate.
 const ROUNDS: u8 = 2;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DuplicateCheck {
-    /// The address at which this node is asking, and the number of rounds that are left.
+    /// The address being probed, and the number of rounds left.
     asking: Option<(Address, u8)>,
-    /// The address at which this node has asked without receiving a reply.
+    /// The address that was probed and did not reply.
     vacant: Option<Address>,
-    /// The address of the last duplicate that this node has met.
+    /// The address of the most recently detected duplicate.
     met: Option<Address>,
 }
 
-/// What a node has to do after it has met a duplicate.
+/// The action that a node must take when it detects a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encounter {
     Continue,
@@ -41,7 +41,7 @@ pub enum Encounter {
 }
 
 impl DuplicateCheck {
-    /// Begins a check if the disk last ran at an address other than that of the node's `own` card.
+    /// Starts a check if the disk was last used at an address other than the one on the node's `own` card.
     pub fn open(own: &Card, store: &mut Store, disk: &mut dyn Disk) -> DuplicateCheck {
         let mut check = DuplicateCheck::default();
         match acquaintances::find(own.node, store, disk) {
@@ -51,25 +51,24 @@ impl DuplicateCheck {
         check
     }
 
-    /// Returns the address at which this node is asking. Until the check ends, the node must not take part in its
-    /// cluster.
+    /// Returns the address being probed. Until the check completes, the node must not take part in its cluster.
     pub fn asking(&self) -> Option<&Address> {
         self.asking.as_ref().map(|(address, _)| address)
     }
 
-    /// Returns the address of the last duplicate that this node has met.
+    /// Returns the address of the most recently detected duplicate.
     pub fn met(&self) -> Option<&Address> {
         self.met.as_ref()
     }
 
-    /// Begins a check if an `other` life of this node may still be running at another address.
+    /// Starts a check if another incarnation of this node (`other`) may still be running at a different address.
     pub fn doubt(&mut self, other: &Card, own: &Card) {
         if other.address != own.address && self.vacant.as_ref() != Some(&other.address) {
             self.asking = Some((other.address.clone(), ROUNDS));
         }
     }
 
-    /// Asks again, or ends the check. Must be called in every gossip round.
+    /// Resends the probe, or completes the check. Must be called in every gossip round.
     pub fn round(&mut self, cluster: &Cluster, store: &mut Store, env: &mut Env) {
         match self.asking.take() {
             Some((address, 0)) => {
@@ -84,14 +83,15 @@ impl DuplicateCheck {
         }
     }
 
-    /// Handles gossip from a process that has this node's identity and another address. Heartbeats begin at zero, so
-    /// the process with the higher heartbeat has been running for longer.
+    /// Handles gossip from a process that has this node's identity but a different address. Heartbeats start at zero,
+    /// so the process with the higher heartbeat has been running longer.
     pub fn meet(&mut self, gossip: &Gossip, cluster: &Cluster, out: &mut Outbox) -> Encounter {
         let (News { card, heartbeat, .. }, own) = (&gossip.sender, cluster.view().own_news());
         let is_younger = (own.heartbeat, &own.card.address) < (*heartbeat, &card.address);
         out.facts.push(Fact::DuplicateMet);
         self.met = Some(card.address.clone());
-        // A node whose only seed is its duplicate hears from no peer, so nothing else would make it doubt.
+        // A node whose only seed is its duplicate never hears from a peer, so nothing else would trigger a duplicate
+        // check.
         let is_alone = cluster.placement().is_none_or(|placement| placement.layout().members().len() == 1);
         if gossip.wants_reply {
             send(&card.address, false, cluster, out);

@@ -1,10 +1,10 @@
-//! Deletes expired keys, so that their values do not take up disk space forever.
+//! Deletes expired keys to reclaim the disk space that their values occupy.
 //!
-//! The storage engine of each replica contains an index of the replica's keys by expiry time. Each expired key is
-//! deleted by one of its replicas: the first replica, in ring order, that is up and responding. This replica deletes
-//! the key just as a client would. Before the deletion, the replica reads the key from a quorum, because a client may
-//! have extended the lifetime of the key through other replicas. It then deletes only the versions that the context of
-//! the read covers. As a result, a concurrent write survives, and the replicas need not agree on the time.
+//! Each replica's storage engine indexes its keys by expiry time. An expired key is deleted by the first of its
+//! replicas, in ring order, that is up and responding. That replica deletes it just as a client would: it first reads
+//! the key from a quorum, because a client may have extended the key's lifetime through other replicas. It then deletes
+//! only the versions that the read's context covers. As a result, a concurrent write survives, and the replicas need
+//! not agree on the time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,14 +20,14 @@ use crate::node::request::{Command, Options, Outcome, Request};
 use crate::ring::token::slot_of;
 use crate::storage::Engine;
 
-/// The expired keys that this node is reading before it deletes them.
+/// The expired keys that are being read prior to deletion.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiredKeys {
     open: BTreeMap<OpId, (Bytes, Instant)>,
 }
 
 impl ExpiredKeys {
-    /// Returns read requests for the keys that expired earliest. The outcomes of these requests must be passed to
+    /// Returns read requests for the keys that expired first. Their outcomes must be passed to
     /// [`ExpiredKeys::on_read`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
         if !self.open.is_empty() || replica.store.engine.is_full() {
@@ -39,7 +39,7 @@ impl ExpiredKeys {
         let mut reads = Vec::new();
         for (until, key) in keys {
             if !is_expired(&key, due, replica, ctx) {
-                // The key was written again, was deleted, or has moved to other nodes, so its index entry is obsolete.
+                // The key has been overwritten, deleted or moved to other nodes, so its index entry is obsolete.
                 let engine_key = keyspace::expiry_key(until, &key);
                 let _later = replica.store.engine.put(&engine_key, None, ctx.disk);
             } else if is_first(&key, ctx) {
@@ -61,7 +61,7 @@ impl ExpiredKeys {
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         match outcome {
-            // The read of a register deletes an expired value itself, so no delete request has to follow.
+            // Reading a register already deletes an expired value, so no delete request is needed.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
                 Some(request(key, Command::Delete { context: Some(context) }))
@@ -75,7 +75,7 @@ fn request(key: Bytes, command: Command) -> Request {
     Request { key, command, options: Options::of(Word::Quorum), id: None }
 }
 
-/// Returns the keys that expired before `due`, earliest first, up to the limit for one round.
+/// Returns the keys that expired before `due`, earliest first, up to the per-round limit.
 fn due_keys(due: WallTime, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
     let (from, to) = keyspace::expiry_range(due);
     let (max, mut keys) = (ctx.config.limits.expired_deleted, Vec::new());
@@ -87,16 +87,16 @@ fn due_keys(due: WallTime, replica: &mut Replica, ctx: &mut Context) -> Vec<(Wal
     keys
 }
 
-/// Returns whether the value that this node stores for the key expired before `due`.
+/// Returns whether the key's locally stored value expired before `due`.
 fn is_expired(key: &Bytes, due: WallTime, replica: &mut Replica, ctx: &mut Context) -> bool {
     let held = replica.store.look_at(key, ctx.disk, |held| {
         held.until().is_some_and(|until| until <= due) && !held.is_live(due) && !held.holds_all().is_empty()
     });
-    // If the data is damaged, the key counts as expired, so that its index entry is kept.
+    // If the data is damaged, treat the key as expired so that its index entry is kept.
     ctx.is_replica(key) && held.unwrap_or(true)
 }
 
-/// Returns whether this node comes first among the responding replicas of the key.
+/// Returns whether this node is the key's first responsive replica.
 fn is_first(key: &Bytes, ctx: &Context) -> bool {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
     replicas.iter().copied().find(|&node| ctx.responds(node)) == Some(ctx.me())

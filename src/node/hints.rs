@@ -1,6 +1,6 @@
-//! Hinted hand-off: this node keeps writes for replicas that are down, and delivers the writes once those replicas are
-//! usable again (Dynamo, section 4.6). A delivered hint is deleted only after the recipient has stored it on disk, and
-//! only if nothing was added to the hint in the meantime.
+//! Hinted hand-off: this node keeps writes for replicas that are down, and delivers them once those replicas are usable
+//! again (Dynamo, section 4.6). A delivered hint is deleted only after the recipient has stored it on disk, and only if
+//! nothing was added to it in the meantime.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -48,7 +48,7 @@ struct Handoff {
 }
 
 impl Hints {
-    /// Builds the index of the hints that an earlier run left on the disk.
+    /// Indexes the hints left on disk by a previous run.
     pub fn open(store: &mut Store, disk: &mut dyn Disk) -> Result<Hints, ReadError> {
         let mut index = HintIndex::default();
         let (first, last) = keyspace::hint_range();
@@ -57,17 +57,17 @@ impl Hints {
         Ok(Hints { index, handoffs: BTreeMap::new() })
     }
 
-    /// Indexes the hints in a range of the store that was unreadable because of damage when the node started.
+    /// Indexes the hints in a range of the store that was unreadable at startup because of damage.
     pub fn find(&mut self, range: &KeyRange, replica: &mut Replica, ctx: &mut Context) {
         let known = self.index.len();
-        // After an error, the remaining hints are found at the next start.
+        // On error, the remaining hints are picked up at the next restart.
         let _ = hint_store::index(&mut self.index, range, &mut replica.store, ctx.disk);
         ctx.out.facts.extend((self.index.len() > known).then_some(Fact::HintFound));
     }
 
     /// Keeps a hint for `target`, and replies once the hint is on disk. If this node's earlier hints for the key
-    /// contain data that the new hint does not cover, the reply describes that data. The request to keep a hint may
-    /// also come from this node itself.
+    /// contain data that the new hint does not cover, the reply describes that data. The request may also come from
+    /// this node itself.
     pub fn on_hint(
         &mut self,
         (from, op): (NodeId, OpId),
@@ -79,7 +79,7 @@ impl Hints {
     ) {
         let refused = op != NO_REPLY && replica.is_backlogged(from, ctx);
         let known = if op == NO_REPLY { None } else { self.kept_of(key, replica, ctx) };
-        // The coordinator may count on a hint that it has requested, so such a hint is never dropped.
+        // Requested hints are never dropped, because the coordinator may be relying on them.
         let since = if op == NO_REPLY { ctx.now.wall } else { LASTING };
         let position = if refused { None } else { self.keep(target, key, siblings, since, replica, ctx) };
         if position.is_none() {
@@ -95,8 +95,8 @@ impl Hints {
         }
     }
 
-    /// Replies with the merged hints that this node keeps for the replicas of a key. Like a replica, this node returns
-    /// only data that is on its disk.
+    /// Replies with the merged hints that this node keeps for a key's replicas. Like a replica, this node returns only
+    /// data that is on disk.
     pub fn on_fetch(
         &mut self,
         from: NodeId,
@@ -131,7 +131,7 @@ impl Hints {
         page
     }
 
-    /// Returns the merged data of all readable hints for a key; `None` if there are no hints for the key.
+    /// Returns the merged data from all readable hints for a key, or `None` if there are none.
     fn kept_of(&self, key: &Bytes, replica: &mut Replica, ctx: &mut Context) -> Option<Siblings> {
         let targets = self.index.targets_of(key);
         if targets.is_empty() {
@@ -140,8 +140,8 @@ impl Hints {
         Some(hint_store::load_readable(&mut replica.store, key, &targets, ctx.disk))
     }
 
-    /// Stores a hint, and returns its position in the log. Returns `None` if this node cannot store the hint. In that
-    /// case, only repair can deliver the write to `target`, unless another node keeps a hint.
+    /// Stores a hint and returns its log position, or `None` if it cannot be stored. In that case, only repair can
+    /// deliver the write to `target`, unless another node keeps a hint.
     pub fn keep(
         &mut self,
         target: NodeId,
@@ -183,8 +183,8 @@ impl Hints {
         }
     }
 
-    /// Drops expired hints, and hands off the hints that a replica can accept now. A window limits the number of hints
-    /// in flight. This window shrinks while background work slows down client requests.
+    /// Drops expired hints and hands off those that a replica can currently accept. The number of hints in flight is
+    /// limited by a window, which shrinks while background work is slowing down client requests.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let limit = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.hint_age_max.0));
         for _ in 0..ctx.config.limits.hints_dropped {
@@ -221,7 +221,7 @@ impl Hints {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        // Even while a target is down, its hints can be delivered if their keys have moved to other replicas.
+        // Even while a target is down, hints for it can still be delivered if their keys have moved to other replicas.
         let (kept, skips_max) = (self.index.kept_for(target), ctx.config.limits.hints_skipped);
         let mut skips = kept.min(skips_max);
         while skips > 0
@@ -237,7 +237,7 @@ impl Hints {
                 return self.index.failed(target, &key, version);
             };
             if siblings.is_empty() {
-                // The hint was in a damaged table, and the table was rewritten without the hint.
+                // The hint was in a damaged table that has since been rewritten without it.
                 self.remove(target, &key, replica);
                 ctx.fact(Fact::HintLost);
                 ctx.fact(Fact::HintDropped);
@@ -253,12 +253,12 @@ impl Hints {
         }
     }
 
-    /// Returns whether `op` is a hand-off in progress.
+    /// Returns whether `op` is an in-flight hand-off.
     pub fn began(&self, op: OpId) -> bool {
         self.handoffs.contains_key(&op)
     }
 
-    /// Handles a reply to a hand-off. `ack` is `None` if the replica refused the hint. The hint is not deleted while
+    /// Handles a reply to a hand-off. `ack` is `None` if the replica rejected the hint. The hint is not deleted while
     /// the replica has the write only in memory.
     pub fn on_stored(
         &mut self,
@@ -277,14 +277,14 @@ impl Hints {
             ctx.fact(Fact::HandoffRefused);
             return self.index.failed(target, &key, version);
         }
-        // If the deletion fails or is lost in a crash, the hint is delivered twice, which does no harm.
+        // If the deletion fails or is lost in a crash, the hint is delivered twice, which is harmless.
         let is_complete = self.index.delivered(target, &key, version);
         if !is_complete {
             ctx.fact(Fact::HintChanged);
         } else if self.forget(target, &key, replica, ctx) {
             ctx.fact(Fact::HintDelivered);
         } else {
-            // The store accepts no deletions now, so another hand-off would only deliver the same hint again.
+            // The store is not accepting deletions, so another hand-off would just redeliver the same hint.
             return;
         }
         if let Some(placement) = ctx.placement {
@@ -292,7 +292,7 @@ impl Hints {
         }
     }
 
-    /// Ends a hand-off that has timed out. A later round sends the hint again.
+    /// Times out a hand-off. The hint is resent in a later round.
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         if let Some(Handoff { target, key, version, .. }) = self.handoffs.remove(&op) {
             ctx.fact(Fact::HandoffExpired);
@@ -300,8 +300,8 @@ impl Hints {
         }
     }
 
-    /// Deletes a hint. Returns false if the deletion cannot be written now. In that case, the hint stays in the index,
-    /// so that a later round can delete it and free its disk space.
+    /// Deletes a hint. Returns false if the deletion cannot currently be written, in which case the hint stays in the
+    /// index so that a later round can delete it and free its disk space.
     pub fn forget(&mut self, target: NodeId, key: &Bytes, replica: &mut Replica, ctx: &mut Context) -> bool {
         let is_deleted = hint_store::remove(&mut replica.store, target, key, ctx.disk).is_ok();
         if is_deleted {
@@ -310,7 +310,7 @@ impl Hints {
         is_deleted
     }
 
-    /// Removes from the index a hint that is no longer on the disk.
+    /// Removes a hint from the index once it is no longer on disk.
     fn remove(&mut self, target: NodeId, key: &Bytes, replica: &mut Replica) {
         self.index.remove(target, key);
         replica.numbering.hint_gone(key);
@@ -334,36 +334,35 @@ impl Hints {
         self.index.len() == 0
     }
 
-    /// Returns the number of hand-offs in progress.
+    /// Returns the number of in-flight hand-offs.
     pub fn open_ops(&self) -> usize {
         self.handoffs.len()
     }
 
-    /// Returns a summary of the stored hints for each target.
+    /// Returns a per-target summary of the stored hints.
     pub fn kept(&self) -> impl Iterator<Item = TargetHints> {
         self.index.kept()
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
         self.index.invariants()
     }
 }
 
-/// Returns the node to which this node can now send its hint for `target` and `key`; `None` if no suitable node is
-/// usable. If `target` is a replica of the key under the newest layout, only `target` itself is suitable. If `target`
-/// is no longer a replica, any replica under the newest layout is suitable, because replicas repair each other.
+/// Returns the node that can currently receive this node's hint for `target` and `key`, or `None` if no eligible node
+/// is usable. If `target` is a replica of the key under the newest layout, only `target` itself is eligible. If
+/// `target` is no longer a replica, any replica under the newest layout will do, because replicas repair each other.
 ///
-/// A replica that is about to lose the slot is not suitable. It would accept the hint, but it may already have sent the
-/// slot's data to the new replicas. At the end of the layout change, it would remove that data, and the hinted write
+/// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
+/// slot's data to the new replicas. Once the layout change completed, it would remove that data, and the hinted write
 /// would be lost.
 fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Option<NodeId> {
     let slot = slot_of(key);
     if placement.keeps(target, slot) {
         return Some(target).filter(|&target| ctx.usable(target));
     }
-    // Each node that loses the slot has its own successor, so the hints for two such nodes go to two different
-    // successors.
+    // Each node that loses the slot has its own successor, so the hints for two such nodes go to different successors.
     let (replicas, me) = (placement.replicas(slot).iter().copied(), ctx.me());
     let rank = replicas.clone().filter(|&node| !placement.keeps(node, slot)).position(|node| node == target);
     let successor =
@@ -373,8 +372,8 @@ fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Op
     preferred.chain(kept).find(|&node| ctx.usable(node))
 }
 
-/// Reads a hint. Returns `None` if the hint is damaged. A damaged hint stays on the disk. The write in the hint is
-/// usually on other nodes as well.
+/// Reads a hint. Returns `None` if the hint is damaged. A damaged hint stays on disk; other nodes usually hold the same
+/// write.
 fn load(target: NodeId, key: &Bytes, replica: &mut Replica, ctx: &mut Context) -> Option<Arc<Siblings>> {
     let loaded: Result<_, StoreError> = hint_store::load(&mut replica.store, target, key, ctx.disk);
     if loaded.is_err() {
@@ -416,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_that_does_not_fit_is_refused() {
+    fn a_hint_that_does_not_fit_is_rejected() {
         let mut bench = Bench::new(5);
         bench.shared.config.limits.hints_bytes_max = 3;
         let (mut hints, key) = (hints(&mut bench), bench.key(false));
@@ -426,8 +425,8 @@ mod tests {
         assert!(hints.is_empty());
     }
 
-    /// A coordinator may have acknowledged a write because of a hint that it requested. A hint that this node keeps on
-    /// its own initiative merely saves repair work.
+    /// A coordinator may have acknowledged a write on the strength of a hint that it requested. A hint that this node
+    /// keeps on its own initiative merely saves repair work.
     #[test]
     fn a_requested_hint_displaces_other_hints_but_never_requested_ones() {
         let mut bench = Bench::new(5);
@@ -445,8 +444,7 @@ mod tests {
         }
     }
 
-    /// A plain write has to replace the versions in all hints for the key, so its coordinator needs to know of these
-    /// versions.
+    /// A plain write has to replace the versions in all hints for the key, so its coordinator needs to know about them.
     #[test]
     fn the_reply_to_a_hint_describes_the_other_hints_for_the_key() {
         let mut bench = Bench::new(5);
@@ -467,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_deleted_once_its_target_has_it_on_disk() {
+    fn a_hint_is_deleted_once_its_target_has_persisted_it() {
         let mut bench = Bench::new(5);
         let (mut hints, key) = (hints(&mut bench), bench.key(false));
         let target = bench.others(&key)[0];
@@ -484,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_that_was_lost_with_a_damaged_table_is_forgotten() {
+    fn a_hint_lost_with_a_damaged_table_is_forgotten() {
         let mut bench = Bench::new(5);
         let (mut hints, key) = (hints(&mut bench), bench.key(false));
         let target = bench.others(&key)[0];
@@ -499,7 +497,7 @@ mod tests {
 
     /// A newer layout may have made this node a replica of the key.
     #[test]
-    fn a_hint_for_a_key_that_moved_here_goes_to_this_node() {
+    fn a_hint_for_a_key_that_moved_here_is_delivered_locally() {
         let mut bench = Bench::new(5);
         let (mut hints, key) = (hints(&mut bench), bench.key(true));
         let replicas = bench.others(&key);
@@ -513,7 +511,7 @@ mod tests {
     }
 
     /// A node that loses a slot may already have sent the slot's data to other nodes. It removes the data when the
-    /// layout change ends, so a hint that arrives in the meantime would be lost.
+    /// layout change completes, so a hint that arrives in the meantime would be lost.
     #[test]
     fn hints_for_nodes_that_lose_the_slot_go_to_their_successors() {
         let mut bench = Bench::new(9);
@@ -522,7 +520,7 @@ mod tests {
         let mut after = Layout::new(2, 3, members.cloned().collect()).expect("a valid layout");
         after.founding = before.founding;
         let history = History::from(before).followed_by(after).expect("two layouts");
-        bench.placement = Placement::during(&history, None).expect("few replicas per slot");
+        bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
         let loses = |key: &Bytes, node| {
             !bench.placement.keeps(node, slot_of(key)) && bench.placement.owns(node, slot_of(key))
         };

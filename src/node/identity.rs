@@ -1,25 +1,24 @@
-//! The identity that a node keeps across restarts. It is stored in one small file. At every start, the node rewrites
-//! and syncs this file before it serves any request.
+//! The identity that a node keeps across restarts. It is stored in a single small file, which the node rewrites and
+//! syncs at every startup before serving any requests.
 //!
 //! The identity answers four questions:
 //!
-//! - *Does this directory belong to this node?* The directory of another cluster or node is refused before anything in
-//!   it is changed.
-//! - *Is this the newest process with this identity?* The generation increases at every start, and peers reject
-//!   messages from lower generations. Each generation also contains a random number, because a node that starts from
-//!   an old copy of its disk may reach the same count a second time.
-//! - *May the node continue to use the same actor for its writes?* Yes. If it used a new actor after each start, clocks
-//!   would grow with every restart. After each start, the node assigns higher counters than ever before, and the clock
-//!   of a key also covers the counters that were skipped. In this way, the node claims that its data reflects all its
-//!   own earlier writes to the key. After a clean stop, this claim is true. After a crash, the end of the log may be
-//!   missing, so the node asks the other replicas before its first write to each key ([`Identity::sure_since`]).
+//! - *Does this directory belong to this node?* A directory that belongs to a different cluster or node is rejected
+//!   before anything in it is modified.
+//! - *Is this the newest process with this identity?* The generation increases with every restart, and peers reject
+//!   messages from lower generations. Each generation also contains a random number, because a node that starts from an
+//!   old copy of its disk may reach the same count a second time.
+//! - *May the node keep using the same actor for its writes?* Yes. If it used a new actor each time, clocks would grow
+//!   with every restart. After each restart, the node assigns counters higher than any it has used before, and a key's
+//!   clock also covers the skipped counters. The node thereby claims that its data reflects all its own earlier writes
+//!   to the key. After a clean shutdown, this claim is true. After a crash, the tail of the log may be missing, so the
+//!   node queries the other replicas before its first write to each key ([`Identity::sure_since`]).
 //! - *Has the disk lost data without a crash?* Yes, if peers know of a later generation of the node, or of a different
-//!   generation with the same count. In that case, the disk is either an old copy or the replacement for a lost disk.
-//!   The node then begins a new *life*, and no longer claims that its data reflects the writes of its earlier life.
+//!   generation with the same count. In that case, the disk is either an old copy or a replacement for a lost disk. The
+//!   node then begins a new *life*, and no longer claims that its data reflects the writes of its earlier life.
 //!
-//! After the loss of its disk, a node begins again with a low generation, so its peers reject its messages. But they
-//! tell the node the highest generation that they know of, and the node then raises its own generation above this value
-//! ([`raise`]).
+//! After losing its disk, a node starts over with a low generation, so its peers reject its messages. However, they
+//! report the highest generation that they know of, and the node then raises its own above that value ([`raise`]).
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{ClusterId, Generation, NodeId};
@@ -36,22 +35,22 @@ const FILE: WholeFile = WholeFile {
     bytes_max: 256,
 };
 
-/// The content of the identity file.
+/// The contents of the identity file.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Identity {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub generation: Generation,
-    /// A random number that identifies this disk; see [`rebuild`](super::repair::rebuild). It is drawn when the disk is
-    /// first used, and again by [`raise`].
+    /// A random number that identifies this disk; see [`rebuild`](super::repair::rebuild). It is generated when the
+    /// disk is first used, and again by [`raise`].
     pub birth: u64,
-    /// A random number that identifies the current life of the node.
+    /// A random number that identifies the node's current life.
     pub life: u64,
     /// The series to which the node assigns its new writes ([`Dot::series`](crate::causal::dot::Dot::series)). A node
-    /// begins a new series each time it starts, and whenever the cluster begins a sweep.
+    /// starts a new series on every restart, and whenever the cluster starts a sweep.
     pub series: u32,
-    /// The oldest series from which the node has certainly lost none of its own writes. This is usually the first
-    /// series after the last crash.
+    /// The oldest series from which the node is certain that it has lost none of its own writes. This is usually the
+    /// first series after the last crash.
     pub sure_since: u32,
     pub memory: Memory,
 }
@@ -59,7 +58,7 @@ pub struct Identity {
 /// Whether this disk holds every write that the node has acknowledged, as far as the node can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Memory {
-    /// The disk is new. It may be the replacement for a lost disk.
+    /// The disk is new. It may be a replacement for a lost disk.
     New,
     Whole,
     /// Peers know of a generation of this node that is not recorded on its disk. `since` is the generation that the
@@ -69,11 +68,11 @@ pub enum Memory {
     },
 }
 
-/// The identifier of a data loss. It distinguishes the loss from other losses on the same node.
+/// Uniquely identifies a data loss event on a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Loss(Generation);
 
-/// The reason why the identity cannot be used. Unless the disk failed, nothing was changed.
+/// The reason why the identity cannot be used. Unless the disk failed, nothing was modified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdentityError {
     Disk(DiskError),
@@ -83,11 +82,11 @@ pub enum IdentityError {
     OtherNode {
         found: NodeId,
     },
-    /// The content of the identity file does not match its checksum.
+    /// The identity file's contents do not match its checksum.
     Damaged,
-    /// The identity file has a format version that this program does not support.
+    /// The identity file has an unsupported format version.
     Format,
-    /// The directory contains data, but no identity file.
+    /// The directory contains data but no identity file.
     Missing,
 }
 
@@ -102,13 +101,13 @@ impl Identity {
         }
     }
 
-    /// Returns whether `layout` makes the node a member with its new disk. Such a disk lacks no data, even if the node
-    /// was restarted before it learned of the layout.
+    /// Returns whether `layout` makes the node a member with its new disk. Such a disk is not missing any data, even if
+    /// the node was restarted before it learned of the layout.
     pub fn joins(&self, layout: &Layout) -> bool {
         self.memory == Memory::New && self.is_known_to(layout)
     }
 
-    /// Returns whether the node is a member of `layout`, and still has the disk with which it became a member.
+    /// Returns whether the node is a member of `layout` and still has the disk it joined with.
     pub fn is_known_to(&self, layout: &Layout) -> bool {
         layout.member(self.node).is_some_and(|member| member.birth == self.birth)
     }
@@ -119,11 +118,11 @@ impl Identity {
     }
 }
 
-/// Reads the identity without changing anything. Returns `None` for an empty disk.
+/// Reads the identity without modifying anything. Returns `None` for an empty disk.
 pub fn read(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     let files = disk.list().map_err(IdentityError::Disk)?;
     if !files.contains(&FILE.name) {
-        // A crash during the very first start leaves behind at most a temporary file that has not been renamed yet.
+        // A crash during the very first startup leaves behind at most a temporary file that was never renamed.
         let empty = files.iter().all(|file| file.kind == FileKind::Temp);
         return if empty { Ok(None) } else { Err(IdentityError::Missing) };
     }
@@ -134,7 +133,7 @@ pub fn read(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     })
 }
 
-/// Advances the identity on the disk to its next generation, or creates an identity if the disk is empty. The result is
+/// Advances the on-disk identity to its next generation, or creates an identity if the disk is empty. The result is
 /// durable.
 pub fn take(
     cluster: ClusterId,
@@ -169,9 +168,9 @@ fn after(series: u32) -> u32 {
     SERIES_MAX.min(series.saturating_add(1))
 }
 
-/// Raises the generation above `known`, begins a new `life` with a series above `series`, and records all this on the
-/// disk. This disk may lack writes that the node acknowledged in generation `known`. `life` is a random number, which
-/// also distinguishes the new generation from other generations with the same count.
+/// Raises the generation above `known`, begins a new `life` with a series above `series`, and persists the result. The
+/// disk may be missing writes that the node acknowledged in generation `known`. `life` is a random number, which also
+/// distinguishes the new generation from other generations with the same count.
 pub fn raise(
     identity: &mut Identity,
     known: Generation,
@@ -182,30 +181,30 @@ pub fn raise(
     let generation = known.next(life);
     let memory = Memory::Less { since: generation };
     let series = after(series.max(identity.series));
-    // The node's votes on layouts may be lost as well, so the other members must not mistake this disk for the disk
-    // that they know.
+    // The node's votes on layouts may also have been lost, so the other members must not mistake this disk for the
+    // original.
     let birth = life;
     let next = Identity { generation, memory, life, birth, series, sure_since: series, ..identity.clone() };
     replace(identity, next, disk)
 }
 
-/// Begins a new series of writes, and records it on the disk.
+/// Starts a new write series and records it on disk.
 pub fn begin_series(identity: &mut Identity, series: u32, disk: &mut dyn Disk) -> Result<(), DiskError> {
     replace(identity, Identity { series: series.min(SERIES_MAX), ..identity.clone() }, disk)
 }
 
-/// Begins a new `life`, and records it on the disk. This is necessary if the node lacks some of its own writes although
-/// it has not crashed.
+/// Begins a new `life` and records it on disk. This is necessary if the node is missing some of its own writes even
+/// though it has not crashed.
 pub fn renew(identity: &mut Identity, life: u64, disk: &mut dyn Disk) -> Result<(), DiskError> {
     replace(identity, Identity { life, sure_since: identity.series, ..identity.clone() }, disk)
 }
 
-/// Records on the disk that the node may lack some of its own writes from series before `sure_since`.
+/// Records on disk that the node may be missing some of its own writes from series before `sure_since`.
 pub fn doubt(identity: &mut Identity, sure_since: u32, disk: &mut dyn Disk) -> Result<(), DiskError> {
     replace(identity, Identity { sure_since, ..identity.clone() }, disk)
 }
 
-/// Records on the disk that the node's data is complete.
+/// Records on disk that the node's data is complete.
 pub fn settle(identity: &mut Identity, disk: &mut dyn Disk) -> Result<(), DiskError> {
     replace(identity, Identity { memory: Memory::Whole, ..identity.clone() }, disk)
 }

@@ -15,41 +15,41 @@ use crate::ring::placement::Placement;
 use crate::storage::SyncTicket;
 use crate::storage::{JobId, JobResult};
 
-/// One event for a node to process.
+/// An event for a node to process.
 #[derive(Clone, Debug, Hash)]
 pub enum Input {
-    /// The time returned by `next_wake` has come. This input is harmless at any other time.
+    /// The deadline returned by `next_wake` has been reached. This input is harmless at any other time.
     Wake,
-    /// A peer's frame, checked and decoded by `wire::decode`.
+    /// A frame from a peer, validated and decoded by `wire::decode`.
     Peer { from: Sender, message: Message },
-    /// A peer has closed its connection to this node, so the peer's process has probably ended.
+    /// A peer has closed its connection to this node, so the peer's process has probably exited.
     PeerClosed { node: NodeId },
-    /// A client's request. The reply carries the same `tag`. The tags of open requests must be distinct.
+    /// A client's request. The reply carries the same `tag`. Tags must be unique among outstanding requests.
     Client { tag: ClientTag, request: Request },
     /// A client's request for a page of up to `max` keys, starting at `from`. Keys are listed slot by slot, in byte
     /// order within each slot.
     List { tag: ClientTag, from: Place, max: u16 },
     /// An operator's orders to change the cluster.
     Order(Orders),
-    /// The driver is about to close the node. The node continues to work, but asks its peers to use other nodes.
+    /// The driver is about to shut the node down. The node keeps working, but asks its peers to use other nodes.
     Stopping,
-    /// A sync that the node requested through the outbox has ended.
+    /// A sync requested through the outbox has completed.
     Synced { ticket: SyncTicket, result: Result<(), DiskError> },
-    /// A job that the node requested through the outbox has ended.
+    /// A job requested through the outbox has completed.
     JobDone { id: JobId, result: JobResult },
 }
 
-/// Everything that a step may use besides the node itself.
+/// The environment for a step: everything it may use apart from the node itself.
 pub struct Env<'a> {
     pub now: Now,
     pub disk: &'a mut dyn Disk,
     pub out: &'a mut Outbox,
-    /// A placement that another node in the same process has computed. If this node has the same layouts, it reuses
-    /// that placement to save time and memory. This does not affect the results.
+    /// A placement computed by another node in the same process. If this node has the same layouts, it reuses the
+    /// placement to save time and memory, with no effect on the results.
     pub placement: Option<&'a Placement>,
     pub usage: Usage,
-    /// Whether another step follows at once. If so, the node postpones its next sync, which then covers the writes of
-    /// both steps. The driver must limit the number of such steps in a row.
+    /// Whether another step follows immediately. If so, the node defers its next sync so that it covers the writes from
+    /// both steps. The driver must limit the number of such consecutive steps.
     pub is_followed: bool,
 }
 

@@ -1,21 +1,21 @@
-//! Latencies as measured by this node: a small histogram that gives less weight to old samples, and a check that
-//! detects whether background work slows down clients.
+//! Latencies as measured by this node: a small histogram in which old samples decay, and a check for whether background
+//! work is slowing down clients.
 
 use crate::base::time::Duration;
 
-/// The number of histogram buckets per doubling of the latency. The upper bound of a bucket is at most 25% above its
-/// lower bound.
+/// The number of histogram buckets per doubling of latency. A bucket's upper bound is at most 25% above its lower
+/// bound.
 const FINE: u32 = 4;
-/// The exponent of the lower bound of the first bucket, which is 2^10 ns. The first bucket also counts all shorter
+/// The exponent of the first bucket's lower bound, which is 2^10 ns. The first bucket also counts all shorter
 /// latencies. The last bucket ends at 2^36 ns (69 s), and also counts all longer latencies.
 const FIRST: u32 = 10;
 const CLASSES: usize = ((36 - FIRST) * FINE) as usize;
-/// The number of samples at which all counts are halved, so that older samples carry less weight.
+/// The sample count at which all buckets are halved, so that older samples carry less weight.
 const HALVED_AT: u32 = 2048;
-/// The number of samples that are needed to compute a percentile.
+/// The minimum number of samples needed to compute a percentile.
 const ENOUGH: u32 = 64;
 
-/// A histogram of durations. Its size in memory is constant.
+/// A fixed-size histogram of durations.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Latencies {
     counts: [u16; CLASSES],
@@ -62,7 +62,7 @@ impl Latencies {
         self.within_all_but(100)
     }
 
-    /// Returns a duration that at most one in `one_of` samples exceeds.
+    /// Returns a duration that at most one in every `one_of` samples exceeds.
     fn within_all_but(&self, one_of: u32) -> Option<Duration> {
         if self.seen < ENOUGH {
             return None;
@@ -77,33 +77,32 @@ impl Latencies {
     }
 }
 
-/// The latencies of the requests that this node coordinates, both in quiet times (when no background work is in
+/// The latencies of the requests that this node coordinates, both in quiet periods (when no background work is in
 /// progress) and in the current round.
 ///
 /// One request in ten may be slow even without background work (for example, because a disk stalls briefly or a replica
-/// is down). If the other nine take more than twice as long as in quiet times, the node assumes that background work is
-/// slowing them down. One weakness is that reads and writes are counted together, so a client that switches from reads
-/// to writes seems to suffer.
+/// is down). If the other nine take more than twice as long as in quiet periods, the node assumes that background work
+/// is slowing them down. One limitation is that reads and writes are counted together, so a client that switches from
+/// reads to writes appears to have been slowed down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Foreground {
     quiet: Latencies,
     recent: Latencies,
-    /// Whether background work is in progress in this round. If so, the latencies of this round are not added to
-    /// `quiet`.
+    /// Whether background work is in progress in this round. If so, the round's latencies are not added to `quiet`.
     is_busy: bool,
     /// Whether a request has timed out since the last call to [`Foreground::suffer`].
     timed_out: bool,
-    /// Whether this node has sent or received a page of a transfer in this round.
+    /// Whether this node has sent or received a transfer page in this round.
     has_transferred: bool,
 }
 
-/// The factor by which latencies must exceed those in quiet times before clients are considered to suffer.
+/// The factor by which latencies must exceed the quiet-period baseline before clients are considered affected.
 const STRAIN: u64 = 2;
-/// The number of requests among which one outlier is ignored.
+/// The outlier ratio: one in this many requests is ignored.
 const OUTLIERS: u32 = 10;
 
 impl Foreground {
-    /// Records that a request succeeded after `span`.
+    /// Records a successful request with latency `span`.
     pub fn note(&mut self, span: Duration) {
         self.recent.note(span);
         if !self.is_busy {
@@ -116,13 +115,14 @@ impl Foreground {
         self.timed_out = true;
     }
 
-    /// Returns whether client requests have timed out since the last call, or are now much slower than in quiet times.
+    /// Returns whether client requests have timed out since the last call, or are now much slower than in quiet
+    /// periods.
     pub fn suffer(&mut self) -> bool {
         core::mem::take(&mut self.timed_out) | self.is_strained()
     }
 
-    /// Records that this node has sent or received a page of a transfer. Returns whether client requests are now much
-    /// slower than in quiet times.
+    /// Records that this node has sent or received a transfer page. Returns whether client requests are now much slower
+    /// than in quiet periods.
     pub fn note_transfer(&mut self) -> bool {
         (self.is_busy, self.has_transferred) = (true, true);
         self.is_strained()
@@ -137,7 +137,7 @@ impl Foreground {
         recent > quiet.saturating_mul(STRAIN)
     }
 
-    /// Begins a round. `is_busy` must be true if background work is in progress during the round.
+    /// Starts a round. `is_busy` must be true if background work is in progress during the round.
     pub fn begin_round(&mut self, is_busy: bool) {
         self.recent = Latencies::default();
         self.is_busy = is_busy | core::mem::take(&mut self.has_transferred);
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_suffer_when_nearly_all_requests_take_twice_as_long_as_in_quiet_times() {
+    fn clients_are_affected_when_nearly_all_requests_take_twice_as_long_as_in_quiet_periods() {
         let mut foreground = Foreground::default();
         let note = |foreground: &mut Foreground, millis, times| {
             (0..times).for_each(|_| foreground.note(Duration::from_millis(millis)));
@@ -167,7 +167,7 @@ mod tests {
         assert!(foreground.is_strained(), "busy rounds must not count as quiet");
         foreground.begin_round(false);
         (0..40).for_each(|_| note(&mut foreground, 9, 100));
-        assert!(!foreground.is_strained(), "latencies that persist in quiet times are the new normal");
+        assert!(!foreground.is_strained(), "latencies that persist in quiet periods are the new normal");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Layout changes: how the mechanisms and the identity of a node follow the layouts that its cluster adopts.
+//! Layout changes: how a node's mechanisms and identity adapt to the layouts that its cluster adopts.
 
 use crate::base::id::NodeId;
 use crate::disk::DiskError;
@@ -17,7 +17,7 @@ use crate::ring::history::History;
 /// The number of times per gossip round that a node checks the progress of a layout change.
 const LOOKS: u64 = 16;
 
-/// Adopts the layouts in `history`, if any of them is new to this node.
+/// Adopts the layouts in `history` if any of them are new to this node.
 pub fn adopt(
     history: &History,
     shared: &mut Shared,
@@ -28,7 +28,7 @@ pub fn adopt(
     let before = cluster.placement().cloned();
     let newest = cluster.newest_series();
     if before.is_none() && newest > 1 && newest >= shared.identity.series {
-        // This node may be new to the cluster. If its first writes belonged to a series that has already been swept,
+        // This node may be new to the cluster. If its first writes belonged to a series that had already been swept,
         // other nodes would treat them as deleted.
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
@@ -57,8 +57,8 @@ pub fn adopt(
     Ok(())
 }
 
-/// Publishes whether this node has all its data. Also founds the cluster, or stops using the older layouts, if this is
-/// now possible. Returns whether there is news for the other nodes.
+/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts once that becomes
+/// possible. Returns whether there is news for the other nodes.
 pub fn look_after(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -88,13 +88,13 @@ pub fn look_after(
     Ok(is_news)
 }
 
-/// Schedules another check of the layout before the next gossip round, because other nodes may be waiting for this
-/// node's progress.
+/// Schedules another layout check before the next gossip round, because other nodes may be waiting for this node's
+/// progress.
 fn look_again(shared: &mut Shared, env: &Env) {
     shared.timers.replace(env.now.mono + shared.config.gossip_every.divided(LOOKS), Timer::Layout);
 }
 
-/// Takes part in the decision on the next layout, and adopts the layout once the decision has been made.
+/// Participates in consensus on the next layout, and adopts the layout once it has been decided.
 pub fn on_decision(
     from: NodeId,
     decision: Decision,
@@ -111,7 +111,7 @@ pub fn on_decision(
     Ok(())
 }
 
-/// Removes the data of slots that have moved to other nodes.
+/// Removes the data for slots that have moved to other nodes.
 pub fn remove_surplus(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -126,7 +126,7 @@ pub fn remove_surplus(
     Ok(())
 }
 
-/// Proposes the next layout, if a change is necessary.
+/// Proposes the next layout if a change is needed.
 pub fn propose(
     shared: &mut Shared,
     cluster: &mut Cluster,

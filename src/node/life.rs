@@ -1,5 +1,5 @@
-//! The life of a node: how its identity, its numbering and its data change when the node learns that its disk lacks
-//! writes ([`identity`]).
+//! The life of a node: how its identity, numbering and data change when it learns that its disk is missing writes
+//! ([`identity`]).
 
 use crate::base::id::Generation;
 use crate::disk::DiskError;
@@ -14,8 +14,8 @@ use crate::node::replica::numbering::OwnLoss;
 use crate::node::replica::saved_trees::SavedTrees;
 use crate::storage::{self, Position};
 
-/// Begins a new life with a generation above `known`, because this node's disk may lack writes that the node has
-/// acknowledged. `newest` is the newest series of writes that the node has just learned of.
+/// Begins a new life with a generation above `known`, because this node's disk may be missing writes that it has
+/// acknowledged. `newest` is the newest write series that the node has just learned of.
 pub fn begin_after_loss(
     known: Generation,
     newest: u32,
@@ -27,7 +27,7 @@ pub fn begin_after_loss(
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
     identity::raise(&mut shared.identity, known, life, series, env.disk)?;
     at.replica.numbering.renew(&shared.identity);
-    // The operations in progress may still send writes of the earlier series, so the sweep has to wait for them.
+    // In-flight operations may still send writes from the earlier series, so the sweep has to wait for them.
     at.repair.sweep.begin_series(shared.ops.peek(), env.now.mono);
     cluster.reborn(&shared.identity);
     at.repair.rebuild.restart();
@@ -36,7 +36,7 @@ pub fn begin_after_loss(
     Ok(())
 }
 
-/// Begins a new series of writes if the cluster has begun a sweep, or if it is time for the next sweep.
+/// Starts a new write series if the cluster has started a sweep or the next sweep is due.
 pub fn begin_due_series(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -50,7 +50,7 @@ pub fn begin_due_series(
     }
 }
 
-/// Begins a new series of writes, and records it in the identity file. If the disk is full, the old series continues.
+/// Starts a new write series and records it in the identity file. If the disk is full, the old series stays in use.
 pub fn begin_series(
     series: u32,
     shared: &mut Shared,
@@ -69,7 +69,7 @@ pub fn begin_series(
 }
 
 /// Updates the identity file if this step has revealed a loss of this node's own writes, or has completed the rebuild
-/// of the node's disk. `durable` is the position up to which the log is on the disk.
+/// of the node's disk. `durable` is the position up to which the log is durable.
 pub fn settle(
     durable: Position,
     shared: &mut Shared,
@@ -86,14 +86,14 @@ pub fn settle(
     Ok(())
 }
 
-/// Records that this node's data is complete. From now on, the node serves reads of all its slots.
+/// Records that this node's data is complete. From now on, the node serves reads for all its slots.
 pub fn complete(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
     identity::settle(&mut shared.identity, env.disk)?;
     replica.completeness.clear(&mut replica.store, env.disk);
     Ok(())
 }
 
-/// Records in the identity file any known or possible loss of this node's own writes.
+/// Records any known or possible loss of this node's own writes in the identity file.
 fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
     let (identity, numbering) = (&mut shared.identity, &mut replica.numbering);
     let Some(loss) = numbering.loss() else { return Ok(()) };
@@ -111,15 +111,15 @@ fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
             numbering.recorded();
             Ok(())
         }
-        // A later step tries again. Until then, the node behaves as if the identity file already showed the loss.
+        // A later step retries. Until then, the node behaves as if the identity file already recorded the loss.
         Err(DiskError::Full) => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// Stops the node cleanly: the whole log becomes durable, so that the next start has nothing to repair. If a loss of
-/// this node's own writes cannot be recorded, the stop must not count as clean. Otherwise, the next start would trust
-/// the disk, even though it may lack some of these writes.
+/// Shuts the node down cleanly, syncing the entire log so that there is nothing to repair after a restart. If a loss of
+/// this node's own writes cannot be recorded, the shutdown must not count as clean. Otherwise, the next run would trust
+/// the disk, even though it may be missing some of those writes.
 pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
     if replica.numbering.loss().is_some() && replica.store.engine.is_full() {
         storage::release_reserve(env.disk);

@@ -1,7 +1,7 @@
-//! Listings of the existing keys, for clients.
+//! Lists keys for clients.
 //!
 //! A listing is a sequence of pages. Keys are listed slot by slot, in byte order within each slot. Each page is
-//! complete up to the place where the next page begins: it contains every key that existed on a majority of the key's
+//! complete up to the point where the next page starts: it contains every key that existed on a majority of the key's
 //! replicas throughout the listing. It may also contain keys that were written or deleted during the listing. A node
 //! that keeps hints for a replica also lists the hinted keys.
 
@@ -21,7 +21,7 @@ use crate::ring::token::slot_of;
 /// The maximum number of keys on a page.
 pub const PAGE_MAX: u16 = 1000;
 
-/// The part of a listing that is requested from a node: up to `max` keys, starting at `from`, in slots below `to`.
+/// The part of a listing requested from one node: up to `max` keys, starting at `from`, in slots below `to`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ListRange {
     pub from: Place,
@@ -33,30 +33,30 @@ pub struct ListRange {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct KeyPage {
     pub entries: Vec<KeyEntry>,
-    /// The place of the first key that did not fit on the page; `None` if there is no such key.
+    /// The position of the first key that did not fit on the page, or `None` if all keys fit.
     pub next: Option<Place>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct KeyEntry {
     pub key: Bytes,
-    /// The stamp of the last write that the node knows of. If several nodes have different entries for the key, the
-    /// entry with the latest stamp is the correct one.
+    /// The stamp of the latest write known to the node. If nodes have different entries for the key, the one with the
+    /// latest stamp wins.
     pub stamp: WallTime,
-    /// `None` if the key has been deleted or has expired.
+    /// What the key holds, or `None` if it has been deleted or has expired.
     pub holds: Option<Holds>,
 }
 
-/// One page of a listing, for the client.
+/// One page of a key listing, as returned to the client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Listed {
     pub keys: Vec<(Bytes, Holds)>,
-    /// The place where the next page begins; `None` if this is the last page.
+    /// The position where the next page starts; `None` if this is the last page.
     pub next: Option<Place>,
 }
 
 impl ListRange {
-    /// Returns whether a correct node could have asked for this range.
+    /// Returns whether a correct node could have requested this range.
     pub fn is_valid(&self) -> bool {
         self.from.0 < self.to
             && self.to.0 <= SLOTS

@@ -1,4 +1,4 @@
-//! [`Look`]: read-only access to the state of a node, for reports, checkers and operators.
+//! [`Look`]: read-only access to a node's state, for reports, checkers and operators.
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::{Broken, holds};
@@ -52,13 +52,13 @@ impl<'a> Look<'a> {
         self.cluster.view().down()
     }
 
-    /// Returns whether `node` would respond to requests now, as far as this node knows.
+    /// Returns whether this node currently expects `node` to respond to requests.
     pub fn responds(self, node: NodeId, now: Instant) -> bool {
         let life = self.cluster.view().generation(node);
         self.is_usable(node) && !self.shared.responses.is_silent(node, life, now)
     }
 
-    /// Returns whether a peer is waiting for the outcome of a write that it has forwarded to this node.
+    /// Returns whether a peer is waiting for the outcome of a write forwarded to this node.
     pub fn owes_outcomes(self) -> bool {
         self.shared.arrivals.has_open()
     }
@@ -73,7 +73,7 @@ impl<'a> Look<'a> {
         self.at.hints.len() as u64
     }
 
-    /// Returns whether this node may still have to hand over writes, because its cluster gave way to another cluster.
+    /// Returns whether this node may still have to hand over writes, because its cluster yielded to another cluster.
     pub fn hands_over(self) -> bool {
         self.cluster.surplus().is_none_or(|surplus| surplus == Surplus::Unknown)
     }
@@ -83,18 +83,18 @@ impl<'a> Look<'a> {
         self.at.hints.keeps(key)
     }
 
-    /// Returns whether the newest state of a key would survive a crash of this node, as far as the node knows.
+    /// Returns whether the latest state of a key would survive a crash of this node, as far as the node knows.
     pub fn is_durable(self, key: &[u8]) -> bool {
         self.at.replica.store.is_durable(key)
     }
 
-    /// Returns whether this node's disk holds all writes that the node has acknowledged. If some of these writes are
-    /// missing, the node serves no reads of the incomplete slots.
+    /// Returns whether this node's disk holds all writes that the node has acknowledged. If any are missing, the node
+    /// does not serve reads for the incomplete slots.
     pub fn is_complete(self) -> bool {
         self.shared.identity.loss().is_none()
     }
 
-    /// Returns the floor of this node: every replica is known to have every write in all series below it.
+    /// Returns this node's floor: every replica is known to have every write in all series below it.
     pub fn floor(self) -> u32 {
         self.at.replica.store.floor.series()
     }
@@ -104,12 +104,12 @@ impl<'a> Look<'a> {
         self.at.replica.store.engine.damaged_tables()
     }
 
-    /// Returns how long the driver should pause after each write, so that the disk can keep up.
+    /// Returns how long the driver should wait after each write, so that the disk can keep up.
     pub fn write_delay(self) -> Duration {
         self.at.replica.store.engine.delay()
     }
 
-    /// Returns the last position in the log that would survive a power failure, as far as the node knows.
+    /// Returns the highest log position that would survive a power failure, as far as the node knows.
     pub fn durable(self) -> Position {
         self.at.replica.store.engine.durable()
     }
@@ -129,10 +129,10 @@ impl<'a> Look<'a> {
         self.at.replica.store.forest.leaves(slot)
     }
 
-    /// Checks the invariants that hold between two steps, except those that would be expensive to check. The simulator
-    /// calls this function after each step.
+    /// Checks the invariants that hold between steps, except the expensive ones. The simulator calls this after every
+    /// step.
     pub fn invariants(self) -> Result<(), Broken> {
-        holds(self.shared.own.is_empty(), "messages from a node to itself are delivered within the step")?;
+        holds(self.shared.own.is_empty(), "a node's messages to itself are delivered within the same step")?;
         self.at.invariants(self.shared.timers.count())?;
         self.cluster.invariants()
     }

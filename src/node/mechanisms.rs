@@ -100,7 +100,7 @@ impl Mechanisms {
             Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
             Message::Gossip(_) | Message::LayoutWanted | Message::Layouts(_) | Message::Decision(_) => {
-                debug_assert!(false, "messages for the cluster must not reach the mechanisms");
+                debug_assert!(false, "cluster messages must not reach the mechanisms");
             }
         }
     }
@@ -112,7 +112,7 @@ impl Mechanisms {
         ctx.send(from, Message::Listed { op, page: page.map(Box::new) });
     }
 
-    /// Handles a timer that concerns only the mechanisms.
+    /// Handles a timer that affects only the mechanisms.
     pub fn on_timer(&mut self, timer: Timer, ctx: &mut Context) {
         match timer {
             Timer::Handoff => self.hand_off(ctx),
@@ -129,7 +129,7 @@ impl Mechanisms {
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
             Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
             Timer::Gossip | Timer::Layout | Timer::Exchange => {
-                debug_assert!(false, "timers that concern the cluster must not reach the mechanisms");
+                debug_assert!(false, "cluster timers must not reach the mechanisms");
             }
         }
     }
@@ -140,7 +140,7 @@ impl Mechanisms {
         self.coordinator.begin(Asker::Client(tag), 0, &zone, request, &mut self.replica, ctx);
     }
 
-    /// Sends hints to their targets, and deletes keys that have expired.
+    /// Hands off hints to their targets and deletes expired keys.
     fn hand_off(&mut self, ctx: &mut Context) {
         self.hints.round(&mut self.replica, ctx);
         for (op, read) in self.expiry.round(&mut self.replica, ctx) {
@@ -148,14 +148,14 @@ impl Mechanisms {
         }
     }
 
-    /// Coordinates a request that does not come from a client. Its outcome arrives as if this node had forwarded the
+    /// Coordinates a request that did not come from a client. Its outcome arrives as if this node had forwarded the
     /// request to itself.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
         self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
     }
 
-    /// Runs one round of repair.
+    /// Runs one repair round.
     pub fn repair(&mut self, ctx: &mut Context) {
         for range in self.repair.round(&mut self.replica, ctx) {
             self.hints.find(&range, &mut self.replica, ctx);
@@ -167,14 +167,14 @@ impl Mechanisms {
         self.repair.sweep.round(!self.hints.is_empty(), &mut self.replica, ctx);
     }
 
-    /// Removes the data of slots that have moved to other nodes. Returns whether no such data is left.
+    /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
         !self.coordinator.writes.needs_surplus(ctx)
             && self.repair.surplus.round(surplus, &mut self.hints, &mut self.replica, ctx)
     }
 
-    /// Prepares to join a cluster with different strong prefixes: ends all requests in progress, and drops the keys
-    /// whose form does not match these prefixes. After an error, some of these keys may remain.
+    /// Prepares to join a cluster with different strong prefixes: aborts all in-flight requests, and drops the keys
+    /// whose form does not match these prefixes. On error, some of these keys may remain.
     pub fn drop_misfits(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
         self.coordinator.abandon(ctx);
         misfits::drop_all(strong, &mut self.hints, &mut self.replica, ctx)
@@ -217,19 +217,18 @@ impl Mechanisms {
         self.coordinator.listings.begin(tag, from, max, ctx);
     }
 
-    /// Replies to every client that is still waiting, because the node is stopping.
+    /// Replies to all waiting clients on shutdown.
     pub fn close(&mut self, ctx: &mut Context) {
         self.coordinator.writes.expire_all(&mut self.replica, ctx);
         self.coordinator.abandon(ctx);
     }
 
-    /// Checks the invariants that hold between two steps. To keep the check cheap, this function examines only the
-    /// oldest operations.
+    /// Checks the invariants that hold between steps. To keep this cheap, only the oldest operations are examined.
     pub fn invariants(&self, deadlines: usize) -> Result<(), Broken> {
         let Mechanisms { replica, coordinator, hints, .. } = self;
         replica.store.engine.invariants()?;
         if replica.check().is_err() {
-            // The node is about to halt, and will not send the replies that are waiting for the disk. So the remaining
+            // The node is about to halt and will not send the replies that are waiting for the disk, so the remaining
             // invariants need not hold.
             return Ok(());
         }
@@ -251,7 +250,7 @@ mod tests {
     use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
 
-    /// The node that reads the key might otherwise count the replies of former replicas.
+    /// A reader with an outdated layout might otherwise count replies from former replicas.
     #[test]
     fn a_node_with_an_older_layout_receives_the_new_layout_instead_of_a_reply() {
         let mut bench = Bench::new(4);
@@ -281,7 +280,7 @@ mod tests {
         };
         assert_eq!(reply(&moved, older.id()), Message::Layouts(Box::new(history.clone())));
         assert!(matches!(reply(&kept, older.id()), Message::Fetched { .. }));
-        // A node of another cluster with the same name may follow other rules for this key.
+        // A node in another cluster with the same name may follow different rules for this key.
         let other = LayoutId { founding: 5, ..history.id() };
         assert_eq!(reply(&kept, other), Message::Layouts(Box::new(history)));
     }

@@ -1,5 +1,5 @@
-//! Messages between nodes. The size of every message is bounded, and the recipient checks every message before it uses
-//! the content ([`Message::is_valid`]).
+//! Messages between nodes. Every message is bounded in size, and the recipient validates it before using its contents
+//! ([`Message::is_valid`]).
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -19,25 +19,25 @@ use crate::quorum::write::Ack;
 use crate::repair::exchange::Exchange;
 use crate::ring::history::History;
 
-/// The operation number of messages to which the sender expects no reply.
+/// The operation number for messages that need no reply.
 pub const NO_REPLY: OpId = OpId(0);
 
-/// A message. Messages are moved through queues, so large content is stored behind pointers. If several messages carry
-/// the same write, they share one copy of its data.
+/// A message. Messages are moved through queues, so large payloads are stored behind pointers. Messages that carry the
+/// same write share a single copy of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Message {
-    /// News about members, and the ID of the sender's newest layout.
+    /// Membership updates, and the ID of the sender's newest layout.
     Gossip(Box<Gossip>),
     /// "Send me the layouts in force."
     LayoutWanted,
     Layouts(Box<History>),
-    /// A step towards the decision on the next layout.
+    /// A step in reaching consensus on the next layout.
     Decision(Box<Decision>),
-    /// "You are a replica of this key: coordinate this write for me." The message is valid only for the generation
-    /// `life` of the recipient, because a later generation does not know which writes have already been coordinated.
-    /// `hops` is the number of times that the write has been forwarded. This number is limited, so that nodes with
-    /// different layouts cannot forward a write in a loop forever. `zone` is the zone of the node that the client
-    /// contacted. `local-quorum` refers to this zone.
+    /// "You are a replica of this key: coordinate this write for me." The message is valid only for the recipient's
+    /// generation `life`, because a later generation cannot tell which writes have already been coordinated. `hops` is
+    /// the number of times the write has been forwarded; it is capped so that nodes with different layouts cannot
+    /// forward a write in an endless loop. `zone` is the zone of the node that the client contacted, which is the zone
+    /// that `local-quorum` refers to.
     Forward {
         op: OpId,
         life: Generation,
@@ -45,8 +45,8 @@ pub enum Message {
         zone: Zone,
         request: Box<Request>,
     },
-    /// The outcome of a forwarded write. It is `None` if the write was meant for an earlier life of the replica. In
-    /// that case, the replica does not know whether its earlier life coordinated the write.
+    /// The outcome of a forwarded write, or `None` if the write was addressed to an earlier life of the replica. In
+    /// that case, the replica cannot tell whether its earlier life coordinated the write.
     Forwarded {
         op: OpId,
         outcome: Option<Box<Outcome>>,
@@ -59,30 +59,29 @@ pub enum Message {
         siblings: Arc<Siblings>,
         early: bool,
     },
-    /// The sender has merged the siblings or, if `ack` is `None`, has refused them. If the sender had already stored
+    /// The sender has merged the siblings or, if `ack` is `None`, has rejected them. If the sender had already stored
     /// data that these siblings do not cover, `beside` describes that data ([`Siblings::beside`]).
     Stored {
         op: OpId,
         ack: Option<Ack>,
         beside: Option<Box<Siblings>>,
     },
-    /// "Keep this for `target`, which I cannot reach."
+    /// "Keep this write for `target`, which I cannot reach."
     Hint {
         op: OpId,
         target: NodeId,
         key: Bytes,
         siblings: Arc<Siblings>,
     },
-    /// The sender has the hint on its disk or, if `durable` is false, has refused the hint. If the sender's earlier
-    /// hints for the key contain data that the new hint does not cover, `beside` describes that data
-    /// ([`Siblings::beside`]).
+    /// The sender has the hint on disk or, if `durable` is false, has rejected it. If the sender's earlier hints for
+    /// the key contain data that the new hint does not cover, `beside` describes that data ([`Siblings::beside`]).
     Hinted {
         op: OpId,
         durable: bool,
         beside: Option<Box<Siblings>>,
     },
-    /// "Send me the data that is on your disk under this key." If `digest` is set, a fingerprint is enough. If the
-    /// recipient is not a replica of the key, it replies with the hints that it keeps for the key.
+    /// "Send me the data you have on disk for this key." If `digest` is set, a fingerprint is enough. If the recipient
+    /// is not a replica of the key, it replies with the hints that it keeps for the key.
     Fetch {
         op: OpId,
         key: Bytes,
@@ -92,7 +91,7 @@ pub enum Message {
         op: OpId,
         held: Held,
     },
-    /// A question about a register, or a change to it. See [`quorum::register`](crate::quorum::register).
+    /// A request to read or change a register. See [`quorum::register`](crate::quorum::register).
     Register {
         op: OpId,
         key: Bytes,
@@ -113,11 +112,11 @@ pub enum Message {
         op: OpId,
         page: Option<Box<KeyPage>>,
     },
-    /// "I am about to stop: forward no more writes to me."
+    /// "I am about to stop: do not forward any more writes to me."
     Stopping,
 }
 
-/// The data that one node has for a key.
+/// The data that one node holds for a key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Held {
     Siblings(Arc<Siblings>),
@@ -131,17 +130,17 @@ pub enum Held {
     Hints(Arc<Siblings>),
 }
 
-const _: () = assert!(size_of::<Message>() <= 64, "messages must be small, because they are moved by value");
+const _: () = assert!(size_of::<Message>() <= 64, "messages are moved by value, so they must be small");
 
 impl Message {
-    /// Returns a message that is part of a Merkle comparison or a refetch.
+    /// Returns a message that is part of a Merkle comparison or refetch.
     pub fn exchange(exchange: Exchange) -> Message {
-        debug_assert!(exchange.is_valid(), "peers refuse an invalid exchange");
+        debug_assert!(exchange.is_valid(), "peers reject invalid exchanges");
         Message::Exchange(Box::new(exchange))
     }
 
-    /// Returns the version that introduced this kind of message; `None` if all supported versions know it. An older
-    /// node closes the connection on which it receives such a message.
+    /// Returns the version that introduced this kind of message; `None` if all supported versions understand it. An
+    /// older node closes the connection if it receives such a message.
     pub fn since(&self) -> Option<u8> {
         match self {
             Message::Exchange(exchange) if matches!(**exchange, Exchange::Compared { .. }) => Some(16),
@@ -149,7 +148,7 @@ impl Message {
         }
     }
 
-    /// Returns whether the message responds to a request from its recipient.
+    /// Returns whether the message is a response to a request from its recipient.
     pub fn is_response(&self) -> bool {
         matches!(
             self,
@@ -162,8 +161,8 @@ impl Message {
         )
     }
 
-    /// Returns the key if the message reads or changes a replica's data for an operation that needs a quorum. A sender
-    /// that does not know the current replicas of the key must not receive a reply to such a message.
+    /// Returns the key if the message reads or modifies a replica's data as part of a quorum operation. Such a message
+    /// must not be answered if its sender does not know the key's current replicas.
     pub fn for_quorum(&self) -> Option<&Bytes> {
         match self {
             Message::Store { op, key, .. } if *op != NO_REPLY => Some(key),
@@ -172,8 +171,8 @@ impl Message {
         }
     }
 
-    /// Returns whether a correct node could have sent this message. Every message is checked after it has been decoded,
-    /// and all later code relies on this check.
+    /// Returns whether a correct node could have sent this message. Every message is validated after decoding, and all
+    /// downstream code relies on this check.
     pub fn is_valid(&self) -> bool {
         match self {
             Message::Gossip(gossip) => gossip.is_valid(),
@@ -208,7 +207,7 @@ impl Message {
     }
 }
 
-/// Returns whether the length of the key is allowed.
+/// Returns whether the key has a valid length.
 pub fn key_is_valid(key: &[u8]) -> bool {
     (1..=KEY_MAX).contains(&key.len())
 }

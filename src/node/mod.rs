@@ -1,19 +1,18 @@
-//! Layer 3: the node, a pure state machine. A driver passes inputs to the node, and carries out the effects that the
-//! node requests.
+//! Layer 3: the node, a pure state machine. A driver passes inputs to the node and carries out the effects it requests.
 //!
-//! [`Node`] only routes inputs to its mechanisms. Each mechanism owns its state, its messages and its timers. In every
-//! step, a mechanism receives a [`context::Context`]. A mechanism that stores data also receives access to the
-//! [`replica`]. These are the mechanisms:
+//! [`Node`] only routes inputs to its mechanisms. Each mechanism owns its state, messages and timers. In every step, a
+//! mechanism receives a [`context::Context`]. A mechanism that stores data also receives access to the [`replica`]. The
+//! mechanisms are:
 //!
 //! - [`replica`]: the data on this node's disk, and the identifiers of new writes
-//! - [`coordinate`]: client requests, carried out together with the replicas of the key
+//! - [`coordinate`]: client requests, executed against the key's replicas
 //! - [`hints`]: writes kept for replicas that are down
 //! - [`expiry`]: the deletion of expired keys
-//! - [`repair`]: comparisons of Merkle trees, and the repair of damaged tables and lost disks
+//! - [`repair`]: Merkle tree comparisons, and the repair of damaged tables and lost disks
 //! - [`cluster`]: the members, the layouts and the seeds
 //!
 //! After a layout change, [`layouts`] adapts all mechanisms to the new layout. If the disk has lost writes, [`life`]
-//! begins a new life of the node.
+//! begins a new life for the node.
 
 pub mod arrivals;
 pub mod cluster;

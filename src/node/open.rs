@@ -1,4 +1,4 @@
-//! Starts a node from its disk, and defines the errors that can prevent the start.
+//! Node startup from disk, and the errors that can prevent it.
 
 use alloc::collections::VecDeque;
 use core::fmt;
@@ -30,8 +30,7 @@ use crate::node::responses::Responses;
 use crate::node::timer::{Timer, Timers};
 use crate::storage::{self, Engine, Recovery};
 
-/// Recovers the state of a node from its disk, and begins a new generation of the node. All random choices are derived
-/// from `seed`.
+/// Recovers a node's state from its disk and starts a new generation. All random choices are derived from `seed`.
 pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster, Mechanisms), OpenError> {
     config.validate().map_err(OpenError::Config)?;
     let mut rng = Stream::new(seed, "node", 0);
@@ -62,7 +61,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
-        // The node gossips at once, so that the other members can confirm that its disk is not an old copy.
+        // The node gossips immediately, so that the other members can confirm that its disk is not an old copy.
         timers.replace(env.now.mono, Timer::Gossip);
     }
     if at.replica.store.is_counting() {
@@ -84,7 +83,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     if cluster.surplus() == Some(Surplus::Unknown)
         && let Some(placement) = cluster.placement()
     {
-        // The last run may have crashed before the removal of the misfits was durable.
+        // The previous run may have crashed before the removal of misfit keys became durable.
         let dropped = at.drop_misfits(&placement.layout().strong, ctx);
         dropped.map_err(|_| OpenError::Disk(DiskError::Full))?;
     }
@@ -103,7 +102,7 @@ fn open_store(config: &Config, identity: &Identity, env: &mut Env) -> Result<(St
     Ok((Store::new(engine, forest, config.limits.counted_at_start, env.disk)?, recovery))
 }
 
-/// Returns facts that describe what recovery found on the disk.
+/// Returns facts describing what recovery found on the disk.
 fn found(recovery: &Recovery) -> impl Iterator<Item = Fact> {
     let found = [
         (recovery.is_tail_uncertain(), Fact::TornTailCut),
@@ -115,8 +114,8 @@ fn found(recovery: &Recovery) -> impl Iterator<Item = Fact> {
     found.into_iter().filter_map(|(is_true, fact)| is_true.then_some(fact))
 }
 
-/// Advances the identity on the disk to its next generation. A full disk does not prevent a node from starting and
-/// serving reads, because deleting the reserve file makes room for the identity.
+/// Advances the on-disk identity to its next generation. A full disk does not prevent a node from starting and serving
+/// reads, because deleting the reserve file makes room for the identity.
 fn take_identity(config: &Config, rng: &mut Stream, env: &mut Env) -> Result<Identity, IdentityError> {
     match identity::take(config.cluster, config.node, rng, env.disk) {
         Err(IdentityError::Disk(DiskError::Full)) if storage::release_reserve(env.disk) => {
@@ -127,15 +126,15 @@ fn take_identity(config: &Config, rng: &mut Stream, env: &mut Env) -> Result<Ide
     }
 }
 
-/// The reason why a node did not start.
+/// An error that prevents a node from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpenError {
     Config(ConfigError),
-    /// The directory holds the data of another cluster.
+    /// The directory holds another cluster's data.
     OtherCluster {
         found: ClusterId,
     },
-    /// The directory holds the data of another node.
+    /// The directory holds another node's data.
     OtherNode {
         found: NodeId,
     },
@@ -144,7 +143,7 @@ pub enum OpenError {
     /// The disk failed while the identity was being read or written.
     Disk(DiskError),
     Storage(storage::OpenError),
-    /// The storage engine was opened, but the first scan of its data failed.
+    /// The storage engine opened successfully, but the initial scan of its data failed.
     Scan(storage::ReadError),
 }
 
@@ -155,7 +154,9 @@ impl From<IdentityError> for OpenError {
             IdentityError::OtherCluster { found } => OpenError::OtherCluster { found },
             IdentityError::OtherNode { found } => OpenError::OtherNode { found },
             IdentityError::Damaged => OpenError::Identity("it is damaged"),
-            IdentityError::Format => OpenError::Identity("it was written by another version of this program"),
+            IdentityError::Format => {
+                OpenError::Identity("it was written by a different version of this program")
+            }
             IdentityError::Missing => OpenError::Identity("it is missing, but the directory contains data"),
         }
     }
@@ -176,9 +177,9 @@ impl fmt::Display for OpenError {
             }
             OpenError::OtherNode { found } => write!(f, "the data belongs to another node ({found})"),
             OpenError::Identity(what) => write!(f, "the identity file cannot be used: {what}"),
-            OpenError::Disk(error) => write!(f, "the identity file cannot be read or written: {error}"),
+            OpenError::Disk(error) => write!(f, "cannot read or write the identity file: {error}"),
             OpenError::Storage(error) => write!(f, "{error}"),
-            OpenError::Scan(error) => write!(f, "the data cannot be read: {error}"),
+            OpenError::Scan(error) => write!(f, "cannot read the stored data: {error}"),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Effects: the actions that a node requests from its driver. The driver owns the buffers for these effects, and drains
-//! the buffers after every step. The buffers keep their capacity, so most steps allocate no memory for effects.
+//! Effects: the actions that a node requests from its driver. The driver owns the buffers for these effects and drains
+//! them after every step. The buffers retain their capacity, so most steps do not allocate for effects.
 
 use alloc::vec::Vec;
 
@@ -11,28 +11,28 @@ use crate::node::request::Outcome;
 use crate::storage::SyncRequest;
 use crate::storage::{Job, JobId};
 
-/// The effects of one step, grouped by kind. Within each kind, they are in the order in which the node requested them.
+/// The effects of one step, grouped by kind. Within each kind, they appear in the order requested.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
-    /// Messages to send. The network may lose them.
+    /// Messages to send. The network may drop them.
     pub sends: Vec<Send>,
     /// Replies to clients.
     pub replies: Vec<Reply>,
-    /// Syncs to perform; `Input::Synced` reports the completion of each sync.
+    /// Syncs to perform; `Input::Synced` reports each completion.
     pub syncs: Vec<SyncRequest>,
-    /// Jobs to run in the background; `Input::JobDone` reports the completion of each job.
+    /// Jobs to run in the background; `Input::JobDone` reports each completion.
     pub jobs: Vec<(JobId, Job)>,
-    /// Addresses of peers, learned from gossip.
+    /// Peer addresses learned through gossip.
     pub addresses: Vec<(NodeId, Address)>,
     /// Events to count and report.
     pub facts: Vec<Fact>,
-    /// The reason why the node cannot continue; `None` if it can. If it cannot, the driver has to stop the node. At its
-    /// next start, the node recovers its state from the disk.
+    /// Why the node cannot continue, or `None` if it can. When this is set, the driver must stop the node, which
+    /// recovers its state from disk on restart.
     pub halt: Option<Halt>,
 }
 
 impl Outbox {
-    /// Empties every buffer, but keeps its capacity.
+    /// Clears every buffer while retaining its capacity.
     pub fn clear(&mut self) {
         self.sends.clear();
         self.replies.clear();
@@ -55,7 +55,7 @@ pub struct Send {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Target {
     Node(NodeId),
-    /// The address of a seed, if this address does not belong to any known member.
+    /// A seed address that does not belong to any known member.
     Address(Address),
 }
 
@@ -66,11 +66,10 @@ pub struct Reply {
     pub outcome: Outcome,
 }
 
-/// The reason why a node stops itself.
+/// The reason why a node halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Halt {
-    /// An attempt to write or sync the log, the manifest or the directory has failed, so the node cannot tell which
-    /// data is durable.
+    /// Writing or syncing the log, manifest or directory failed, so the node cannot tell which data is durable.
     Storage(DiskError),
     /// Another process with a newer generation is running under this node's identity.
     Superseded,

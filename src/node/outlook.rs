@@ -1,5 +1,5 @@
 //! [`Outlook`]: what a node believes about the cluster, and what the node is waiting for, as plain values. An outlook
-//! shows operators why a node is not making progress. It is also part of the reports on clusters that do not recover.
+//! shows operators why a node is not making progress. It is also included in reports on clusters that fail to recover.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -12,15 +12,15 @@ use crate::node::mechanisms::Mechanisms;
 use crate::repair::hint::TargetHints;
 use crate::storage::Position;
 
-/// One node's view of the cluster, and the node's pending work.
+/// One node's view of the cluster, along with its pending work.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Outlook {
     pub node: NodeId,
-    /// The version of the newest layout that this node knows; zero if the node knows no layout.
+    /// The version of the newest layout known to this node, or zero if there is none.
     pub layout: u32,
-    /// The version of the newest layout that any member has reported.
+    /// The version of the newest layout reported by any member.
     pub layout_heard: u32,
-    /// What this node believes about every other member.
+    /// This node's view of each of the other members.
     pub members: Vec<Belief>,
     /// The hints that this node keeps, by target.
     pub hints: Vec<TargetHints>,
@@ -31,13 +31,13 @@ pub struct Outlook {
     /// The replicas from which this node still needs data to repair a damaged table; `None` if no table is being
     /// repaired.
     pub repaired_from: Option<Vec<NodeId>>,
-    /// The number of replies that are waiting for the log to become durable.
+    /// The number of replies waiting for the log to become durable.
     pub waiting: u64,
     pub appended: Position,
     pub durable: Position,
 }
 
-/// The number of operations of each kind that the node has started but not yet finished.
+/// The number of in-flight operations of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct OpenOps {
     pub writes: u64,
@@ -71,18 +71,18 @@ impl Look<'_> {
 }
 
 impl Outlook {
-    /// Returns what this node believes about `node`; `None` if this node does not know of `node`.
+    /// Returns this node's view of `node`, or `None` if that node is unknown.
     pub fn belief(&self, node: NodeId) -> Option<&Belief> {
         self.members.iter().find(|belief| belief.node == node)
     }
 }
 
-/// Prints the outlook on one line, without the node's name.
+/// Formats the outlook on one line, without the node's name.
 impl fmt::Display for Outlook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "layout {}", self.layout)?;
         if self.layout_heard > self.layout {
-            write!(f, " (has heard of {})", self.layout_heard)?;
+            write!(f, " (latest reported: {})", self.layout_heard)?;
         }
         let doubts = self.members.iter().filter(|belief| belief.suspected || belief.down);
         let doubts: Vec<_> = doubts.map(ToString::to_string).collect();
@@ -104,7 +104,7 @@ impl fmt::Display for Outlook {
         let lost = [("its disk", &self.rebuilt_from), ("a table", &self.repaired_from)];
         for (what, nodes) in lost.into_iter().filter_map(|(what, from)| Some((what, from.as_ref()?))) {
             let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-            write!(f, "; is restoring {what}, and still needs data from [{}]", nodes.join(" "))?;
+            write!(f, "; restoring {what}, still needs data from [{}]", nodes.join(" "))?;
         }
         if self.waiting > 0 || self.durable < self.appended {
             let (durable, appended) = (self.durable.0, self.appended.0);

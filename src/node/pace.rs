@@ -2,10 +2,10 @@
 //!
 //! An overloaded node responds to every request, but only after it has worked through its queue. Such a node is neither
 //! down nor silent, and most requests succeed without it, so its clients do not slow down and its queue keeps growing.
-//! Its latest response time shows how long the queue is. A coordinator uses this time in two ways:
+//! Its latest response time indicates the queue length. A coordinator uses this measurement in two ways:
 //!
-//! - A request that goes to only one replica avoids a replica that *lags* (like the dynamic snitch of Cassandra).
-//! - A request that is probably still in the queue is not sent again, because a copy would only lengthen the queue.
+//! - A request that goes to only one replica avoids a replica that *lags* (like Cassandra's dynamic snitch).
+//! - A request that is probably still in the queue is not resent, because a duplicate would only lengthen the queue.
 
 use alloc::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::base::id::{NodeId, OpId};
 use crate::base::time::{Duration, Instant};
 use crate::node::latency::Latencies;
 
-/// The time that a request waits for a node, as a multiple of the median response time. This time is at least
-/// [`PATIENCE_MIN`] and at most [`PATIENCE_MAX`].
+/// How long a request waits for a node, as a multiple of the median response time. The wait is clamped between
+/// [`PATIENCE_MIN`] and [`PATIENCE_MAX`].
 const MEDIANS: u64 = 8;
 pub const PATIENCE_MIN: Duration = Duration::from_millis(5);
 pub const PATIENCE_MAX: Duration = Duration::from_millis(100);
-/// The time after which a response no longer says anything about the queue of its sender. It equals the default
-/// timeout, so that a node whose queue grows beyond the timeout lags without interruption.
+/// The age at which a response no longer reflects the state of its sender's queue. It equals the default timeout, so
+/// that a node whose queueing delay exceeds the timeout counts as lagging continuously.
 const MEMORY: Duration = Duration::from_secs(2);
-/// The time after which a [`Straggler`] counts as lost.
+/// The time after which a [`Straggler`] is presumed lost.
 const STRAGGLER_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -33,19 +33,19 @@ pub struct Pace {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct NodePace {
     latest: Option<Wait>,
-    /// The shortest response time so far, which is due to the distance and not to a queue.
+    /// The shortest response time so far, which reflects network distance rather than queueing.
     fastest: Option<Duration>,
     straggler: Option<Straggler>,
 }
 
-/// A request whose operation has ended without the response of a node.
+/// A request whose operation finished before the recipient responded.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Straggler {
     op: OpId,
     started: Instant,
 }
 
-/// The time that a request has waited for a node.
+/// The time that a request spent waiting for a node's response.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Wait {
     ended: Instant,
@@ -54,7 +54,7 @@ struct Wait {
 }
 
 impl Pace {
-    /// Records that `node` has responded to a request that began at `started`.
+    /// Records that `node` has responded to a request that started at `started`.
     pub fn note(&mut self, node: NodeId, started: Instant, now: Instant) {
         let took = now.since(started);
         self.all.note(took);
@@ -70,7 +70,7 @@ impl Pace {
             Some(Wait { ended: now, took: now.since(started), is_answered: false });
     }
 
-    /// Records that the operation `op` has ended before `node` responded. Only the oldest such request is remembered.
+    /// Records that operation `op` finished before `node` responded. Only the oldest such request is remembered.
     pub fn note_straggler(&mut self, node: NodeId, op: OpId, started: Instant) {
         let straggler = &mut self.nodes.entry(node).or_default().straggler;
         if straggler.is_none_or(|older| started.since(older.started) >= STRAGGLER_MAX) {
@@ -78,18 +78,19 @@ impl Pace {
         }
     }
 
-    /// Records that `node` has responded to the operation `op`, which has already ended.
+    /// Records that `node` has responded to operation `op`, which has already finished.
     pub fn note_late(&mut self, node: NodeId, op: OpId, now: Instant) {
         let Some(pace) = self.nodes.get_mut(&node) else { return };
         match pace.straggler.take_if(|straggler| straggler.op <= op) {
             Some(straggler) if straggler.op == op => self.note(node, straggler.started, now),
-            // The straggler was lost or waits for the disk. It yields no response time, so the last one stays valid.
+            // The straggler was lost or is waiting for the disk. It yields no new response time, so the previous
+            // measurement remains valid.
             Some(_) => pace.latest.iter_mut().for_each(|wait| wait.ended = now),
             None => {}
         }
     }
 
-    /// Returns how long a request waits before it passes over a node.
+    /// Returns how long a request waits before skipping a node.
     pub fn patience(&self) -> Duration {
         self.usual_limit().map_or(PATIENCE_MAX, |limit| limit.min(PATIENCE_MAX))
     }
@@ -102,25 +103,26 @@ impl Pace {
         self.all.p99()
     }
 
-    /// Returns the current response time of `node` if it is far above the usual time, and zero if it is not.
+    /// Returns the current response time of `node` if it is well above normal, or zero otherwise.
     pub fn lag(&self, node: NodeId, now: Instant) -> Duration {
         let Some(pace) = self.nodes.get(&node) else { return Duration::ZERO };
         let recent = pace.latest.filter(|wait| now.since(wait.ended) < MEMORY).map(|wait| wait.took);
         let waiting = pace.straggler.map(|it| now.since(it.started)).filter(|&span| span < STRAGGLER_MAX);
-        // The first comparison usually decides, and saves the search for the median.
+        // The first comparison is usually decisive, which avoids computing the median.
         let is_long =
             |&took: &Duration| took > PATIENCE_MIN && self.usual_limit().is_some_and(|max| took > max);
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
-    /// Returns whether `node` lags by much more than its distance explains. Nodes in all zones then tend to agree.
+    /// Returns whether `node` lags by much more than its network distance would explain. Nodes in different zones tend
+    /// to agree on this.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
     }
 
-    /// Returns whether a request that began at `started` probably waits in the queue of `node`: since then, the node
-    /// has responded to another request, which had to wait at least half as long.
+    /// Returns whether a request that started at `started` is probably waiting in the queue of `node`: since then, the
+    /// node has responded to another request that had to wait at least half as long.
     pub fn is_queued(&self, node: NodeId, started: Instant, now: Instant) -> bool {
         self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
             wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
@@ -158,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn no_node_lags_if_all_are_far_away() {
+    fn no_node_lags_if_all_nodes_are_distant() {
         let mut pace = usually(200);
         pace.note(SLOW, at(0), at(300));
         assert_eq!((pace.lag(SLOW, at(300)), pace.patience()), (Duration::ZERO, PATIENCE_MAX));
     }
 
     #[test]
-    fn a_distant_node_is_swamped_only_once_it_takes_longer_than_before() {
+    fn a_distant_node_is_swamped_only_once_it_slows_down() {
         let mut pace = usually(2);
         pace.note(SLOW, at(0), at(300));
         assert!(!pace.is_swamped(SLOW, at(300)));
@@ -194,11 +196,11 @@ mod tests {
         let mut pace = usually(2);
         pace.note(SLOW, at(0), at(300));
         assert!(pace.is_queued(SLOW, at(290), at(310)));
-        assert!(!pace.is_queued(SLOW, at(301), at(320)), "the node has not responded since");
-        assert!(!pace.is_queued(SLOW, at(290), at(890)), "the request has waited twice as long");
+        assert!(!pace.is_queued(SLOW, at(301), at(320)), "the node has not responded again");
+        assert!(!pace.is_queued(SLOW, at(290), at(890)), "the request has waited too long");
         pace.note(SLOW, at(310), at(312));
-        assert!(!pace.is_queued(SLOW, at(290), at(320)), "a later request has overtaken it");
+        assert!(!pace.is_queued(SLOW, at(290), at(320)), "a later request overtook this one");
         pace.note_timeout(SLOW, at(0), at(2000));
-        assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "the node may not receive any frames");
+        assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "the node may not be receiving frames");
     }
 }

@@ -25,20 +25,20 @@ pub struct Request {
     pub key: Bytes,
     pub command: Command,
     pub options: Options,
-    /// The client's identifier for a write. As long as this identifier is stored with the key, a retry with the same
-    /// identifier is not applied again, whichever node coordinates the retry ([`Done`](crate::causal::done::Done)).
+    /// A client-supplied identifier for a write. As long as it is stored with the key, a retry with the same identifier
+    /// is not applied again, whichever node coordinates it ([`Done`](crate::causal::done::Done)).
     pub id: Option<RequestId>,
 }
 
-/// The operation on the key.
+/// The operation to perform on the key.
 ///
 /// A write without a context (`None`) replaces every version that was acknowledged before the write began, as Redis
 /// clients expect of `SET`. A write with an empty context replaces nothing.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Command {
     /// Reads the key. With a context, the read waits until the merged replies contain all writes that the context
-    /// covers. It therefore never returns older data than the client has already seen (the session guarantee *monotonic
-    /// reads*, Terry et al. 1994).
+    /// covers. It therefore never returns data older than what the client has already seen (the session guarantee
+    /// *monotonic reads*, Terry et al. 1994).
     Get {
         context: Option<Bytes>,
     },
@@ -47,29 +47,29 @@ pub enum Command {
         context: Option<Bytes>,
         expiry: Expiry,
     },
-    /// Writes a tombstone with a dot of its own, so that a concurrent put survives.
+    /// Writes a tombstone with its own dot, so that a concurrent put survives.
     Delete {
         context: Option<Bytes>,
     },
-    /// Changes a value of a convergent type atomically. The edits replace only the versions that their coordinator has
-    /// stored. Other versions survive alongside the result, so edits need no context.
+    /// Atomically modifies a value of a convergent type. Edits replace only the versions stored on their coordinator.
+    /// Other versions survive alongside the result, so edits need no context.
     Edit {
         edits: Vec<Edit>,
     },
 }
 
-/// The time at which a written value expires.
+/// The expiry policy for a written value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Expiry {
     #[default]
     Never,
     At(WallTime),
-    /// The time at which the replaced value would have expired.
+    /// Keeps the expiry time of the value being replaced.
     Keep,
 }
 
 impl Command {
-    /// Returns a command that writes a value without an expiry time.
+    /// Returns a command that writes a value with no expiry time.
     pub fn put(value: Bytes, context: Option<Bytes>) -> Command {
         Command::Put { value, context, expiry: Expiry::Never }
     }
@@ -91,41 +91,39 @@ impl Command {
 /// The outcome of a request. Every request has exactly one outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Outcome {
-    /// The read met its quorum. If there are no values, the key does not exist. If there are several values, they are
-    /// siblings, newest first. `is_deleted` means that the last write deleted the key, or wrote a value that has since
-    /// expired. In both cases, a client that wants a single value receives none.
+    /// The read met its quorum. If there are no values, the key does not exist. Multiple values are siblings, newest
+    /// first. `is_deleted` means that the last write either deleted the key or wrote a value that has since expired.
+    /// Either way, a client that expects a single value gets none.
     Found { values: Few<Found, 1>, is_deleted: bool, context: Bytes, sources: Sources },
     /// The read met its quorum, and the key holds a convergent type. If `until` is set, the value expires at that time.
     Typed { view: View, until: Option<WallTime>, context: Bytes, sources: Sources },
     /// A page of a key listing.
     Listed(Box<Listed>),
-    /// The write met its quorum. `acks` is the number of replicas that have the write themselves, or whose stand-ins
-    /// have it. `hints` is the number of these replicas for which only a stand-in has the write. `durable` is the
-    /// number of replicas that have the write on disk. For edits, `result` is the result that their coordinator
-    /// computed ([`Edited`](crate::causal::types::edit::Edited)). For a delete, `result` is 1 if the key existed.
-    /// `rounds` is 2 if the coordinator repeated the write to replace versions that it had not known of in the first
-    /// round.
+    /// The write met its quorum. `acks` is the number of replicas that have the write, either directly or through a
+    /// stand-in, and `hints` is how many of those have it only through a stand-in. `durable` is the number of replicas
+    /// that have the write on disk. For edits, `result` is the value computed by the coordinator
+    /// ([`Edited`](crate::causal::types::edit::Edited)). For a delete, `result` is 1 if the key existed. `rounds` is 2
+    /// if the coordinator repeated the write to replace versions that it was unaware of in the first round.
     Written { dot: Dot, acks: u8, hints: u8, durable: u8, rounds: u8, context: Bytes, result: i64 },
-    /// Nothing was applied.
+    /// The request was rejected, and nothing was applied.
     Rejected(Rejection),
-    /// The write may have been applied, or may still be applied. `acks` is the number of nodes that are known to have
-    /// the write. `unmet` is the first setting that is not satisfied, and `needed` is the number of nodes that this
-    /// setting requires. `write` contains the dot and the context of the write, if the replying node knows them.
+    /// The write may have been applied, or may still be applied. `acks` is the number of nodes known to have the write.
+    /// `unmet` is the first unsatisfied setting, and `needed` is the number of nodes it requires. `write` contains the
+    /// write's dot and context, if the replying node knows them.
     Unknown { acks: u8, needed: u8, unmet: Knob, write: Option<(Dot, Bytes)> },
 }
 
-/// The number of replicas that contributed to the result of a read, and the number of nodes whose hints are missing.
+/// The number of replicas that contributed to a read result, and the number of nodes whose hints are missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Sources {
-    /// The number of replicas that contributed to the result and have the whole result on disk. If this number is less
-    /// than R, stand-ins took the place of other replicas, and the result may lack writes that only the absent
-    /// replicas have.
+    /// The number of replicas that contributed to the result and have the whole result on disk. If this is less than R,
+    /// stand-ins substituted for other replicas, and the result may be missing writes held only by the absent replicas.
     pub replicas: u8,
-    /// The number of nodes that keep hints for replicas of the key, but did not send these hints in time.
+    /// The number of nodes that keep hints for the key's replicas but did not send them in time.
     pub unheard: u8,
 }
 
-/// One value in the result of a read.
+/// A single value returned by a read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Found {
     pub value: Bytes,
@@ -134,12 +132,12 @@ pub struct Found {
     pub until: Option<WallTime>,
 }
 
-/// The reason why a request was refused. Nothing was applied.
+/// The reason why a request was rejected. Nothing was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Rejection {
     /// The cluster is still forming, so the node has no layout.
     Forming,
-    /// Too few of the replicas that `knob` counts are reachable.
+    /// Too few of the replicas that count towards `knob` are reachable.
     Unavailable {
         knob: Knob,
         usable: u8,
@@ -151,7 +149,7 @@ pub enum Rejection {
         answers: u8,
         needed: u8,
     },
-    /// The replicas that replied lack writes that the read's context covers.
+    /// The replicas that responded are missing writes covered by the read's context.
     Behind,
     /// No set of replicas could satisfy `knob`.
     Impossible {
@@ -164,10 +162,10 @@ pub enum Rejection {
     ValueLength {
         max: u32,
     },
-    /// The context is damaged or forged, or belongs to another key or another cluster.
+    /// The context is corrupt or forged, or belongs to a different key or cluster.
     Context,
-    /// The key already has the maximum number of siblings. A client has to read the key, and then write with the
-    /// context of that read.
+    /// The key already has the maximum number of siblings. A client must read the key and then write with the returned
+    /// context.
     Siblings {
         max: u32,
     },
@@ -175,11 +173,11 @@ pub enum Rejection {
     Large {
         max: u32,
     },
-    /// The clock of the key already contains the maximum number of actors.
+    /// The key's clock already contains the maximum number of actors.
     Actors {
         max: u32,
     },
-    /// The request has too many edits, or edits that are too large.
+    /// The request contains too many edits, or they are too large.
     Edits {
         max: u32,
         bytes: u32,
@@ -192,26 +190,26 @@ pub enum Rejection {
     Overflow,
     /// The key holds a convergent type, and the context covers writes that the coordinator does not have yet.
     Unseen,
-    /// The key is a register, and its value is not the one that the context covers.
+    /// The key is a register, and its current value does not match the context.
     Changed,
-    /// The key is a register. A register holds a single string.
+    /// The key is a register, which can hold only a single string.
     Register,
-    /// Too much work is pending on this node.
+    /// This node has too much pending work.
     Overloaded,
     /// The coordinator's own copy of the key is damaged.
     Damaged,
-    /// The coordinator has lost its disk, and has not yet recovered the data of this key.
+    /// The coordinator has lost its disk and has not yet recovered this key's data.
     Rebuilding,
-    /// The node is stopping.
+    /// The node is shutting down.
     Stopping,
-    /// The coordinator's disk is full. The coordinator still serves reads, and accepts writes again once there is
-    /// space.
+    /// The coordinator's disk is full. The coordinator still serves reads, and resumes accepting writes once space is
+    /// available.
     DiskFull,
 }
 
 impl Rejection {
-    /// Returns whether the state of the coordinator's disk is the only reason for the rejection. If so, another replica
-    /// may accept the request.
+    /// Returns whether the rejection is due solely to the state of the coordinator's disk, in which case another
+    /// replica may accept the request.
     pub(super) fn is_of_one_disk(&self) -> bool {
         matches!(
             self,
@@ -247,21 +245,21 @@ impl fmt::Display for Rejection {
             Rejection::Behind => {
                 f.write_str("the replicas that replied lack writes that the context covers; try again")
             }
-            Rejection::Impossible { knob, why } => write!(f, "{knob} is not possible: {why}"),
+            Rejection::Impossible { knob, why } => write!(f, "{knob} is not valid: {why}"),
             Rejection::KeyLength { max } => write!(f, "a key must be 1 to {max} bytes long"),
-            Rejection::ValueLength { max } => write!(f, "a value can be at most {max} bytes long"),
+            Rejection::ValueLength { max } => write!(f, "a value cannot exceed {max} bytes"),
             Rejection::Context => f.write_str("the context does not belong to this key and cluster"),
             Rejection::Siblings { max } => {
-                write!(f, "the key has {max} siblings; read it, and write with the context of the reply")
+                write!(f, "the key has {max} siblings; read it, then write with the returned context")
             }
             Rejection::Large { max } => {
-                write!(f, "the values of this key can have a total size of at most {max} bytes")
+                write!(f, "the total size of this key's values cannot exceed {max} bytes")
             }
             Rejection::Actors { max } => {
-                write!(f, "the clock of this key is full: it contains {max} actors")
+                write!(f, "this key's clock is full: it contains {max} actors")
             }
             Rejection::Edits { max, bytes } => {
-                write!(f, "a request must contain 1 to {max} edits, with at most {bytes} bytes in total")
+                write!(f, "a request must contain 1 to {max} edits, totalling at most {bytes} bytes")
             }
             Rejection::Type { holds } => write!(f, "the key holds {holds}"),
             Rejection::Overflow => f.write_str("the counter would overflow a 64-bit integer"),
@@ -274,7 +272,7 @@ impl fmt::Display for Rejection {
                 f.write_str("too much work is waiting; try again later, or try another node")
             }
             Rejection::Damaged => {
-                f.write_str("this copy of the key is damaged; try again, or try another node")
+                f.write_str("this node's copy of the key is damaged; try again, or try another node")
             }
             Rejection::Rebuilding => {
                 f.write_str("this node is rebuilding its lost data; try again, or try another node")

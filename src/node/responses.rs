@@ -1,16 +1,16 @@
 //! [`Responses`]: how quickly the other nodes respond to this node, and which of them have stopped responding.
 //!
-//! It takes several seconds until two observers agree that a node is down. A request cannot wait that long. What
+//! It takes several seconds for two observers to agree that a node is down, and a request cannot wait that long. What
 //! matters for a request is whether the node responds to the coordinator, not whether it responds to other nodes
-//! (Dynamo, section 4.8.3). A coordinator therefore passes over a node that does not respond in time. The following
-//! rules apply:
+//! (Dynamo, section 4.8.3). A coordinator therefore bypasses a node that does not respond in time, according to these
+//! rules:
 //!
-//! - The time limit depends on the median of recent response times. With a fixed limit, all nodes in a busy cluster
-//!   would seem late. Stand-ins would then receive additional work, and the cluster would become even busier.
+//! - The timeout is based on the median of recent response times. With a fixed timeout, every node in a busy cluster
+//!   would appear late, and the extra load on stand-ins would make the cluster even busier.
 //! - A node that does not respond in time is **silent** if it has not responded to any other request in the meantime.
-//!   Later requests pass over a silent node at once, until the node responds again or restarts. From time to time, a
-//!   request tests whether the node responds again.
-//! - A node that has responded to other requests in the meantime is only **late**. It is passed over only if the
+//!   Later requests bypass a silent node immediately, until it responds again or restarts. Occasionally, a request
+//!   probes the node to see whether it has recovered.
+//! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.
 
@@ -20,15 +20,14 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::Pace;
 
-/// The time limit of a write is doubled for a value of this many bytes, tripled for a value of twice this size, and so
-/// on, because a large value takes longer to send and to store. Sending it again too early would delay all other
-/// writes.
+/// The write timeout doubles for a value of this many bytes, triples for a value twice this size, and so on, because
+/// large values take longer to send and store. Resending one too early would delay all other writes.
 const LARGE: usize = 128 << 10;
-/// The time that a read waits for a whole copy while there are too few samples for a percentile.
+/// How long a read waits for a full copy when there are too few samples to compute a percentile.
 const COPY_PATIENCE: Duration = Duration::from_millis(50);
-/// The number of writes that earn one token.
+/// The number of writes needed to earn one token.
 const WRITES_PER_TOKEN: u32 = 20;
-/// The maximum number of tokens that a coordinator can save up.
+/// The maximum number of tokens that a coordinator can accumulate.
 const TOKENS_MAX: u32 = 20;
 
 /// The state of a node that has not responded to a request in time.
@@ -36,7 +35,7 @@ const TOKENS_MAX: u32 = 20;
 pub enum Absence {
     /// The node has not responded to any request since this time.
     Silent { since: Instant },
-    /// The node has responded to another request in the meantime, but not to this request.
+    /// The node has responded to another request in the meantime, but not to this one.
     Late,
 }
 
@@ -44,21 +43,21 @@ pub enum Absence {
 pub struct Responses {
     pub reads: Pace,
     pub writes: Pace,
-    /// The time at which each node last responded to a request.
+    /// When each node last responded to a request.
     last: BTreeMap<NodeId, Instant>,
     silent: BTreeMap<NodeId, Silence>,
-    /// The credit for passing over nodes that are late. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
+    /// The credit available for bypassing late nodes. Each write adds 1, and a token costs [`WRITES_PER_TOKEN`].
     credit: u32,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Silence {
-    /// The generation that fell silent, as far as this node knew. A later generation is not silent.
+    /// The node's last known generation when it fell silent. Later generations are not considered silent.
     life: Option<Generation>,
     since: Instant,
-    /// The time until which requests pass over the node.
+    /// The time until which requests bypass the node.
     retry: Instant,
-    /// Whether the generation has announced its end, so that its last responses do not end the silence.
+    /// Whether the generation has announced its shutdown, in which case its last responses do not end the silence.
     is_stopping: bool,
 }
 
@@ -76,8 +75,8 @@ impl Default for Responses {
 
 impl Responses {
     /// Records that the generation `life` of `node` has responded to a request of any kind. This does not end the
-    /// silence of an earlier generation: until this node learns of the restart, it still addresses its requests to that
-    /// earlier generation.
+    /// silence of an earlier generation: until this node learns of the restart, it still addresses requests to the old
+    /// generation.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
         if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life) && !silence.is_stopping) {
@@ -85,22 +84,22 @@ impl Responses {
         }
     }
 
-    /// Returns how long a read waits before it passes over a node.
+    /// Returns how long a read waits before bypassing a node.
     pub fn read_patience(&self) -> Duration {
         self.reads.patience()
     }
 
-    /// Returns how long a write of `bytes` bytes waits before it passes over a node.
+    /// Returns how long a write of `bytes` bytes waits before bypassing a node.
     pub fn write_patience(&self, bytes: usize) -> Duration {
         self.writes.patience().saturating_mul(1 + (bytes / LARGE) as u64)
     }
 
-    /// Returns how long a read waits for a whole copy before it requests a copy from another replica.
+    /// Returns how long a read waits for a full copy before requesting one from another replica.
     pub fn copy_patience(&self) -> Duration {
         self.reads.p99().unwrap_or(COPY_PATIENCE)
     }
 
-    /// Returns how far `node` lags behind with reads or writes; zero if it keeps up.
+    /// Returns how far `node` lags behind on reads or writes, or zero if it is keeping up.
     pub fn lag(&self, node: NodeId, now: Instant) -> Duration {
         self.reads.lag(node, now).max(self.writes.lag(node, now))
     }
@@ -110,8 +109,8 @@ impl Responses {
         self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
     }
 
-    /// Returns whether the generation `life` of `node`, which was sent a request at `asked`, is silent or only late. If
-    /// it is silent, later requests pass over it until `retry`.
+    /// Returns whether generation `life` of `node`, which was sent a request at `asked`, is silent or merely late. If
+    /// it is silent, later requests bypass it until `retry`.
     pub fn absent(
         &mut self,
         node: NodeId,
@@ -141,23 +140,23 @@ impl Responses {
         silence.since
     }
 
-    /// Records that the process of `node` has probably ended. Requests pass over the node until `retry`.
+    /// Records that the process on `node` has probably exited. Requests bypass the node until `retry`.
     pub fn closed(&mut self, node: NodeId, life: Option<Generation>, now: Instant, retry: Instant) {
         self.note_silence(node, life, now, retry);
     }
 
-    /// Records that the generation `life` of `node` is about to stop.
+    /// Records that generation `life` of `node` is about to shut down.
     pub fn stopping(&mut self, node: NodeId, life: Generation, now: Instant, retry: Instant) {
         self.silent.insert(node, Silence { life: Some(life), since: now, retry, is_stopping: true });
     }
 
-    /// Returns whether requests pass over the generation `life` of `node`.
+    /// Returns whether requests bypass generation `life` of `node`.
     pub fn is_silent(&self, node: NodeId, life: Option<Generation>, now: Instant) -> bool {
         self.silence(node, life).is_some_and(|silence| now < silence.retry)
     }
 
-    /// Returns whether the generation `life` of `node` was silent and has not responded since, even if requests no
-    /// longer pass over it.
+    /// Returns whether generation `life` of `node` went silent and has not responded since, even if requests no longer
+    /// bypass it.
     pub fn is_in_doubt(&self, node: NodeId, life: Option<Generation>) -> bool {
         self.silence(node, life).is_some()
     }
@@ -166,12 +165,12 @@ impl Responses {
         self.silent.get(&node).filter(|silence| silence.life == life)
     }
 
-    /// Adds the credit that this node earns for each write that it coordinates.
+    /// Adds the credit earned for coordinating one write.
     pub fn earn(&mut self) {
         self.credit = (self.credit + 1).min(WRITES_PER_TOKEN * TOKENS_MAX);
     }
 
-    /// Spends a token to pass over a node that is late. Returns false if there is no token.
+    /// Spends a token to bypass a late node. Returns false if none is available.
     pub fn spend(&mut self) -> bool {
         let can = self.credit >= WRITES_PER_TOKEN;
         self.credit -= if can { WRITES_PER_TOKEN } else { 0 };
@@ -192,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_respond_is_silent_until_its_next_response() {
+    fn an_unresponsive_node_is_silent_until_its_next_response() {
         let mut responses = Responses::default();
         responses.heard(NODE, LIFE, at(10));
         assert_eq!(responses.absent(NODE, Some(LIFE), at(5), at(500)), Absence::Late);
@@ -205,7 +204,7 @@ mod tests {
         }
         assert!(
             responses.is_silent(NODE, Some(LIFE), at(499)) && !responses.is_silent(NODE, Some(LIFE), at(500)),
-            "a request tests the node again"
+            "the node must be probed again at the retry time"
         );
         responses.heard(NODE, LIFE, at(30));
         assert!(!responses.is_silent(NODE, Some(LIFE), at(31)));
@@ -225,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_follows_the_median_within_limits() {
+    fn patience_tracks_the_median_within_limits() {
         let mut responses = Responses::default();
         assert_eq!(responses.write_patience(100), PATIENCE_MAX, "there are no samples");
         (0..100).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_millis(4)));

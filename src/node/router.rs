@@ -25,20 +25,20 @@ use crate::node::timer::Timer;
 use crate::node::wire::{self, Sender};
 use crate::node::{layouts, life};
 
-/// One node: its whole state, as a plain value.
+/// A node's entire state, as a plain value.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
     shared: Shared,
     cluster: Cluster,
     at: Mechanisms,
     duplicates: DuplicateCheck,
-    /// Whether the node has stopped for good. A stopped node ignores all inputs.
+    /// Whether the node has halted permanently. A halted node ignores all input.
     halted: bool,
 }
 
 impl Node {
-    /// Starts a node: recovers its state from the disk, and durably records a new generation. `seed` determines all
-    /// random choices of the node, and must differ between starts.
+    /// Starts a node: recovers its state from disk and durably records a new generation. `seed` determines all of the
+    /// node's random choices, and must differ between runs.
     pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<Node, OpenError> {
         let (shared, cluster, mut at) = open::open(config, seed, env)?;
         let duplicates =
@@ -46,7 +46,7 @@ impl Node {
         Ok(Node { shared, cluster, at, duplicates, halted: false })
     }
 
-    /// Processes one input. This never fails, whatever a peer, a client or the disk does.
+    /// Processes one input. Never fails, regardless of what a peer, a client or the disk does.
     pub fn step(&mut self, input: Input, env: &mut Env) {
         if self.halted {
             return;
@@ -86,7 +86,7 @@ impl Node {
         Ok(())
     }
 
-    /// Runs `act` on the mechanisms, and then delivers the messages that this node has sent to itself.
+    /// Runs `act` on the mechanisms, then delivers any messages this node has sent to itself.
     fn act<T>(&mut self, env: &mut Env, act: impl FnOnce(&mut Mechanisms, &mut Context) -> T) -> T {
         let (view, placement) = (self.cluster.view(), self.cluster.placement());
         let result = act(&mut self.at, &mut self.shared.context(view, placement, env));
@@ -94,7 +94,7 @@ impl Node {
         result
     }
 
-    /// Runs `follow` on all parts of the node, and then delivers the messages that this node has sent to itself.
+    /// Runs `follow` on all parts of the node, then delivers any messages this node has sent to itself.
     fn follow<T: Default>(
         &mut self,
         env: &mut Env,
@@ -118,7 +118,7 @@ impl Node {
         if from.node == self.shared.identity.node {
             self.on_own_identity(from, &message, env);
         } else if self.is_in_doubt() {
-            // The frame is lost, as if this node had not started yet.
+            // The frame is dropped, as if this node had not started yet.
         } else if self.cluster.is_outdated(from) {
             self.cluster.on_stale(from.node, &message, env.out);
         } else {
@@ -127,7 +127,7 @@ impl Node {
         }
     }
 
-    /// Returns whether this node is still finding out if it is a duplicate of a running node.
+    /// Returns whether this node is still checking whether it is a duplicate of a running node.
     fn is_in_doubt(&self) -> bool {
         self.duplicates.asking().is_some()
     }
@@ -143,7 +143,7 @@ impl Node {
                     self.begin_after_loss(own, gossip, env);
                 }
                 if encounter == Encounter::Halt && !self.halted {
-                    // With this card, the node checks again if it is restarted.
+                    // Saving the sender's card ensures that this node repeats the check after a restart.
                     acquaintances::save(&gossip.sender.card, &mut self.at.replica.store, env.disk);
                     self.close(env);
                     env.out.halt.get_or_insert(Halt::Duplicate);
@@ -182,7 +182,7 @@ impl Node {
                 let is_stale = matches!(message, Message::Forward { life: meant, .. } if meant != life);
                 self.act(env, |at, ctx| at.on_message(sender, message, ctx));
                 if is_stale {
-                    // Without this message, the sender might continue to address this node's earlier life.
+                    // Without this message, the sender might keep addressing this node's previous life.
                     self.cluster.gossip_to(from, Audience::Asker(from, &[]), &mut self.shared.rng, env.out);
                 }
             }
@@ -240,8 +240,8 @@ impl Node {
         self.shared.timers.repeat(timer, &self.shared.config, env.now.mono);
     }
 
-    /// Ends a step: sends the replies whose data is now durable, and requests the next syncs and jobs. Checks the
-    /// engine at the beginning and at the end, because a write can fail without any sync or job reporting it.
+    /// Finishes a step: sends the replies whose data is now durable, and requests the next syncs and jobs. Checks the
+    /// engine both before and after, because a write can fail without any sync or job reporting it.
     fn settle(&mut self, env: &mut Env) -> Result<(), DiskError> {
         self.at.replica.check()?;
         let durable = self.at.replica.note_durable();
@@ -255,8 +255,8 @@ impl Node {
         self.at.replica.check()
     }
 
-    /// Stops the node for good. The node may no longer be able to tell which data is durable, so it reports the
-    /// outcomes of open writes as unknown.
+    /// Halts the node permanently. It may no longer be able to tell which data is durable, so it reports the outcome of
+    /// in-flight writes as unknown.
     fn halt(&mut self, why: Halt, env: &mut Env) {
         env.out.facts.extend(matches!(why, Halt::Storage(_)).then_some(Fact::DiskFailed));
         self.act(env, |at, ctx| at.coordinator.abandon(ctx));
@@ -265,7 +265,7 @@ impl Node {
         env.out.halt = Some(why);
     }
 
-    /// Stops the node cleanly: the whole log becomes durable, so that the next start has nothing to repair.
+    /// Shuts the node down cleanly, making the entire log durable so that there is nothing to repair after a restart.
     pub fn close(&mut self, env: &mut Env) {
         if self.halted {
             return;
@@ -276,12 +276,12 @@ impl Node {
         env.out.halt = closed.err().map(Halt::Storage);
     }
 
-    /// Returns the time, on the monotonic clock, at which the node needs an `Input::Wake`.
+    /// Returns the monotonic time at which the node next needs an `Input::Wake`.
     pub fn next_wake(&self) -> Option<Instant> {
         if self.halted { None } else { self.shared.timers.next() }
     }
 
-    /// Returns this node as the sender of a frame.
+    /// Returns the sender details for this node's frames.
     pub fn sender(&self) -> Sender {
         let Identity { node, generation, .. } = self.shared.identity;
         Sender { node, generation, layout: self.cluster.layout(), version: wire::VERSION }
@@ -292,7 +292,7 @@ impl Node {
         Look { shared: &self.shared, cluster: &self.cluster, at: &self.at, duplicates: &self.duplicates }
     }
 
-    /// Returns the store with the data on this node's own disk, for checkers and tools.
+    /// Returns this node's local store, for checkers and tools.
     pub fn store(&mut self) -> &mut Store {
         &mut self.at.replica.store
     }

@@ -1,4 +1,4 @@
-//! The values of consistency knobs, and their text forms, which are the same in files and in commands.
+//! Consistency knob values and their text representations, which are the same in configuration files and commands.
 
 use core::fmt;
 use core::str::FromStr;
@@ -11,20 +11,20 @@ use crate::base::limits::N_MAX;
 use crate::base::time::Duration;
 use crate::quorum::tally::{LEVELS, Level, UnknownLevel};
 
-/// The longest timeout that a request may set.
+/// The longest timeout that a request may specify.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// A word that describes the consistency of a request, and stands for certain values of R, W and `sloppy`.
+/// A named consistency level for a request: shorthand for specific values of R, W and `sloppy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Word {
-    /// Dynamo's sloppy quorum: the first N responding nodes on the ring take part, so both sides of a partition
-    /// continue to serve reads and writes. After the partition, values of a key that were written on different sides
+    /// Dynamo's sloppy quorum: the first N responsive nodes on the ring participate, so both sides of a partition
+    /// continue to serve reads and writes. Once the partition heals, values written to the same key on different sides
     /// become siblings.
     Available,
     /// Only replicas count, so a read reflects every write that was acknowledged before the read began. During a
-    /// partition, clients on a side that has no quorum receive errors.
+    /// partition, clients on a side without a quorum receive errors.
     Quorum,
-    /// A single value per key at any time, for locks and conditional writes. Requests cannot use this word yet, but
+    /// A single value per key at any time, for locks and conditional writes. Requests cannot select this level yet, but
     /// strong keys, such as those that begin with `strong:`, are always linearizable.
     Linearizable,
 }
@@ -40,7 +40,7 @@ impl Word {
         }
     }
 
-    /// Parses `text`, and returns the word if requests can use it. The error lists the allowed words.
+    /// Parses `text` as a consistency level for a request. The error lists the allowed levels.
     pub fn parse(text: &str) -> Result<Word, String> {
         match Word::ALL.into_iter().find(|word| word.name() == text) {
             Some(Word::Linearizable) => {
@@ -57,12 +57,12 @@ impl Word {
 pub enum Durability {
     /// Acknowledgements count once the write is on disk.
     AsAcknowledged,
-    /// Acknowledgements count once the write is in memory. In addition, this number of replicas must have the write on
-    /// disk. If the number is 0, an acknowledged write is lost if all nodes that have it crash at the same time.
+    /// Acknowledgements count once the write is in memory. In addition, this many replicas must have the write on disk.
+    /// With 0, an acknowledged write is lost if all the nodes holding it crash simultaneously.
     Replicas(Level),
 }
 
-/// The text form of a knob's value.
+/// The text representation of a knob's value.
 pub(super) trait Setting: fmt::Display + Sized {
     fn parse(text: &str) -> Option<Self>;
 
@@ -94,7 +94,7 @@ impl Setting for Durability {
     }
 }
 
-/// The text form of a number of zones.
+/// The text representation of a zone count.
 impl Setting for u8 {
     fn parse(text: &str) -> Option<u8> {
         text.parse().ok().filter(|&count| count <= N_MAX)
@@ -115,7 +115,7 @@ impl Setting for bool {
     }
 }
 
-/// The text form of a timeout, in milliseconds.
+/// The text representation of a timeout, in milliseconds.
 impl Setting for Duration {
     fn parse(text: &str) -> Option<Duration> {
         let span = Duration::from_millis(text.parse().ok()?);
@@ -143,7 +143,7 @@ impl fmt::Display for Durability {
 impl FromStr for Durability {
     type Err = UnknownLevel;
 
-    /// Accepts `w` (acknowledgements count once the write is on disk) or a level.
+    /// Parses either `w` (acknowledgements count once the write is on disk) or a level.
     fn from_str(text: &str) -> Result<Durability, UnknownLevel> {
         if text == "w" { Ok(Durability::AsAcknowledged) } else { text.parse().map(Durability::Replicas) }
     }
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_printed_setting_parses_to_the_same_value() {
+    fn settings_round_trip_through_text() {
         let all = [Durability::AsAcknowledged, Durability::Replicas(Level::Count(0))];
         for durability in all.into_iter().chain([Durability::Replicas(Level::LocalQuorum)]) {
             assert_eq!(Setting::parse(&durability.print()), Some(durability));

@@ -26,37 +26,37 @@ pub struct Status {
     pub slots_short: u32,
     /// The number of hints that this node keeps for other nodes.
     pub hints: u64,
-    /// The number of operations that this node has started but not yet finished.
+    /// The number of operations in progress on this node.
     pub open_ops: u64,
-    /// The number of damaged tables. The damaged keys in these tables cannot be read until the tables are repaired.
+    /// The number of damaged tables. The affected keys are unreadable until the tables are repaired.
     pub damaged_tables: u64,
-    /// Whether the node has lost its disk, or may have lost it. Such a node serves no reads of a slot until the other
-    /// replicas have sent the slot's data.
+    /// Whether the node has, or may have, lost its disk. Such a node serves no reads for a slot until it has received
+    /// the slot's data from the other replicas.
     pub rebuilding: bool,
-    /// The number of members that the cluster should have for its load; zero while the cluster is forming.
+    /// The recommended cluster size for the current load; zero while the cluster is forming.
     pub nodes_wanted: usize,
-    /// The mean load of the members.
+    /// The mean load across members.
     pub load: Load,
 }
 
-/// The state of one node, as seen by the node that reports the status.
+/// The state of one node, as seen by the reporting node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberStatus {
     pub node: NodeId,
     pub address: Address,
-    /// The address for clients, if the node has one.
+    /// The node's client address, if it has one.
     pub clients: Option<Address>,
     pub site: Site,
     pub state: Reachability,
     /// The number of slots that the node replicates; `None` if the node is not a member.
     pub slots: Option<u32>,
-    /// Whether the node still has to fetch the data of slots that it has gained.
+    /// Whether the node still has to fetch data for slots it has gained.
     pub is_fetching: bool,
     /// Whether the node has left the cluster, but other nodes still need its data.
     pub is_awaited: bool,
-    /// What the node has published about itself.
+    /// The node's self-reported state.
     pub standing: Standing,
-    /// The number of hints that the reporting node keeps for the node.
+    /// The number of hints that the reporting node keeps for this member.
     pub hints: u64,
     /// The [version](wire::VERSION) of the node's build; `None` if the node has not gossiped with the reporting node
     /// yet.
@@ -66,9 +66,9 @@ pub struct MemberStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reachability {
     Up,
-    /// The reporting node receives no heartbeats from the node, but other nodes may still receive them.
+    /// The reporting node receives no heartbeats from this member, but other nodes still might.
     Unreachable,
-    /// Enough observers agree that the node does not respond.
+    /// Enough observers agree that the node is unresponsive.
     Down,
 }
 
@@ -132,8 +132,8 @@ impl Look<'_> {
         }
     }
 
-    /// Returns the number of slots that each member has under the newest layout, and the number of slots with at least
-    /// one replica that is not up.
+    /// Returns the number of slots each member holds under the newest layout, and the number of slots with at least one
+    /// replica that is not up.
     fn count_slots(self) -> (BTreeMap<NodeId, u32>, u32) {
         let (mut owned, mut short) = (BTreeMap::new(), 0);
         let Some(placement) = self.placement() else { return (owned, short) };
@@ -156,14 +156,14 @@ impl Look<'_> {
         Load { busy: (total.busy / total.members) as u8, fill: (total.fill / total.members) as u8 }
     }
 
-    /// Returns the age of the last complete comparison with all other replicas; `None` if there has been none since the
+    /// Returns the time since the last full comparison with all other replicas; `None` if there has been none since the
     /// node started or the layout changed.
     pub fn repair_age(self, now: Instant) -> Option<Duration> {
         let since = self.at.repair.agreement.since(self.shared.identity.node, self.placement()?, now)?;
         Some(now.since(since))
     }
 
-    /// Returns the nodes that have to return or be given up before the members can decide on a layout.
+    /// Returns the nodes that must recover or be written off before the members can agree on a layout.
     pub fn missing_majority(self) -> Vec<NodeId> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
@@ -174,18 +174,18 @@ impl Look<'_> {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
-    /// Returns whether this node has orders on which the members have not decided yet.
+    /// Returns whether this node has orders that the members have not yet decided on.
     pub fn has_orders(self) -> bool {
         self.cluster.has_orders()
     }
 
-    /// Returns the orders that undo the change in progress; `None` if there is nothing to undo.
+    /// Returns the orders that roll back the change in progress, or `None` if there is nothing to roll back.
     pub fn abort(self) -> Option<Orders> {
         let orders = Orders::abort(self.placement()?.history(), |node| self.is_usable(node));
         (orders != Orders::default()).then_some(orders)
     }
 
-    /// Returns the layout that an operator's orders would create; `None` if the orders would change nothing now.
+    /// Returns the layout that an operator's orders would produce, or `None` if they would currently have no effect.
     pub fn after_orders(self, orders: &Orders) -> Option<Result<Layout, LayoutError>> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         if !orders.gone.is_empty() {

@@ -1,5 +1,5 @@
-//! A test bench for the unit tests of a single mechanism: node 1 of a cluster whose members are all up, with an
-//! in-memory disk. The other nodes do not actually run. Instead, tests check the messages that the mechanism sends.
+//! A test bench for unit-testing a single mechanism: node 1 of a cluster whose members are all up, with an in-memory
+//! disk. The other nodes do not actually run. Instead, tests check the messages that the mechanism sends.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -47,7 +47,7 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Creates node 1 of a cluster of `nodes` nodes, with N = 3.
+    /// Creates node 1 in a cluster of `nodes` nodes, with N = 3.
     pub fn new(nodes: u64) -> Bench {
         let mut config = Config::new(ClusterId(7), address(1));
         config.storage = storage::Config { reserve_bytes: 0, ..storage::Config::default() };
@@ -93,13 +93,13 @@ impl Bench {
         Bench { shared, replica, view, placement: Placement::of(&layout), disk, out: Outbox::default(), now }
     }
 
-    /// Runs `act` with the replica and a context.
+    /// Calls `act` with the replica and a context.
     pub fn act<T>(&mut self, act: impl FnOnce(&mut Replica, &mut Context) -> T) -> T {
         let mut env = Env::new(self.now, &mut self.disk, &mut self.out);
         act(&mut self.replica, &mut self.shared.context(&self.view, Some(&self.placement), &mut env))
     }
 
-    /// Returns the messages sent since the last call. Messages from this node to itself come last.
+    /// Returns the messages sent since the last call. Messages that this node sent to itself come last.
     pub fn sent(&mut self) -> Vec<(NodeId, Message)> {
         let peers = self.out.sends.drain(..).map(|send| match send.to {
             Target::Node(node) => (node, send.message),
@@ -108,7 +108,7 @@ impl Bench {
         peers.chain(self.shared.own.drain(..).map(|message| (ME, message))).collect()
     }
 
-    /// Syncs the whole log, and returns the replies that were waiting for the sync.
+    /// Syncs the entire log and returns the replies that were waiting for it.
     pub fn sync(&mut self) -> Vec<(NodeId, Message)> {
         self.act(|replica, ctx| {
             loop {
@@ -130,7 +130,7 @@ impl Bench {
         self.now = Now { mono: self.now.mono + span, wall: WallTime(self.now.wall.0 + span.0) };
     }
 
-    /// Returns a key. `is_replica` determines whether node 1 is a replica of this key.
+    /// Returns a key that node 1 does or does not replicate, depending on `is_replica`.
     pub fn key(&self, is_replica: bool) -> Bytes {
         let keys = (0..1000).map(|number| Bytes::from(alloc::format!("key-{number}").as_str()));
         keys.into_iter()
@@ -138,13 +138,13 @@ impl Bench {
             .expect("one of 1000 keys matches")
     }
 
-    /// Returns the other replicas of a key.
+    /// Returns a key's other replicas.
     pub fn others(&self, key: &[u8]) -> Vec<NodeId> {
         self.placement.replicas(slot_of(key)).iter().copied().filter(|&node| node != ME).collect()
     }
 }
 
-/// Returns the siblings of a key after a single write, which another node coordinated.
+/// Returns a key's siblings after a single write coordinated by another node.
 pub fn written(value: &str) -> Siblings {
     let mut siblings = Siblings::default();
     let actor = Actor { node: NodeId(99), epoch: 1 };
@@ -173,7 +173,7 @@ pub fn card(node: u64) -> Card {
     }
 }
 
-/// A disk that keeps each file as a byte string in memory. A sync always succeeds.
+/// A disk that keeps each file as a byte string in memory. Syncs always succeed.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk(BTreeMap<FileName, Vec<u8>>);
 

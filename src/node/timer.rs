@@ -1,4 +1,4 @@
-//! The node's deadlines. The driver needs to know only the earliest deadline.
+//! The node's deadlines. The driver only needs to know the earliest one.
 
 use alloc::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::node::config::Config;
 /// The work that is due at a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Advance the heartbeat, and gossip.
+    /// Advance the heartbeat and send gossip.
     Gossip,
     /// Check whether a layout change can proceed.
     Layout,
@@ -18,13 +18,13 @@ pub enum Timer {
     Exchange,
     /// Hand off the hints whose targets are up, and delete expired keys.
     Handoff,
-    /// Check a table for damage, even in data that no client reads.
+    /// Check a table for damage, including data that no client reads.
     Scrub,
     /// Retry flushes and compactions.
     Jobs,
-    /// Restore a piece of the reserve of a disk that was full.
+    /// Restore a chunk of the reserved space on a disk that was full.
     Reserve,
-    /// Compute more of the Merkle trees that are missing after a crash.
+    /// Compute the next batch of the Merkle trees that are missing after a crash.
     Count,
     /// Request the next page of a transfer.
     Transfer,
@@ -32,7 +32,7 @@ pub enum Timer {
     Op(OpId),
     /// An operation has waited longer than usual for other nodes.
     Late(OpId),
-    /// A read has waited long enough for a whole copy, and now requests a copy from another replica.
+    /// A read has waited long enough for a full copy and now requests one from another replica.
     Whole(OpId),
 }
 
@@ -41,8 +41,8 @@ pub enum Timer {
 pub struct Timers(BTreeSet<(Instant, Timer)>);
 
 impl Timers {
-    /// Returns the periodic timers. Each timer first fires at a random time, so that nodes that were started at the
-    /// same time do not act in lockstep forever.
+    /// Returns the periodic timers. Each one first fires at a random time, so that nodes started together do not stay
+    /// in lockstep.
     pub fn first(config: &Config, now: Instant, rng: &mut Stream) -> Timers {
         let mut timers = Timers::default();
         let mut first = |every: Duration| now + rng.between(Duration::ZERO, every);
@@ -53,7 +53,7 @@ impl Timers {
         timers
     }
 
-    /// Sets a periodic timer again after it has fired.
+    /// Re-arms a periodic timer after it has fired.
     pub fn repeat(&mut self, timer: Timer, config: &Config, now: Instant) {
         let every = match timer {
             Timer::Gossip | Timer::Handoff => config.gossip_every,
@@ -75,7 +75,7 @@ impl Timers {
         self.0.insert((at, timer));
     }
 
-    /// Sets a timer that can have only one deadline, and removes the previous deadline of this timer.
+    /// Sets a timer that can have only one deadline, replacing its previous deadline.
     pub fn replace(&mut self, at: Instant, timer: Timer) {
         self.0.retain(|entry| entry.1 != timer);
         self.set(at, timer);
@@ -85,12 +85,12 @@ impl Timers {
         self.0.remove(&(at, timer));
     }
 
-    /// Returns whether any operation with a number below `op` is still open.
+    /// Returns whether any operation numbered below `op` is still in progress.
     pub fn has_op_before(&self, op: OpId) -> bool {
         self.0.iter().any(|(_, timer)| matches!(timer, Timer::Op(open) if *open < op))
     }
 
-    /// Returns the number of deadlines that are set.
+    /// Returns the number of pending deadlines.
     pub fn count(&self) -> usize {
         self.0.len()
     }

@@ -5,31 +5,31 @@ use alloc::vec::Vec;
 
 use crate::base::checksum::checksum;
 use crate::base::codec::{self, Decode, Encode};
-use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget, read_all};
+use crate::disk::{Disk, DiskError, FileName, SyncTarget, read_all};
 
-/// The name and the format of a file.
+/// A file's name and format.
 pub struct WholeFile {
     pub name: FileName,
-    /// The version of the format, which is stored in one byte before the content.
+    /// The format version, stored as a single byte before the content.
     pub format: u8,
-    /// A number that distinguishes the checksums of different kinds of files.
+    /// A number that distinguishes the checksums of different kinds of file.
     pub context: u64,
-    /// The maximum length of the file, in bytes.
+    /// The maximum file size, in bytes.
     pub bytes_max: u64,
 }
 
-/// The reason why the content of a file cannot be used.
+/// An error that makes a file's contents unusable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileError {
     Disk(DiskError),
-    /// The content of the file does not match its checksum.
+    /// The file's contents do not match its checksum.
     Damaged,
-    /// The file has a format version that this program does not support.
+    /// The file has an unsupported format version.
     Format,
 }
 
 impl WholeFile {
-    /// Reads the content of the file. A missing file is reported as [`DiskError::NotFound`].
+    /// Reads the file's contents. A missing file is reported as [`DiskError::NotFound`].
     pub fn read<T: Decode<()>>(&self, disk: &mut dyn Disk) -> Result<T, FileError> {
         let bytes = read_all(disk, self.name, self.bytes_max).map_err(FileError::Disk)?;
         let (sum, body) = bytes.split_first_chunk::<8>().ok_or(FileError::Damaged)?;
@@ -45,9 +45,9 @@ impl WholeFile {
         }
     }
 
-    /// Replaces the content: writes a temporary file, syncs it, and then renames it.
+    /// Replaces the contents by writing a temporary file, syncing it and renaming it.
     pub fn replace<T: Encode>(&self, content: &T, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        let next = FileName::new(FileKind::Temp, u64::MAX);
+        let next = FileName::REPLACEMENT;
         let mut body = alloc::vec![self.format];
         codec::encode_into(content, &mut body);
         let mut bytes = Vec::from(checksum(self.context, &body).to_le_bytes());

@@ -1,5 +1,5 @@
-//! Frames between nodes. The simulated network carries the same bytes as TCP connections, so simulations test this code
-//! as well.
+//! Frames exchanged between nodes. The simulated network carries the same bytes as TCP connections, so simulations
+//! exercise this code as well.
 //!
 //! ```text
 //! offset  bytes  little-endian
@@ -17,12 +17,12 @@
 //!     48      …  the encoded message
 //! ```
 //!
-//! The recipient checks the length before it allocates memory for the frame, and the checksum before it decodes the
-//! message. Finally, [`Message::is_valid`] checks the content of the message before the node receives it.
+//! The recipient checks the length before allocating memory for the frame, and the checksum before decoding the
+//! message. Finally, [`Message::is_valid`] checks the message's contents before the node receives it.
 //!
-//! Nodes of two neighbouring versions work together ([upgrades](crate::manual::upgrades)). They need no negotiation: a
-//! node learns the version of a peer from every frame, and sends a new kind of message only in reply to a version that
-//! knows it.
+//! Nodes running adjacent versions are compatible ([upgrades](crate::manual::upgrades)). They need no negotiation: a
+//! node learns a peer's version from every frame, and sends a new kind of message only in reply to a version that
+//! supports it.
 
 use core::fmt;
 
@@ -35,12 +35,12 @@ use crate::base::limits::FRAME_MAX;
 use crate::node::message::Message;
 use crate::ring::layout::LayoutId;
 
-/// The number of bytes before the message.
+/// The size of the frame header that precedes the message, in bytes.
 pub const HEADER: usize = 48;
 const MAGIC: [u8; 2] = *b"kv";
-/// The version of this build.
+/// This build's protocol version.
 pub const VERSION: u8 = 16;
-/// The oldest version with which this build works together.
+/// The oldest protocol version that this build is compatible with.
 pub const OLDEST: u8 = VERSION - 1;
 const SUM_AT: usize = 40;
 
@@ -49,26 +49,26 @@ const SUM_AT: usize = 40;
 pub struct Sender {
     pub node: NodeId,
     pub generation: Generation,
-    /// The ID of the newest layout that the sender knows.
+    /// The ID of the newest layout known to the sender.
     pub layout: LayoutId,
     /// The [`VERSION`] of the sender's build.
     pub version: u8,
 }
 
-/// The reason why a frame is refused. The connection has to be closed, since no data after the frame can be trusted.
+/// The reason why a frame was rejected. The connection must be closed, since nothing after the frame can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WireError {
-    /// The frame is shorter than a header, longer than allowed, or not as long as its header says.
+    /// The frame is shorter than a header, exceeds the maximum length, or does not match the length in its header.
     Length,
-    /// The bytes belong to another protocol.
+    /// The bytes belong to a different protocol.
     Magic,
-    /// The sender has this version, which is too old or too new for this build.
+    /// The sender's protocol version is too old or too new for this build.
     Version(u8),
-    /// The sender belongs to another cluster.
+    /// The sender belongs to a different cluster.
     Cluster,
-    /// The checksum does not match: the frame was damaged in transit.
+    /// The checksum does not match: the frame was corrupted in transit.
     Checksum,
-    /// The frame is intact, but no correct node sends such a message.
+    /// The frame is intact, but no correct node would send such a message.
     Message,
 }
 
@@ -79,17 +79,17 @@ impl fmt::Display for WireError {
             WireError::Magic => f.write_str("not a kvsim frame"),
             WireError::Version(version) => write!(
                 f,
-                "the peer has version {version} and this node has version {VERSION}, but only neighbouring versions \
-                 work together: return the newer node to its earlier build, and upgrade all nodes one version at a time"
+                "the peer has version {version} and this node has version {VERSION}, but only adjacent versions \
+                 are compatible: roll the newer node back to its old build and upgrade all nodes one version at a time"
             ),
-            WireError::Cluster => f.write_str("a frame from another cluster"),
+            WireError::Cluster => f.write_str("frame from a different cluster"),
             WireError::Checksum => f.write_str("frame checksum does not match"),
-            WireError::Message => f.write_str("a message that no correct node sends"),
+            WireError::Message => f.write_str("received a message that no correct node sends"),
         }
     }
 }
 
-/// Encodes `message` as a frame, and appends the frame to `buffer`. Returns the frame's checksum, which traces use as a
+/// Encodes `message` as a frame and appends it to `buffer`. Returns the frame's checksum, which traces use as a
 /// fingerprint.
 pub fn encode(cluster: ClusterId, sender: Sender, message: &Message, buffer: &mut Vec<u8>) -> u64 {
     let start = buffer.len();
@@ -97,7 +97,7 @@ pub fn encode(cluster: ClusterId, sender: Sender, message: &Message, buffer: &mu
     codec::encode_into(message, buffer);
     let frame = &mut buffer[start..];
     let length = frame.len();
-    assert!(length <= FRAME_MAX, "a frame of {length} bytes: the size of a message is not bounded");
+    assert!(length <= FRAME_MAX, "frame of {length} bytes: a message type has no size limit");
     frame[0..4].copy_from_slice(&(length as u32).to_le_bytes());
     frame[4..6].copy_from_slice(&MAGIC);
     frame[6] = message.since().unwrap_or(OLDEST);
@@ -124,7 +124,7 @@ pub fn frame_length(head: &[u8]) -> Result<Option<usize>, WireError> {
     }
 }
 
-/// Checks and decodes one whole frame. Never panics, whatever the input.
+/// Validates and decodes one complete frame. Never panics, whatever the input.
 pub fn decode(cluster: ClusterId, frame: &[u8]) -> Result<(Sender, Message), WireError> {
     if frame.len() < HEADER || frame_length(frame)? != Some(frame.len()) {
         return Err(WireError::Length);
@@ -153,7 +153,7 @@ fn word(frame: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
-/// Returns the checksum of a frame, which covers all bytes except the checksum itself.
+/// Returns a frame's checksum, which covers all bytes except the checksum itself.
 fn frame_sum(frame: &[u8]) -> u64 {
     mix(checksum(1, &frame[..SUM_AT]), checksum(2, &frame[HEADER..]))
 }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_is_decoded_as_it_was_sent() {
+    fn a_frame_survives_a_round_trip() {
         let (message, frame) = frame();
         assert_eq!(frame_length(&frame[..3]), Ok(None));
         assert_eq!(frame_length(&frame), Ok(Some(frame.len())));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_neighbouring_versions_are_accepted() {
+    fn only_adjacent_versions_are_accepted() {
         let (older, newer) = (VERSION - 1, VERSION + 1);
         for (header, expected) in [
             ([older - 2, older - 1], Err(WireError::Version(older - 1))),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_is_enough_to_refuse_a_frame_that_is_too_long() {
+    fn an_oversized_frame_is_rejected_based_on_its_header_alone() {
         let (_, mut frame) = frame();
         for (length, read) in [(FRAME_MAX, Ok(Some(FRAME_MAX))), (FRAME_MAX + 1, Err(WireError::Length))] {
             frame[0..4].copy_from_slice(&(length as u32).to_le_bytes());
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let (_, frame) = frame();
         for bit in 0..frame.len() * 8 {
             let mut damaged = frame.clone();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     proptest! {
-        /// Random bytes, with or without a valid header and checksum, are either refused or decoded, and never cause a
+        /// Random bytes, with or without a valid header and checksum, are either rejected or decoded, and never cause a
         /// panic.
         #[test]
         fn decoding_never_panics(body in proptest::collection::vec(any::<u8>(), 0..200)) {

@@ -1,32 +1,31 @@
-//! A single decision by a majority: single-decree Paxos (Lamport, "Paxos Made Simple", 2001). The members of a layout
-//! use this algorithm to decide on the next layout.
+//! Majority agreement on a single value: single-decree Paxos (Lamport, "Paxos Made Simple", 2001). The members of a
+//! layout use this algorithm to decide on the next layout.
 //!
-//! A proposer first asks every voter for a promise to ignore lower ballots. Each voter also reports the value that it
-//! has already accepted, if any. If a majority promises, the proposer asks the voters to accept the reported value with
-//! the highest ballot, or the proposer's own value if no voter has reported a value. A value that a majority has
-//! accepted under one ballot is decided, because the proposer of every later ballot learns of this value.
+//! A proposer first asks every voter to promise to ignore lower ballots. Each voter also reports the value it has
+//! already accepted, if any. Once a majority has promised, the proposer asks the voters to accept the reported value
+//! with the highest ballot, or its own value if none was reported. A value that a majority has accepted under one
+//! ballot is decided, because the proposer of every later ballot will learn of it.
 //!
-//! A voter that has lost its disk no longer knows what it promised and accepted earlier. For this reason, a majority
-//! has to consist of voters that remember all their votes. Any two such majorities share a voter that remembered its
-//! votes both times. Replies from all voters are also enough: a decision is then safe even if a minority of the voters
-//! have lost their disks.
+//! A voter that has lost its disk no longer knows what it promised or accepted, so a majority must consist of voters
+//! that remember all their votes. Any two such majorities share a voter that remembered its votes both times. Replies
+//! from every voter also suffice: the decision is then safe even if a minority have lost their disks.
 
 use alloc::collections::BTreeSet;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 
-/// A number that identifies an attempt to reach a decision. Ballots of different nodes are never equal.
+/// A number that identifies an attempt to reach a decision. No two nodes ever use the same ballot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Ballot {
     pub round: u64,
     pub node: NodeId,
 }
 
-/// The state that a voter records on its disk before it replies.
+/// The state that a voter persists before replying.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Vote<T> {
-    /// The lowest ballot that the voter does not ignore.
+    /// The lowest ballot that the voter will still consider.
     promised: Ballot,
     accepted: Option<(Ballot, T)>,
 }
@@ -60,8 +59,8 @@ pub enum Answer<T> {
 }
 
 impl<T: Clone> Vote<T> {
-    /// Returns the voter's reply to a proposer. The caller must make the changed vote durable before it sends the
-    /// reply. `remembers` is false if the voter may have lost earlier votes.
+    /// Returns the voter's reply to a proposer. The caller must persist the updated vote before sending the reply.
+    /// `remembers` is false if the voter may have lost earlier votes.
     pub fn reply(&mut self, ballot: Ballot, ask: Ask<T>, remembers: bool) -> Answer<T> {
         if ballot < self.promised {
             return Answer::Refused(self.promised);
@@ -83,23 +82,23 @@ pub struct Proposal<T> {
     pub ballot: Ballot,
     voters: usize,
     value: T,
-    /// The highest ballot of the accepted values that voters have reported.
+    /// The highest ballot among the accepted values reported by voters.
     highest: Option<Ballot>,
     is_promised: bool,
     /// The voters that have replied in the current phase.
     replied: BTreeSet<NodeId>,
-    /// The number of these voters that remember all their earlier votes.
+    /// How many of those voters remember all their earlier votes.
     remembering: usize,
 }
 
-/// The next step of a proposer after a reply.
+/// A proposer's next step after receiving a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next<T> {
     Wait,
     /// Ask every voter to accept this value.
     Ask(T),
     Decided(T),
-    /// A higher ballot is in progress.
+    /// The proposal has been pre-empted by a higher ballot.
     Outbid(Ballot),
 }
 
@@ -109,7 +108,7 @@ impl<T: Clone> Proposal<T> {
         Proposal { ballot, voters, value, highest, is_promised: false, replied, remembering: 0 }
     }
 
-    /// Handles the reply of a voter to this ballot.
+    /// Handles a voter's reply to this ballot.
     pub fn take(&mut self, voter: NodeId, reply: Answer<T>) -> Next<T> {
         let remembers = match reply {
             Answer::Refused(ballot) => return Next::Outbid(ballot),
@@ -147,7 +146,7 @@ mod tests {
     const VOTERS: u64 = 5;
 
     #[test]
-    fn a_majority_decides_and_a_later_proposer_finds_the_decision() {
+    fn a_majority_decides_and_a_later_proposer_learns_the_decision() {
         let mut votes: Vec<Vote<u8>> = vec![Vote::default(); 3];
         let mut propose = |round, value, voters: &[usize]| {
             let ballot = Ballot { round, node: NodeId(round) };
@@ -177,9 +176,9 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
-        /// Several proposers compete. Messages are delayed, lost, and delivered in any order.
+        /// Several proposers compete. Messages are delayed, lost, and reordered.
         #[test]
-        fn no_two_values_are_ever_decided(schedule in proptest::collection::vec((any::<u8>(), any::<u8>()), 0..400)) {
+        fn at_most_one_value_is_decided(schedule in proptest::collection::vec((any::<u8>(), any::<u8>()), 0..400)) {
             let mut votes: Vec<Vote<u64>> = vec![Vote::default(); VOTERS as usize];
             let mut proposals: Vec<Proposal<u64>> = Vec::new();
             let mut asks: Vec<(usize, u64, Ask<u64>)> = Vec::new();

@@ -1,6 +1,6 @@
-//! Tables of expected decisions: each line lists a sequence of events with the decision after each event. The replicas
-//! are a, b, c and so on, alternately in zone 1 and zone 2. The stand-ins are x, y and z, and q is a node that was
-//! never contacted. The coordinator is in zone 1.
+//! Tables of expected decisions: each line lists a sequence of events and the decision after each one. The replicas are
+//! a, b, c and so on, alternating between zones 1 and 2. The stand-ins are x, y and z, and q is a node that was never
+//! contacted. The coordinator is in zone 1.
 
 use alloc::vec::Vec;
 
@@ -10,8 +10,8 @@ use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Level;
 use crate::quorum::write::{Ack, Counting, Proof, WriteTally};
 
-/// The columns are the request, its events with the state after each event, and the final numbers. The coordinator is
-/// `a` unless `by` names another node.
+/// The columns are the request, its events with the state after each one, and the final counts. The coordinator is `a`
+/// unless `by` names another node.
 const WRITES: &str = "
 n=1 w=1            | ack a=met                                    | acks=1 missing=
 n=1 w=1            | fail a=impossible, ack a=met                 | acks=1 missing=
@@ -55,7 +55,7 @@ n=5 w=each-quorum  | ack a=wait, ack c=wait, ack e=wait, ack b=wait, ack d=met |
 n=5 w=each-quorum  | fail a=wait, fail b=impossible               | acks=0 missing=abcde
 ";
 
-/// `keep x c` asks x, which keeps hints for c. `seat x c` asks x to stand in for c.
+/// `keep x c` queries x, which keeps hints for c. `seat x c` asks x to stand in for c.
 const READS: &str = "
 n=1 r=1 | answer a=met                                            | complete
 n=1 r=1 | fail a=impossible, answer a=met                         | complete
@@ -81,7 +81,7 @@ n=3 r=2 pr=1 | seat x a=, seat y b=, fail a=wait, fail b=wait, fail c=impossible
 ";
 
 fn node(name: &str) -> NodeId {
-    assert_eq!(name.len(), 1, "the name of a node must be one letter: {name}");
+    assert_eq!(name.len(), 1, "a node name must be a single letter: {name}");
     NodeId(u64::from(name.as_bytes()[0]))
 }
 
@@ -101,8 +101,8 @@ fn number(word: &str, name: &str) -> u8 {
         .unwrap_or_else(|| panic!("expected {name}=number, found {word}"))
 }
 
-/// Parses the first column: the number of replicas (`n=3`), followed by the demands (`w=2`). `n=2 w=3` stands for a
-/// layout that requires three replicas in a cluster with only two members.
+/// Parses the first column: the number of replicas (`n=3`), followed by the demands (`w=2`). `n=2 w=3` denotes a layout
+/// that requires three replicas in a cluster with only two members.
 fn request(words: &str) -> (Replicas, Demands, Counting, NodeId) {
     let mut counting = Counting { least: Ack::OnDisk, sloppy: false };
     let mut coordinator = node("a");
@@ -136,7 +136,7 @@ fn request(words: &str) -> (Replicas, Demands, Counting, NodeId) {
             "zones" => (Knob::Zones, replicas.distinct_zones(number(word, "zones"))),
             other => panic!("unknown demand: {other}"),
         };
-        demands.extend(need.expect("possible").map(|need| Demand { knob, need }));
+        demands.extend(need.expect("the level is satisfiable").map(|need| Demand { knob, need }));
     }
     (replicas, demands, counting, coordinator)
 }

@@ -1,5 +1,5 @@
 //! Layer 2: decides when enough nodes have responded. The decisions are made by pure functions, modelled on the quorum
-//! tally of riak_kv (`riak_kv_get_core`, `riak_kv_put_core`). A tally receives events, and reports when the request has
+//! tally of riak_kv (`riak_kv_get_core`, `riak_kv_put_core`). A tally consumes events and reports when the request has
 //! succeeded or can no longer succeed.
 
 pub mod ballot;

@@ -1,13 +1,11 @@
-//! The requirements of a request. Each option of the request, or *knob*, becomes a condition on the set of nodes that
-//! have responded.
+//! Request requirements. Each request option, or *knob*, becomes a condition on the set of nodes that have responded.
 //!
-//! The conditions of all knobs have the same form: *a certain number of groups of replicas must each have enough
-//! responses*. For a plain number, each replica is a group. For `local-quorum`, each replica in the local zone is a
-//! group. For `each-quorum` and zone counts, each zone is a group. Additional responses never make a met condition
-//! unmet. For this reason, a condition can still be met if, and only if, the responses so far and all pending responses
-//! together would meet it.
+//! Every knob's condition has the same form: *a certain number of replica groups must each have enough responses*. For
+//! a plain number, each replica is a group. For `local-quorum`, each replica in the local zone is a group. For
+//! `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses arrive. It
+//! can therefore still be met if and only if the responses so far plus all pending responses would meet it.
 //!
-//! While the layout changes, a key has several replica sets, and each set must meet the condition.
+//! During a layout change, a key has several replica sets, each of which must meet the condition.
 
 use core::fmt;
 
@@ -21,10 +19,10 @@ use crate::quorum::tally::{Impossible, Level};
 
 pub use crate::base::limits::Mask;
 
-/// The maximum number of replica sets of one key.
+/// The maximum number of replica sets per key.
 const SETS_MAX: usize = 4;
 
-/// An option of a request.
+/// A request option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Knob {
     R,
@@ -50,21 +48,22 @@ impl fmt::Display for Knob {
     }
 }
 
-/// The replicas of one key in ring order, with their zones.
+/// A key's replicas in ring order, with their zones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replicas {
     nodes: PerReplica<NodeId>,
-    /// The replicas in each zone that contains at least one replica.
+    /// The replicas grouped by zone, omitting zones that have none.
     zones: PerReplica<Mask>,
     local: Mask,
-    /// The replica sets that each need a quorum, newest first. There is only one set unless the layout is changing.
+    /// The replica sets, newest first, each of which needs a quorum. There is only one set unless the layout is
+    /// changing.
     sets: ArrayVec<Mask, SETS_MAX>,
     /// N, the configured number of replicas. A cluster with fewer than N members has fewer replicas.
     n: u8,
 }
 
 impl Replicas {
-    /// Creates the list of a key's replicas. `replicas` contains them in ring order, each with its zone. `local` is the
+    /// Builds a key's replica list. `replicas` gives the replicas in ring order, each with its zone. `local` is the
     /// zone of the node that received the request.
     pub fn new<'a>(n: u8, local: &Zone, replicas: impl Iterator<Item = (NodeId, &'a Zone)>) -> Replicas {
         let mut nodes: PerReplica<NodeId> = PerReplica::new();
@@ -89,7 +88,7 @@ impl Replicas {
     pub fn in_sets(mut self, sets: &[Mask]) -> Replicas {
         assert!(
             !sets.is_empty() && sets.iter().all(|set| set & !self.all() == 0),
-            "there must be at least one set, and no set can contain other nodes"
+            "there must be at least one set, and sets may contain only replicas"
         );
         self.sets = sets.iter().copied().collect();
         self
@@ -99,7 +98,7 @@ impl Replicas {
         &self.nodes
     }
 
-    /// Returns the bit of `node`, or zero if the node is not a replica.
+    /// Returns the bit for `node`, or zero if the node is not a replica.
     pub(super) fn bit(&self, node: NodeId) -> Mask {
         self.nodes.iter().position(|&known| known == node).map_or(0, |at| 1 << at)
     }
@@ -118,7 +117,7 @@ impl Replicas {
         self.sets.iter().map(|&set| (nodes & set).count_ones() as u8).min().unwrap_or(0)
     }
 
-    /// Returns whether these `nodes`, together with `more` additional nodes, form a majority of each replica set.
+    /// Returns whether `nodes` plus `more` additional nodes form a majority of each replica set.
     pub(super) fn is_majority(&self, nodes: Mask, more: u8) -> bool {
         self.sets.iter().all(|&set| (nodes & set).count_ones() as u8 + more >= majority(set))
     }
@@ -132,8 +131,8 @@ impl Replicas {
         Ok(Need(self.sets.iter().map(|&set| self.threshold(level, set)).collect()))
     }
 
-    /// Returns the condition for one replica set. A level that is given as a word, such as `all`, refers to the
-    /// replicas that exist, which may be fewer than N.
+    /// Returns the condition for one replica set. A named level such as `all` refers to the replicas that actually
+    /// exist, of which there may be fewer than N.
     fn threshold(&self, level: Level, set: Mask) -> Threshold {
         match level {
             Level::One => Threshold::nodes(set, 1),
@@ -161,7 +160,7 @@ impl Replicas {
         }
     }
 
-    /// Returns the condition that replicas in `count` distinct zones must respond, or `None` if `count` is 0.
+    /// Returns a condition that requires responses from `count` distinct zones, or `None` if `count` is 0.
     pub fn distinct_zones(&self, count: u8) -> Result<Option<Need>, Impossible> {
         if count == 0 {
             return Ok(None);
@@ -195,7 +194,7 @@ struct Threshold {
     needed: u8,
 }
 
-/// A condition on the responses: every replica set must meet its own threshold.
+/// A condition on the responses: each replica set must meet its own threshold.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Need(Few<Threshold, 1>);
 
@@ -205,8 +204,8 @@ impl Need {
         self.0.iter().map(Threshold::count).max().unwrap_or(0)
     }
 
-    /// Returns how many responses in `have` count towards the condition. This number equals [`Need::count`] if, and
-    /// only if, the condition is met.
+    /// Returns how many responses in `have` count towards the condition. The result equals [`Need::count`] if and only
+    /// if the condition is met.
     pub(super) fn have(&self, have: Mask) -> u8 {
         let lacking = self.0.iter().map(|one| one.count() - one.have(have)).max().unwrap_or(0);
         self.count() - lacking
@@ -223,14 +222,14 @@ impl Need {
 }
 
 impl Threshold {
-    /// Returns the condition that any `count` of the nodes in `mask` must respond.
+    /// Returns a condition that requires responses from any `count` of the nodes in `mask`.
     fn nodes(mask: Mask, count: u8) -> Threshold {
         let bits = (0..Mask::BITS - mask.leading_zeros()).map(|at| 1 << at).filter(|bit| mask & bit != 0);
         Threshold { groups: bits.map(|bit| Group { members: bit, enough: 1 }).collect(), needed: count }
     }
 
     fn count(&self) -> u8 {
-        // The result is not limited to the number of replicas that exist, so a level that requires more replicas than
+        // The result is not capped at the number of existing replicas, so a level that requires more replicas than
         // exist is never met.
         let missing = usize::from(self.needed).saturating_sub(self.groups.len()) as u8;
         missing + self.best(|group| group.enough)
@@ -245,9 +244,8 @@ impl Threshold {
         self.groups.iter().filter(enough).count() >= usize::from(self.needed)
     }
 
-    /// Returns the sum of `worth` over the `needed` groups with the highest `worth`. The sums for required and for
-    /// received responses can be compared, because all groups require the same number of responses unless every group
-    /// is needed.
+    /// Returns the sum of `worth` over the `needed` groups with the highest `worth`. The sums for required and received
+    /// responses are comparable, because all groups require the same number of responses unless every group is needed.
     fn best(&self, worth: impl Fn(&Group) -> u8) -> u8 {
         let mut worths: PerReplica<u8> = self.groups.iter().map(worth).collect();
         worths.sort_unstable_by(|a, b| b.cmp(a));
@@ -262,10 +260,10 @@ pub struct Demand {
     pub need: Need,
 }
 
-/// The demands of a request, at most one per knob. Most requests have only one.
+/// A request's demands, at most one per knob. Most requests have only one.
 pub type Demands = Few<Demand, 1>;
 
-/// A demand that is not met: `have` of the `needed` responses have arrived.
+/// An unmet demand: `have` of the `needed` responses have arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Shortfall {
     pub knob: Knob,
@@ -286,7 +284,7 @@ mod tests {
     use alloc::vec::Vec;
     use proptest::prelude::*;
 
-    /// Returns seven replicas in the zones a, a, a, b, b, c and c. The coordinator is in zone b.
+    /// Returns seven replicas in zones a, a, a, b, b, c and c. The coordinator is in zone b.
     fn replicas() -> Replicas {
         let zones: Vec<Zone> = ["a", "a", "a", "b", "b", "c", "c"].map(|name| Zone(name.into())).to_vec();
         let nodes = zones.iter().enumerate().map(|(at, zone)| (NodeId(at as u64), zone));
@@ -305,18 +303,20 @@ mod tests {
     #[test]
     fn each_level_is_met_by_the_responses_it_requires() {
         let replicas = replicas();
-        let need = |level| replicas.need(level).expect("the level is possible");
+        let need = |level| replicas.need(level).expect("the level is satisfiable");
         check(&need(Level::Quorum), &[0b1111, 0b1010101], &[0b0111, 0]);
         check(&need(Level::LocalQuorum), &[0b0011000], &[0b1110111, 0b1101111]);
         check(&need(Level::EachQuorum), &[0b1111011, 0b1111110], &[0b1011111, 0b1111001]);
         assert_eq!(need(Level::EachQuorum).count(), 6);
         let zones = |count| {
-            replicas.distinct_zones(count).expect("there are enough zones").expect("the count is not zero")
+            replicas.distinct_zones(count).expect("there are enough zones").expect("the count is non-zero")
         };
         check(&zones(2), &[0b1000001, 0b0100100], &[0b0000111, 0]);
         check(&zones(3), &[0b1001001], &[0b0011111]);
-        let floor =
-            replicas.floor(Level::Count(3)).expect("the level is possible").expect("the count is not zero");
+        let floor = replicas
+            .floor(Level::Count(3))
+            .expect("the level is satisfiable")
+            .expect("the count is non-zero");
         check(&floor, &[0b111], &[0b11]);
     }
 
@@ -333,10 +333,10 @@ mod tests {
     }
 
     #[test]
-    fn named_levels_refer_to_the_replicas_that_exist() {
+    fn named_levels_are_based_on_the_actual_replica_count() {
         let zone = Zone("a".into());
         let two = Replicas::new(3, &zone, [(NodeId(1), &zone), (NodeId(2), &zone)].into_iter());
-        let need = |level| two.need(level).expect("the level is possible with n = 3");
+        let need = |level| two.need(level).expect("the level is satisfiable with n = 3");
         check(&need(Level::All), &[0b11], &[0b01]);
         check(&need(Level::Quorum), &[0b11], &[0b10]);
         let three = need(Level::Count(3));
@@ -348,22 +348,22 @@ mod tests {
         let zone = Zone("a".into());
         let nodes = (1..=4).map(|node| (NodeId(node), &zone));
         let replicas = Replicas::new(3, &zone, nodes).in_sets(&[0b1110, 0b0111]);
-        let quorum = replicas.need(Level::Quorum).expect("the level is possible");
+        let quorum = replicas.need(Level::Quorum).expect("the level is satisfiable");
         check(&quorum, &[0b0110, 0b1101, 0b1011], &[0b1001, 0b0011, 0b1100, 0]);
         assert!(quorum.has_begun(0b0010) && quorum.has_begun(0b1001) && !quorum.has_begun(0b1000));
-        check(&replicas.need(Level::One).expect("the level is possible"), &[0b0010, 0b1001], &[0b1000]);
+        check(&replicas.need(Level::One).expect("the level is satisfiable"), &[0b0010, 0b1001], &[0b1000]);
     }
 
     proptest! {
-        /// An additional response never makes a met condition unmet. The tallies rely on this property.
+        /// Once met, a condition stays met as more responses arrive. The tallies rely on this property.
         #[test]
-        fn more_responses_never_make_a_met_demand_unmet(have in 0u16..128, more in 0u16..128, which in 0usize..6) {
+        fn a_met_demand_stays_met_as_responses_arrive(have in 0u16..128, more in 0u16..128, which in 0usize..6) {
             let replicas = replicas();
             let need = match which {
-                5 => replicas.distinct_zones(2).expect("there are enough zones").expect("the count is not zero"),
+                5 => replicas.distinct_zones(2).expect("there are enough zones").expect("the count is non-zero"),
                 at => {
                     let all = [Level::One, Level::Quorum, Level::All, Level::LocalQuorum, Level::EachQuorum];
-                    replicas.need(all[at]).expect("the level is possible")
+                    replicas.need(all[at]).expect("the level is satisfiable")
                 }
             };
             prop_assert!(need.met(have | more) || !need.met(have));

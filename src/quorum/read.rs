@@ -1,11 +1,11 @@
-//! The tally of one read. It shows when the responses are sufficient for a reply to the client, and when all nodes have
-//! responded, so that read repair can start.
+//! The tally for a single read. It indicates when there are enough responses to reply to the client, and when all nodes
+//! have responded, so that read repair can start.
 //!
-//! A read with a **sloppy** quorum also asks *keepers*: nodes that are not replicas of the key, but may keep hints for
-//! some of its replicas. Two rules determine how the responses of keepers affect the count:
+//! A read with a **sloppy** quorum also queries *keepers*: nodes that are not replicas of the key, but may keep hints
+//! for some of its replicas. Two rules determine how keepers' responses affect the count:
 //!
-//! - A replica counts only after every node that is known to keep hints for it has responded or failed, because the
-//!   hints may contain writes that the replica lacks.
+//! - A replica counts only after every node known to keep hints for it has responded or failed, because the hints may
+//!   contain writes that the replica is missing.
 //! - If too few replicas respond in time, a keeper counts in place of the missing replica that it stands in for.
 
 use alloc::vec::Vec;
@@ -21,19 +21,19 @@ pub struct ReadTally {
     demands: Demands,
     answered: Mask,
     failed: Mask,
-    /// Replicas that respond to other requests, but have not responded to this read in time.
+    /// Replicas that are responding to other requests but have not responded to this read in time.
     late: Mask,
     /// Replicas that have not responded to any request recently.
     silent: Mask,
     keepers: Vec<Keeper>,
 }
 
-/// A node that may keep hints for replicas of the key.
+/// A node that may keep hints for the key's replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Keeper {
     node: NodeId,
-    /// The replica that the node stands in for. The mask is empty if the node is asked only for the hints that it
-    /// already keeps.
+    /// The replica that the node stands in for. The mask is empty if the node is queried only for hints it already
+    /// holds.
     seat: Mask,
     /// The replicas for which the node is known to keep hints.
     hints_for: Mask,
@@ -48,9 +48,9 @@ enum KeeperState {
 }
 
 impl ReadTally {
-    /// Starts the tally of a read that is sent to all `replicas` and succeeds once every demand is met.
+    /// Starts a tally for a read that is sent to all `replicas` and succeeds once every demand is met.
     pub fn new(replicas: Replicas, demands: Demands) -> ReadTally {
-        assert!(demands.iter().any(|demand| demand.need.count() > 0), "a read needs at least one answer");
+        assert!(demands.iter().any(|demand| demand.need.count() > 0), "a read needs at least one response");
         ReadTally { replicas, demands, answered: 0, failed: 0, late: 0, silent: 0, keepers: Vec::new() }
     }
 
@@ -58,8 +58,8 @@ impl ReadTally {
         &self.replicas
     }
 
-    /// Records that `node`, which is not a replica, is asked for the hints that it keeps. `seat` is the replica that
-    /// the node stands in for, if any. `hints_for` returns whether the node is known to keep hints for a replica.
+    /// Records that `node`, which is not a replica, has been asked for its hints. `seat` is the replica that the node
+    /// stands in for, if any. `hints_for` returns whether the node is known to keep hints for a replica.
     pub fn ask_keeper(&mut self, node: NodeId, seat: Option<NodeId>, hints_for: impl Fn(NodeId) -> bool) {
         assert!(self.replicas.bit(node) == 0, "a keeper cannot be a replica of the key");
         let seat = seat.map_or(0, |replica| self.replicas.bit(replica));
@@ -86,8 +86,8 @@ impl ReadTally {
         self.keepers.iter().any(|keeper| keeper.node == node)
     }
 
-    /// Records a response. The response counts even if the node was previously recorded as failed, because the read
-    /// still merges late responses.
+    /// Records a response. It counts even if the node was previously marked as failed, because the read still merges
+    /// late responses.
     pub fn answered(&mut self, node: NodeId) {
         let bit = self.replicas.bit(node);
         self.failed &= !bit;
@@ -101,21 +101,21 @@ impl ReadTally {
         self.set_keeper(node, KeeperState::Gone);
     }
 
-    /// Records that a replica has not responded in time, although it is reachable. Stand-ins may count in its place,
-    /// but the read still waits for the replica before it reports that the key does not exist.
+    /// Records that a reachable replica has not responded in time. Stand-ins may count in its place, but the read still
+    /// waits for the replica before reporting that the key does not exist.
     pub fn late(&mut self, replica: NodeId) {
         self.late |= self.replicas.bit(replica);
     }
 
     /// Records that a replica has not responded to any request recently. Like a [`late`](ReadTally::late) replica, it
-    /// may have a stand-in. However, the read does not wait for a silent replica before it reports that the key does
-    /// not exist.
+    /// may have a stand-in. However, the read does not wait for a silent replica before reporting that the key does not
+    /// exist.
     pub fn silent(&mut self, replica: NodeId) {
         self.late(replica);
         self.silent |= self.replicas.bit(replica);
     }
 
-    /// Records that a replica has responded, but has not stored the result of the read in time.
+    /// Records that a replica has responded but has not stored the read result in time.
     pub fn stalled(&mut self, replica: NodeId) {
         self.answered &= !self.replicas.bit(replica);
         self.silent(replica);
@@ -145,13 +145,13 @@ impl ReadTally {
         self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Answered).map(|keeper| keeper.node)
     }
 
-    /// Returns whether a replica has not responded to any request recently.
+    /// Returns whether a replica is silent, meaning that it has not responded to any recent request.
     pub fn is_silent(&self, replica: NodeId) -> bool {
         self.silent & self.replicas.bit(replica) != 0
     }
 
     /// Returns the replicas that need a stand-in: they are not expected to respond in time, there are too few other
-    /// replicas, and no node stands in for them yet.
+    /// replicas, and no node is standing in for them yet.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
         let standing = self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Gone);
         let taken = standing.fold(0, |mask, keeper| mask | keeper.seat);
@@ -160,13 +160,13 @@ impl ReadTally {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & vacant != 0)
     }
 
-    /// Returns the first demand that the responses so far do not meet.
+    /// Returns the first demand not met by the responses so far.
     pub fn shortfall(&self) -> Option<Shortfall> {
         self.lacking(|node| self.answered & self.replicas.bit(node) != 0)
     }
 
-    /// Returns the first demand that is not met, counting only the replicas for which `holds` returns true. Stand-ins
-    /// count as usual.
+    /// Returns the first unmet demand, counting only the replicas for which `holds` returns true. Stand-ins count as
+    /// usual.
     pub fn lacking(&self, holds: impl Fn(NodeId) -> bool) -> Option<Shortfall> {
         let waiting = self.keepers.iter().filter(|keeper| keeper.state == KeeperState::Asked);
         let waiting = waiting.fold(0, |mask, keeper| mask | keeper.hints_for);
@@ -179,8 +179,8 @@ impl ReadTally {
         self.short(possible, &[KeeperState::Asked, KeeperState::Answered]).is_some()
     }
 
-    /// Returns whether the responses so far can prove that the key does not exist. They can do so if enough replicas
-    /// have responded, or if all reachable replicas have responded. Responses that contain only hints prove nothing.
+    /// Returns whether the responses so far can prove that the key does not exist, which requires either enough
+    /// replicas or all reachable replicas to have responded. Hint-only responses prove nothing.
     pub fn can_deny(&self) -> bool {
         let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered));
         let has_begun = self.demands.iter().all(|demand| demand.need.has_begun(self.answered));
@@ -197,7 +197,7 @@ impl ReadTally {
         self.pending() & !self.silent == 0 && self.waits_for_keepers().next().is_none()
     }
 
-    /// Returns the number of nodes that are known to keep hints for replicas of the key, but have not responded.
+    /// Returns the number of nodes that are known to keep hints for the key's replicas but have not responded.
     pub fn unheard(&self) -> u8 {
         let unheard =
             self.keepers.iter().filter(|one| one.hints_for != 0 && one.state != KeeperState::Answered);
@@ -205,7 +205,7 @@ impl ReadTally {
     }
 
     fn pending(&self) -> Mask {
-        assert!(self.answered & self.failed == 0, "a replica cannot have both answered and failed");
+        assert!(self.answered & self.failed == 0, "a replica cannot have both responded and failed");
         self.replicas.all() & !self.answered & !self.failed
     }
 

@@ -1,26 +1,26 @@
 //! The protocol by which the replicas of a register agree on its state: CASPaxos (Rystsov, "CASPaxos: Replicated State
 //! Machines without logs", 2018).
 //!
-//! There is no leader, and there is no log. Any node can be the *proposer* of a change:
+//! There is no leader and no log. Any node can be the *proposer* of a change:
 //!
-//! 1. The proposer asks the replicas to ignore all ballots below its own ballot ([`RegisterAsk::Promise`]). Each
-//!    replica also reports the state that it has accepted.
+//! 1. The proposer asks the replicas to ignore all ballots below its own ([`RegisterAsk::Promise`]). Each replica also
+//!    reports the state that it has accepted.
 //! 2. Once a majority has promised, the proposer takes the reported state with the highest ballot, applies the change,
 //!    and asks the replicas to accept the new state ([`RegisterAsk::Accept`]). A state that a majority has accepted is
 //!    *chosen*.
 //!
 //! A replica that accepts a state also promises the next ballot to the same proposer. A proposer that makes several
-//! changes in a row therefore needs the first step only once.
+//! changes in a row therefore only needs the first step once.
 //!
 //! A read asks for the accepted states ([`RegisterAsk::Look`]). If a majority has accepted a state under the same
-//! ballot, this state is the result. (If a newer state had been chosen before the read began, one of these replicas
+//! ballot, the read returns that state. (If a newer state had been chosen before the read began, one of these replicas
 //! would have reported it.)
 //!
-//! **Copied states.** Through a repair or a transfer, a replica may receive a state with a higher ballot than that of
-//! its current state. The replica adopts the new state and reports it to proposers, because this state may have been
-//! chosen. But the replica did not vote for it, so its copy does not count towards the majority of a read.
+//! **Copied states.** Repair or a transfer may give a replica a state with a higher ballot than its current one. The
+//! replica adopts the new state and reports it to proposers, because it may have been chosen. But the replica did not
+//! vote for it, so its copy does not count towards a read's majority.
 //!
-//! While the layout changes, a majority of each replica set is needed.
+//! During a layout change, a majority of each replica set is required.
 
 use alloc::sync::Arc;
 
@@ -31,13 +31,13 @@ use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::quorum::need::{Need, Replicas};
 
-/// A request to a replica of a register.
+/// A request to one of a register's replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum RegisterAsk {
     Look,
     /// "Ignore all lower ballots, and report your state."
     Promise(RegisterBallot),
-    /// "Accept this state, under the ballot that it contains."
+    /// "Accept this state under the ballot it contains."
     Accept(Arc<Siblings>),
 }
 
@@ -52,18 +52,18 @@ impl RegisterAsk {
     }
 }
 
-/// The reply of a replica.
+/// A replica's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum RegisterAnswer {
     Holds {
         state: Arc<Siblings>,
-        /// Whether the replica accepted the state in a vote. If not, the state was copied.
+        /// Whether the replica voted for the state, as opposed to receiving a copy.
         is_vote: bool,
     },
     Accepted,
     /// The replica has promised to ignore all ballots below this one.
     Refused(RegisterBallot),
-    /// The replica cannot vote now.
+    /// The replica cannot currently vote.
     Unable,
 }
 
@@ -71,15 +71,15 @@ pub enum RegisterAnswer {
 /// state itself implies a promise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Promise {
-    /// The lowest ballot that the replica does not ignore.
+    /// The lowest ballot that the replica will still consider.
     pub least: RegisterBallot,
-    /// The ballot of the last state that was copied to the replica.
+    /// The ballot of the last state copied to the replica.
     pub copied: RegisterBallot,
 }
 
 impl Promise {
     /// Returns the reply of a replica whose current state is `held`. If the reply is [`RegisterAnswer::Accepted`], the
-    /// new state replaces `held`. All changes have to be durable before the reply leaves the node.
+    /// new state replaces `held`. All changes must be durable before the reply leaves the node.
     pub fn reply(&mut self, held: &Arc<Siblings>, ask: &RegisterAsk) -> RegisterAnswer {
         let own = held.ballot();
         let is_vote = own.is_none_or(|own| own != self.copied);
@@ -94,7 +94,7 @@ impl Promise {
             RegisterAsk::Accept(state) => {
                 let Some(ballot) = state.ballot() else { return RegisterAnswer::Unable };
                 let is_known = own == Some(ballot);
-                // The key was deleted and its tombstone removed after the state had been proposed.
+                // The key was deleted and its tombstone removed after the state was proposed.
                 let is_swept = own.is_none() && held.knows(state);
                 if is_known && is_vote {
                     return RegisterAnswer::Accepted;
@@ -111,7 +111,7 @@ impl Promise {
     }
 }
 
-/// The replies to one question.
+/// The replies to a single request.
 #[derive(Clone, Debug, Hash)]
 pub struct Poll {
     replicas: Replicas,
@@ -119,18 +119,18 @@ pub struct Poll {
     held: PerReplica<(NodeId, Arc<Siblings>, bool)>,
     accepted: Mask,
     refused: Mask,
-    /// The highest ballot that any replica has named in a refusal.
+    /// The highest ballot reported in any refusal.
     outbid: RegisterBallot,
 }
 
 impl Poll {
-    /// Creates a poll without replies. `need` is the condition for a majority of the `replicas`.
+    /// Creates an empty poll. `need` is the condition for a majority of the `replicas`.
     pub fn new(replicas: Replicas, need: Need) -> Poll {
         let (held, outbid) = (PerReplica::new(), RegisterBallot::default());
         Poll { replicas, need, held, accepted: 0, refused: 0, outbid }
     }
 
-    /// Records the reply of a replica.
+    /// Records a replica's reply.
     pub fn take(&mut self, node: NodeId, answer: RegisterAnswer) {
         let bit = self.replicas.bit(node);
         if bit & !self.replied() == 0 {
@@ -143,7 +143,7 @@ impl Poll {
                 self.refused |= bit;
                 self.outbid = self.outbid.max(ballot);
             }
-            // The replica will be asked again.
+            // The request will be resent to the replica.
             RegisterAnswer::Unable => {}
         }
     }
@@ -177,8 +177,8 @@ impl Poll {
         })
     }
 
-    /// Returns `state` with the highest floor that any replica has reported. After a deleted register has been removed,
-    /// only this floor shows that the register ever existed.
+    /// Returns `state` with the highest floor reported by any replica. Once a deleted register has been removed, this
+    /// floor is the only evidence that it ever existed.
     fn with_highest_floor(&self, state: &Arc<Siblings>) -> Arc<Siblings> {
         let floor = self.held.iter().map(|(_, state, _)| state.clock().floor()).max().unwrap_or(0);
         let mut state = state.clone();
@@ -188,7 +188,7 @@ impl Poll {
         state
     }
 
-    /// Returns the newest state that any replica has reported, if a majority has replied.
+    /// Returns the newest state reported by any replica, provided that a majority has replied.
     pub fn newest(&self) -> Option<Arc<Siblings>> {
         if !self.need.met(self.holders(|_, _| true)) {
             return None;
@@ -208,18 +208,18 @@ impl Poll {
         (self.accepted | self.majority().map_or(0, |(_, voters)| voters)).count_ones() as u8
     }
 
-    /// Counts the replicas for which `is_usable` returns true, and returns this number and the number that is needed.
+    /// Returns the number of replicas for which `is_usable` returns true, and the number needed for a majority.
     pub fn usable(&self, is_usable: impl Fn(NodeId) -> bool) -> (u8, u8) {
         (self.need.have(self.replicas.mask(is_usable)), self.need.count())
     }
 
-    /// Returns the number of replicas that have replied without refusing, and the number that is needed.
+    /// Returns the number of replicas that have replied without refusing, and the number needed for a majority.
     pub fn count(&self) -> (u8, u8) {
         (self.need.have(self.replied() & !self.refused), self.need.count())
     }
 
-    /// Returns the highest ballot that any replica has named in a refusal, or `None` if the replicas that have not
-    /// refused can still form a majority.
+    /// Returns the highest ballot reported in any refusal, or `None` if the replicas that have not refused can still
+    /// form a majority.
     pub fn outbid(&self) -> Option<RegisterBallot> {
         let left = self.replicas.all() & !self.refused;
         (!self.need.met(left)).then_some(self.outbid)

@@ -19,12 +19,12 @@ pub enum Level {
     LocalQuorum,
     /// A majority of the replicas in every zone that contains a replica.
     EachQuorum,
-    /// A fixed number. Zero means no demand, and is allowed only for PR, PW and DW.
+    /// A fixed number. Zero means no requirement and is allowed only for PR, PW and DW.
     Count(u8),
 }
 
-/// The reason why no set of responses can meet a demand. A request with such a demand is rejected, because demands are
-/// never weakened.
+/// The reason why a demand can never be met. A request with such a demand is rejected, because demands are never
+/// weakened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Impossible {
     Zero,
@@ -38,16 +38,15 @@ pub enum Impossible {
         asked: u8,
         zones: u8,
     },
-    /// The timeout is zero or above the limit.
+    /// The timeout is zero or exceeds the limit.
     Timeout {
         max_ms: u64,
     },
 }
 
 impl Level {
-    /// Returns the smallest number of responses that can be enough if there are `n` replicas. For levels that depend on
-    /// zones, the result is only a lower bound of 1. [`Replicas::need`](super::need::Replicas::need) returns the exact
-    /// condition.
+    /// Returns the minimum number of responses needed with `n` replicas. For zone-dependent levels, the result is only
+    /// a lower bound of 1. [`Replicas::need`](super::need::Replicas::need) returns the exact condition.
     pub fn needed(self, n: u8) -> Result<u8, Impossible> {
         assert!((1..=N_MAX).contains(&n), "a valid layout has 1..=N_MAX replicas");
         match self {
@@ -81,7 +80,7 @@ impl fmt::Display for Impossible {
             Impossible::MoreThanReplicas { asked, n } => {
                 write!(f, "{asked} responses are required, but n is {n}")
             }
-            Impossible::NoLocalReplica => f.write_str("the key has no replica in the zone of this node"),
+            Impossible::NoLocalReplica => f.write_str("the key has no replica in this node's zone"),
             Impossible::MoreThanZones { asked, zones } => {
                 write!(f, "{asked} zones are required, but the replicas span only {zones}")
             }
@@ -95,7 +94,7 @@ pub const LEVELS: &str = "one, quorum, all, local-quorum, each-quorum or a numbe
 
 const _: () = assert!(N_MAX == 7, "LEVELS contains this number");
 
-/// A string that is not a level.
+/// A string that is not a valid level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UnknownLevel(String);
 
@@ -109,7 +108,7 @@ impl fmt::Display for UnknownLevel {
 impl FromStr for Level {
     type Err = UnknownLevel;
 
-    /// Accepts names in lower case and numbers in plain decimal, so that each level has only one spelling.
+    /// Accepts lower-case names and plain decimal numbers, so that each level has only one spelling.
     fn from_str(text: &str) -> Result<Level, UnknownLevel> {
         let named = match text {
             "one" => Some(Level::One),
@@ -131,9 +130,9 @@ mod tests {
     use alloc::vec::Vec;
 
     #[test]
-    fn each_level_requires_the_right_number_of_responses() {
+    fn each_level_requires_the_correct_number_of_responses() {
         let needed: Vec<_> =
-            (1..=7).map(|n| Level::Quorum.needed(n).expect("a quorum is possible")).collect();
+            (1..=7).map(|n| Level::Quorum.needed(n).expect("a quorum is achievable")).collect();
         assert_eq!(needed, [1, 2, 2, 3, 3, 4, 4]);
         assert_eq!(Level::One.needed(3), Ok(1));
         assert_eq!(Level::All.needed(3), Ok(3));
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn every_level_can_be_parsed_from_its_text() {
+    fn every_level_round_trips_through_text() {
         let quorums = [Level::Quorum, Level::LocalQuorum, Level::EachQuorum];
         let named = [Level::One, Level::All].into_iter().chain(quorums);
         for level in named.chain((0..=N_MAX).map(Level::Count)) {

@@ -1,7 +1,7 @@
-//! The tally of one write: the nodes that have the write, and the replicas that still need it.
+//! The tally for a single write: which nodes have it, and which replicas still need it.
 //!
-//! With a **sloppy** quorum, the tally counts seats. Each replica has one seat. A stand-in with a hint on its disk
-//! fills the seat of the replica that it stands in for.
+//! With a **sloppy** quorum, the tally counts seats, one per replica. A stand-in with a hint on disk fills the seat of
+//! the replica it stands in for.
 
 use alloc::vec::Vec;
 
@@ -12,28 +12,29 @@ use crate::quorum::need::{Demands, Knob, Mask, Replicas, Shortfall, shortfall};
 /// The durability of a write on one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Ack {
-    /// Merged in memory only, so the write would be lost in a crash.
+    /// The write has been merged in memory only, so it would be lost in a crash.
     InMemory,
     OnDisk,
-    /// On disk, but the replica does not have all earlier data of the key's slot (for example, because its old disk was
-    /// lost). For this reason, it cannot tell which earlier versions the write does not cover.
+    /// On disk, but the replica does not have all earlier data for the key's slot (for example, because its old disk
+    /// was lost). It therefore cannot tell which earlier versions the write does not cover.
     OnNewDisk,
 }
 
 /// The rules that determine which acknowledgements count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Counting {
-    /// The weakest acknowledgement that counts: `InMemory` if DW is set, and `OnDisk` if it is not.
+    /// The weakest acknowledgement that counts: `InMemory` if DW is set, and `OnDisk` otherwise.
     pub least: Ack,
     /// Whether stand-ins count towards W. They never count towards PW, DW or zones.
     pub sloppy: bool,
 }
 
-/// The disks from which the coordinator can learn, after a crash, that the dot of a write has already been assigned.
+/// Which disks must hold a write so that, after a crash, the coordinator can tell that its dot has already been
+/// assigned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
-    /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator asks all
-    /// replicas.
+    /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator queries
+    /// all replicas.
     Either,
     /// The disks of a majority of the replicas, because another node assigned the dot.
     Majority,
@@ -71,7 +72,7 @@ pub struct WriteTally {
 }
 
 impl WriteTally {
-    /// Starts the tally of a write that is sent to all `replicas` and succeeds once every demand is met.
+    /// Starts a tally for a write that is sent to all `replicas` and succeeds once every demand is met.
     pub fn new(
         replicas: Replicas,
         demands: Demands,
@@ -79,7 +80,7 @@ impl WriteTally {
         coordinator: NodeId,
         record: Proof,
     ) -> WriteTally {
-        assert!(demands.iter().any(|demand| demand.need.count() > 0), "a write needs at least one answer");
+        assert!(demands.iter().any(|demand| demand.need.count() > 0), "a write needs at least one response");
         WriteTally {
             replicas,
             demands,
@@ -94,13 +95,13 @@ impl WriteTally {
         }
     }
 
-    /// Starts the tally of another write with the same demands. The coordinator assigns the dot of this write itself.
+    /// Starts a tally for another write with the same demands. The coordinator itself assigns that write's dot.
     pub fn afresh(&self) -> WriteTally {
         let WriteTally { replicas, demands, counting, coordinator, .. } = self.clone();
         WriteTally::new(replicas, demands, counting, coordinator, Proof::Either)
     }
 
-    /// Starts the tally of the same write for other replicas.
+    /// Starts a tally for the same write on a different set of replicas.
     pub fn moved(&self, replicas: Replicas, demands: Demands) -> WriteTally {
         WriteTally::new(replicas, demands, self.counting, self.coordinator, self.record)
     }
@@ -146,7 +147,7 @@ impl WriteTally {
     }
 
     /// Records that a replica has stored the write. The acknowledgement counts even if the replica was previously
-    /// recorded as failed.
+    /// marked as failed.
     pub fn acked(&mut self, node: NodeId, ack: Ack) {
         let bit = self.replicas.bit(node);
         self.failed &= !bit;
@@ -189,19 +190,19 @@ impl WriteTally {
         self.demands.first().map_or(0, |demand| demand.need.count())
     }
 
-    /// Returns the number of replicas that have the write on disk. While the layout changes, this is the smallest
-    /// number in any replica set.
+    /// Returns the number of replicas that have the write on disk. During a layout change, this is the minimum across
+    /// the replica sets.
     pub fn durable(&self) -> u8 {
         self.replicas.fewest(self.durable)
     }
 
-    /// Returns the first demand that is not met.
+    /// Returns the first unmet demand.
     pub fn shortfall(&self) -> Option<Shortfall> {
         self.short(self.held, self.durable, &[HintState::Stored])
     }
 
-    /// Returns whether the demands are met and the coordinator would still know of the write after a crash. It would
-    /// find the write on its own disk, or learn of the write from the other replicas.
+    /// Returns whether the demands are met and the coordinator would still know of the write after a crash, either from
+    /// its own disk or from the other replicas.
     pub fn is_met(&self) -> bool {
         self.shortfall().is_none() && self.is_known(self.held, self.durable, &[HintState::Stored])
     }
@@ -235,7 +236,7 @@ impl WriteTally {
         self.nodes(self.replicas.all() & !taken)
     }
 
-    /// Returns the stand-ins that have not stored their hints, each with the replica that it stands in for.
+    /// Returns the stand-ins that have not stored their hints, each with the replica it stands in for.
     pub fn missing_stand_ins(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
         let missing = self.stand_ins.iter().filter(|asked| asked.state != HintState::Stored);
         missing.filter_map(|asked| Some((asked.node, self.nodes(asked.seat).next()?)))
@@ -250,7 +251,7 @@ impl WriteTally {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & mask != 0)
     }
 
-    /// Returns the replicas whose stand-ins are in one of these states, or no replicas if stand-ins do not count.
+    /// Returns the replicas whose stand-ins are in one of the given states, or none if stand-ins do not count.
     fn seats(&self, states: &[HintState]) -> Mask {
         let standing = self.stand_ins.iter().filter(|asked| states.contains(&asked.state));
         if self.counting.sloppy { standing.fold(0, |mask, asked| mask | asked.seat) } else { 0 }

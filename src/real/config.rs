@@ -1,4 +1,4 @@
-//! `node.toml`, the configuration file of a node. Errors are reported with their position in the file.
+//! `node.toml`, a node's configuration file. Errors are reported with their position in the file.
 //!
 #![doc = "```toml"]
 #![doc = include_str!("../../deploy/node.toml")]
@@ -38,14 +38,14 @@ use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
 use crate::ring::strong::StrongPrefixes;
 
-/// The defaults, which suit a single node with clients on the same machine.
+/// Default settings, suitable for a single node with clients on the same machine.
 const CLUSTER: &str = "kvnode";
 const DATA: &str = "kvnode-data";
 const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6379);
 const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7379);
 const VALUE_USUAL_MAX: u32 = 128 << 10;
 
-/// A node's configuration: the settings of the core and those of the driver.
+/// A node's configuration: the settings for the core and the driver.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node: Config,
@@ -53,26 +53,26 @@ pub struct NodeConfig {
     pub members: u16,
     /// The data directory.
     pub data: PathBuf,
-    /// Whether acknowledged writes survive a crash of the machine, and not only a crash of the node.
+    /// Whether acknowledged writes survive a machine crash, not just a process crash.
     pub syncs: bool,
     /// The address on which the node listens for clients.
     pub client: SocketAddr,
     /// The address on which the node listens for peers.
     pub peer: SocketAddr,
-    /// The address on which the node answers HTTP requests from operators.
+    /// The address on which the node serves HTTP requests from operators.
     pub http: Option<SocketAddr>,
-    /// What the node requires of its peers.
+    /// The security requirements for peer connections.
     pub trust: Trust,
-    /// The users that clients can log in as.
+    /// The user accounts for client authentication.
     pub users: Users,
-    /// What the node requires of client connections.
+    /// The security requirements for client connections.
     pub entrance: Entrance,
-    /// The settings of the client interface.
+    /// The client interface settings.
     pub redis: Settings,
 }
 
 impl NodeConfig {
-    /// Returns the configuration of each member of the process.
+    /// Returns the configuration for each member that the process runs.
     pub fn of_members(&self) -> impl Iterator<Item = NodeConfig> {
         (0..self.members).map(|index| NodeConfig {
             node: Config { address: members::later_address(&self.node.address, index), ..self.node.clone() },
@@ -84,7 +84,7 @@ impl NodeConfig {
     }
 }
 
-/// Settings from the command line, which override the settings in the file.
+/// Command-line settings, which override those in the file.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
     pub data: Option<PathBuf>,
@@ -174,7 +174,7 @@ struct Redis {
     transactions: Option<Field>,
 }
 
-/// Reads a configuration from the text of `node.toml`.
+/// Parses the contents of `node.toml`.
 pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let file: File = file::read(text)?;
     let cluster = given(None, &file.cluster, name)?.unwrap_or_else(|| CLUSTER.into());
@@ -214,7 +214,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
 
-    // The core checks that the settings are consistent with each other.
+    // The core checks that the settings are mutually consistent.
     node.validate().map_err(|error| Problem {
         span: place(&file, error.field),
         message: error.message,
@@ -247,7 +247,7 @@ fn trust(file: &File) -> Result<Trust, Problem> {
     })
 }
 
-/// Returns the seeds. A node without seeds is its own seed, and founds a cluster.
+/// Returns the seeds. A node without seeds is its own seed and founds a cluster.
 fn seeds(file: &File, overrides: &Overrides, own: &Address) -> Result<Vec<Address>, Problem> {
     let mut seeds = match &file.seeds {
         _ if !overrides.seeds.is_empty() => {
@@ -262,7 +262,7 @@ fn seeds(file: &File, overrides: &Overrides, own: &Address) -> Result<Vec<Addres
     Ok(seeds)
 }
 
-/// Returns an error if other machines could connect to this node without proving who they are.
+/// Returns an error if other machines could connect to this node without authenticating.
 fn guard(config: &NodeConfig, file: &File, overrides: &Overrides) -> Result<(), Problem> {
     let is_guarded = !config.users.is_empty() || config.entrance.demands_certificate();
     let (is_shown, place) = (overrides.peer.is_none(), file.peer.as_ref().map(Spanned::span));
@@ -282,7 +282,7 @@ fn peer(file: &File, overrides: &Overrides) -> Result<SocketAddr, Problem> {
         Some(peer) => Ok(peer),
         None if has_seeds => Err(Problem {
             span: None,
-            message: "`peer` is missing, but a node with seeds needs it".into(),
+            message: "`peer` is required for a node with seeds".into(),
             allowed: Some("peer = \"10.0.0.5:7379\", or --listen-peer".into()),
         }),
         None => Ok(PEER),
@@ -355,14 +355,14 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
 }
 
 fn storage(node: &mut Config, file: &Storage) -> Result<(), Problem> {
-    // While one memtable is being flushed, clients must be able to write more than a few values.
+    // While one memtable is being flushed, clients must be able to write more than just a few values.
     let least = (32 * node.value_max).max(1 << 20);
     node.storage.memtable_bytes = node.storage.memtable_bytes.max(least.into());
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
-    // If the disk is full when the node restarts, the reserved space must be enough to flush everything that the node
-    // had in memory.
+    // If the disk is full when the node restarts, the reserved space must be large enough to flush everything that the
+    // node had in memory.
     node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
@@ -378,7 +378,7 @@ fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
     set(&mut node.clock_skew_max, &file.clock_skew_max, span)
 }
 
-/// Returns the position of the setting that the core calls `field`, if the file contains that setting.
+/// Returns the position of the setting that the core calls `field`, if the file contains it.
 fn place(file: &File, field: &str) -> Option<Range<usize>> {
     if let Some((_, field)) = file.replication.iter().find(|(key, _)| key.get_ref() == field) {
         return Some(field.span());
@@ -403,8 +403,8 @@ fn set<T>(
     Ok(())
 }
 
-/// Returns the value from the command line or, if it is not given there, from the file. An error in the file is
-/// reported even if the command line overrides the value.
+/// Returns the command-line value, falling back to the file. An error in the file is reported even if the command line
+/// overrides the value.
 fn given<T>(
     over: Option<T>,
     field: &Option<Field>,
@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_needs_no_settings() {
+    fn an_empty_configuration_uses_the_defaults() {
         let over = Overrides::default();
         let config = read("", &over).expect("an empty file is enough");
         assert_eq!((config.client, config.peer), (CLIENT, PEER));
@@ -441,7 +441,7 @@ mod tests {
         assert_eq!(config.data, PathBuf::from("kvnode-data"));
         let missing =
             read("seeds = ['node1:7379']", &over).expect_err("node1 cannot connect to a loopback address");
-        assert_eq!(missing.message, "`peer` is missing, but a node with seeds needs it");
+        assert_eq!(missing.message, "`peer` is required for a node with seeds");
 
         let config = read(MINIMAL, &over).expect("the file is valid");
         let mut defaults = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
@@ -549,9 +549,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_needs_an_address_that_peers_can_connect_to() {
+    fn a_node_requires_an_address_reachable_by_peers() {
         let text = MINIMAL.replace("127.0.0.1:2", "0.0.0.0:2");
-        let problem = read(&text, &Overrides::default()).expect_err("0.0.0.0 is not a destination");
+        let problem = read(&text, &Overrides::default()).expect_err("0.0.0.0 is not routable");
         assert_eq!(problem.message, "peers cannot connect to 0.0.0.0:2");
         let text = format!("{text}advertise = 'here:2'\ninsecure = true");
         assert!(read(&text, &Overrides::default()).is_ok());

@@ -1,4 +1,4 @@
-//! Converts secrets and hashes to and from hexadecimal digits.
+//! Converts secrets and hashes to and from hexadecimal.
 
 use std::fmt::Write;
 use std::string::String;

@@ -1,4 +1,4 @@
-//! Compares one leaf of two replicas, key by key.
+//! Compares one leaf across two replicas, key by key.
 
 use core::cmp::Ordering;
 
@@ -18,13 +18,13 @@ pub struct Difference {
 
 /// Compares a page from the peer with this node's listing of the same span. The page must have been accepted by
 /// [`respond`](crate::repair::exchange::respond). If both nodes store a key with different digests, each node sends its
-/// siblings to the other node, because both nodes must end up with the merge of the two sets.
+/// siblings to the other, so that both end up with the merged set.
 pub fn compare(theirs: Page, mine: Listing) -> Difference {
     let Page { span, listing: theirs } = theirs;
     let mine = Page { span, listing: mine };
-    assert!(mine.is_well_formed(), "the node lists the requested span");
+    assert!(mine.is_well_formed(), "the local listing must be well-formed");
     let Page { span, listing: mine } = mine;
-    // Beyond the end of the shorter listing, the keys of one side are unknown, so nothing is compared there.
+    // Beyond the end of the shorter listing, one side's keys are unknown, so nothing is compared there.
     let through = match (theirs.through(), mine.through()) {
         (Some(one), Some(two)) => Some(one.min(two).clone()),
         (one, two) => one.or(two).cloned(),
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_pages_need_no_message() {
+    fn identical_pages_produce_no_messages() {
         let k = keys(2);
         let both = listing(&[(&k[0], 1), (&k[1], 2)], true);
         assert_eq!(compare(page(both.clone()), both), Difference::default());
@@ -90,10 +90,11 @@ mod tests {
         let k = keys(4);
         let all: Vec<(&Bytes, u128)> = k.iter().map(|key| (key, 1)).collect();
         let more = Exchange::More(span(Some(&k[1])));
-        // The peer's page ends with the second key. The peer may have the later keys, so they are not sent.
+        // The peer's page ends with the second key. The peer may have the remaining keys, so they are not sent.
         let difference = compare(page(listing(&all[1..2], false)), listing(&all, true));
         assert_eq!((difference.send, difference.messages), (vec![k[0].clone()], vec![more.clone()]));
-        // This node's listing ends with the second key. The node may have the later keys, so it does not request them.
+        // This node's listing ends with the second key. The node may have the remaining keys, so it does not request
+        // them.
         let difference = compare(page(listing(&all, true)), listing(&all[1..2], false));
         assert_eq!((difference.send, difference.messages), (vec![], vec![want(&[&k[0]]), more.clone()]));
         let difference = compare(page(listing(&all[..2], false)), listing(&all[..3], false));

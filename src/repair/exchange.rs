@@ -1,6 +1,6 @@
-//! The Merkle exchange, which compares the data of two replicas. The comparison narrows from groups of slots down to
-//! slots, leaves and keys. Replicas with identical data exchange a single message. If the data of two replicas differs,
-//! the cost of the exchange is proportional to the size of the difference.
+//! The Merkle exchange, which compares the data on two replicas. It drills down from groups of slots to slots, leaves
+//! and keys. Identical replicas exchange a single message; otherwise, the cost is proportional to the size of the
+//! difference.
 //!
 //! ```text
 //! one                                   two
@@ -13,12 +13,12 @@
 //!   Leaves of further slots      ----->
 //! ```
 //!
-//! The only state between messages is the list of the slots that are still to be compared, and every round makes a new
-//! list. For this reason, a lost message, a repeated message or a restart costs at most one round. Writes that arrive
-//! during a round can look like differences. The repair of such a false difference does no harm: one node sends a
-//! value, and the other node merges it without effect.
+//! The only state kept between messages is the list of slots still to be compared, and each round rebuilds it. A lost
+//! or duplicated message, or a restart, therefore costs at most one round. Writes that arrive during a round can look
+//! like differences. Repairing such a spurious difference is harmless: one node sends a value, and the merge on the
+//! other is a no-op.
 //!
-//! The size of every message is limited, and data that does not fit is left for the next round.
+//! Every message is bounded in size; whatever does not fit is deferred to the next round.
 
 use alloc::vec::Vec;
 
@@ -40,34 +40,34 @@ pub const COMPARED_SLOTS_MAX: usize = 64;
 /// A message between two replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Exchange {
-    /// The hash of each group that contains slots replicated by both nodes under this version of the layout.
+    /// The hashes of all groups that contain slots replicated by both nodes, and the layout version that they apply to.
     Groups { layout: u64, hashes: Vec<(u8, u64)> },
-    /// For each group that differs, the roots of all slots that both nodes replicate.
+    /// The Merkle roots of all shared slots in the groups that differ.
     Slots(Vec<(Slot, u64)>),
     /// The leaves of the slots that differ.
     Leaves(Vec<(Slot, [u64; LEAVES])>),
-    /// One page of the keys in a leaf that differs.
+    /// One page of keys from a leaf that differs between the replicas.
     Keys(Page),
-    /// Requests the keys of this span.
+    /// Requests the keys in this span.
     More(Span),
     /// Requests the siblings stored under these keys.
     Want { slot: Slot, keys: Vec<Bytes> },
-    /// Requests all data in a part of the key space, limited to slots that both nodes replicate under this version of
-    /// the layout ([`crate::repair::refetch`]).
+    /// Requests all data in one part of the keyspace, limited to slots that both nodes replicate under this layout
+    /// version ([`crate::repair::refetch`]).
     Refetch { layout: u64, part: Part },
-    /// One page of the response to `Refetch`, for the same version of the layout.
+    /// One page of the response to `Refetch`, for the same layout version.
     Content { layout: u64, content: Content },
     /// Asks which of these groups of slots have the same hash on the peer. `series` identifies the sweep that needs
     /// this comparison.
     Census { layout: u64, series: u32, hashes: Vec<(u8, u64)> },
-    /// The response to `Census`: the groups with equal hashes, one bit for each group.
+    /// The response to `Census`: a bitmap of the groups whose hashes match.
     Agreed { layout: u64, series: u32, groups: u128 },
-    /// Like `Refetch`, but requests only the slots that the sender lacks. `pass` identifies the set of these slots.
+    /// Like `Refetch`, but requests only the slots that the sender is missing. `pass` identifies that set of slots.
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
     /// One page of the response to `Transfer`.
     Transferred { layout: u64, page: TransferPage },
-    /// Follows the keys of the `Leaves` that end with the slot `last`, and invites the leaves of further slots.
-    /// `is_strained` asks for a pause.
+    /// Sent after the keys for the `Leaves` message that ends with slot `last`, to request the leaves of more slots.
+    /// `is_strained` asks the recipient to back off first.
     Compared { last: Slot, is_strained: bool },
 }
 
@@ -76,35 +76,35 @@ pub enum Exchange {
 pub struct TransferPage {
     pub pass: OpId,
     pub content: Content,
-    /// The series below which tombstones may have been removed, and are thus missing from the page.
+    /// Tombstones below this series may have been swept, so they may be missing from the page.
     pub swept: u32,
-    /// Whether the requests of the sender's clients take much longer than before the transfer.
+    /// Whether client latency on the sender is much higher than it was before the transfer.
     pub is_strained: bool,
 }
 
-/// Work that a message requires from the node's storage.
+/// A storage operation that the node must perform in response to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// List the keys of the span, and send the list to the peer as [`Exchange::Keys`].
+    /// List the keys in the span, and send the list to the peer as [`Exchange::Keys`].
     List(Span),
     /// List this node's keys in the page's span, and pass the page and the list to
     /// [`compare`](crate::repair::compare::compare).
     Compare(Page),
     /// Send the siblings stored under these keys to the peer.
     Send { slot: Slot, keys: Vec<Bytes> },
-    /// Send the peer everything that is stored in this part for slots that both nodes own.
+    /// Send the peer all data in this key range that belongs to slots owned by both nodes.
     Gather(Part),
-    /// Collect the peer's data for a part that is damaged on this node.
+    /// Collect the peer's data for a key range that is damaged on this node.
     Take(Content),
     /// Record that the peer has the same data in these groups.
     Agree { series: u32, groups: u128 },
-    /// Send the peer a page of the slots that it lacks.
+    /// Send the peer a page of the slots that it is missing.
     Supply { pass: OpId, part: Part, wanted: Wanted },
     /// Store a page of a transfer.
     Receive(TransferPage),
-    /// Keep the peer's roots of these slots, which differ but did not fit into the message, for [`next_leaves`].
+    /// Save the peer's roots for [`next_leaves`]. These slots differ but did not fit in the message.
     Postpone(Vec<(Slot, u64)>),
-    /// Compare further slots that were postponed.
+    /// Compare more of the postponed slots.
     Proceed { last: Slot, is_strained: bool },
 }
 
@@ -115,31 +115,31 @@ pub struct Response {
     pub actions: Vec<Action>,
 }
 
-/// The reason why a message was rejected. A rejected message has no effect.
+/// Why a message was rejected. A rejected message has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refused {
-    /// The peers use different layouts. One of them has to adopt the newer layout first.
+    /// The two nodes have different layouts. One of them must adopt the newer layout first.
     OtherLayout { theirs: u64 },
-    /// A correct peer would not send this message.
+    /// The message is malformed: a correct peer would never send it.
     Malformed,
 }
 
-/// Returns the first message of a round, or `None` if the two nodes share no slot. `shared` returns whether both nodes
+/// Returns the first message of a round, or `None` if the two nodes share no slots. `shared` returns whether both nodes
 /// are replicas of a slot under `layout`.
 pub fn open(forest: &Forest, layout: u64, shared: &dyn Fn(Slot) -> bool) -> Option<Exchange> {
     let hashes = hashes(forest, u128::MAX, shared);
     (!hashes.is_empty()).then_some(Exchange::Groups { layout, hashes })
 }
 
-/// Returns the hashes of those `groups` that contain shared slots. Each bit of `groups` stands for one group.
+/// Returns the hashes of the `groups` that contain shared slots. `groups` is a bitmap with one bit per group.
 pub fn hashes(forest: &Forest, groups: u128, shared: &dyn Fn(Slot) -> bool) -> Vec<(u8, u64)> {
     let groups = (0..GROUPS).filter(|&group| groups >> group & 1 == 1);
     groups.filter_map(|group| forest.group(group, shared).map(|hash| (group, hash))).collect()
 }
 
 /// Responds to a message. Only slots for which `shared` returns true are affected, whatever the peer sends. If more
-/// than `slots_max` slots differ, `rng` chooses which of them are compared first, so that a difference that cannot be
-/// repaired does not block the repair of other slots.
+/// than `slots_max` slots differ, `rng` chooses which of them are compared first, so that an unrepairable difference
+/// does not starve the other slots.
 pub fn respond(
     forest: &Forest,
     layout: u64,
@@ -212,13 +212,13 @@ fn roots_of_differing(
 ) -> Option<Exchange> {
     let differs = |&(group, theirs): &(u8, u64)| forest.group_hash(group, shared) != theirs;
     let slots = hashes.iter().copied().filter(differs).flat_map(|(group, _)| slots_of(group));
-    // The list includes slots that are empty on this node, because the peer may have data in these slots.
+    // The list includes slots that are empty on this node, because the peer may have data in them.
     let roots: Vec<(Slot, u64)> =
         slots.filter(|&slot| shared(slot)).map(|slot| (slot, forest.root(slot))).collect();
     (!roots.is_empty()).then_some(Exchange::Slots(roots))
 }
 
-/// Returns those of the peer's `roots` that differ, beginning with a random one.
+/// Returns the peer's `roots` that differ from the local ones, starting at a random position.
 fn differing_slots(
     forest: &Forest,
     shared: &dyn Fn(Slot) -> bool,
@@ -233,7 +233,7 @@ fn differing_slots(
     roots
 }
 
-/// Takes up to `max` slots that still differ from the end of the peer's `roots`, and returns their leaves.
+/// Pops up to `max` slots that still differ off the end of the peer's `roots`, and returns their leaves.
 pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) -> Option<Exchange> {
     let differing = core::iter::from_fn(|| roots.pop()).filter(|&(slot, theirs)| forest.root(slot) != theirs);
     let mut leaves: Vec<_> = differing.take(max).map(|(slot, _)| (slot, forest.leaves(slot))).collect();
@@ -242,7 +242,7 @@ pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) ->
 }
 
 impl Exchange {
-    /// Returns the last slot of `Leaves`; `None` for all other messages.
+    /// Returns the last slot in a `Leaves` message, or `None` for any other message.
     pub fn last_slot(&self) -> Option<Slot> {
         let Exchange::Leaves(leaves) = self else { return None };
         leaves.last().map(|&(slot, _)| slot)
@@ -257,8 +257,8 @@ impl Exchange {
     }
 
     /// Returns whether a correct peer could have sent this message. The message must be within all limits, and every
-    /// list in it must be strictly ascending. The strict order also limits the length of the lists, and ensures that
-    /// no work is done twice.
+    /// list in it must be strictly ascending. The strict order also bounds the length of the lists and prevents
+    /// duplicate work.
     pub fn is_valid(&self) -> bool {
         match self {
             Exchange::Groups { hashes, .. } | Exchange::Census { hashes, .. } => {

@@ -1,6 +1,5 @@
-//! An index of the hints that this node keeps ([`HintIndex`]). The index also records which hints are being handed off.
-//! The storage engine stores the hints themselves, and the node rebuilds the index from the stored hints at every
-//! start.
+//! An index of the hints stored on this node ([`HintIndex`]), which also tracks the hand-offs in progress. The hints
+//! themselves live in the storage engine, and the index is rebuilt from them at startup.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,10 +13,10 @@ use crate::base::time::WallTime;
 use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 
-/// The initial limit on the number of hints in flight across all targets. The limit protects a returning node from
-/// overload.
+/// The initial limit on the number of hints in flight across all targets. It keeps a node that comes back online from
+/// being overloaded.
 pub const WINDOW: usize = 16;
-/// The highest limit that a node can choose for the number of hints in flight.
+/// The upper bound on the window, which limits the number of hints in flight.
 pub const WINDOW_MAX: usize = 64;
 
 /// The `since` time of a hint that is never dropped, because it may be the only copy of an acknowledged write.
@@ -27,14 +26,13 @@ pub const LASTING: WallTime = WallTime(u64::MAX);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HintIndex {
     targets: BTreeMap<NodeId, Queue>,
-    /// The places of all hinted keys, for listings.
+    /// The keyspace positions of all hinted keys, used when listing keys.
     places: BTreeSet<Place>,
     /// All hints, oldest first.
     by_age: BTreeSet<(WallTime, NodeId, Bytes)>,
     bytes: usize,
     next_version: u64,
-    /// The maximum number of hints in flight. It is divided equally among the targets, with at least one hint for each
-    /// target.
+    /// The maximum number of hints in flight. It is split evenly among the targets, with a minimum of one per target.
     window: usize,
 }
 
@@ -45,12 +43,12 @@ pub struct TargetHints {
     pub hints: usize,
     /// The number of these hints that are in flight.
     pub in_flight: usize,
-    /// The smallest key among these hints.
+    /// The first hinted key, in sort order.
     pub first: Bytes,
 }
 
 impl Hash for HintIndex {
-    /// Omits the places, because they follow from the other fields.
+    /// Omits `places` from the hash, because it can be derived from the other fields.
     fn hash<H: Hasher>(&self, state: &mut H) {
         (&self.targets, &self.by_age, self.bytes, self.next_version, self.window).hash(state);
     }
@@ -73,20 +71,20 @@ impl Default for HintIndex {
 struct Queue {
     hints: BTreeMap<Bytes, Hint>,
     in_flight: usize,
-    /// The key of the hint that was sent last. The search for the next hint starts after this key, so that a hint whose
-    /// hand-off always fails does not block the other hints.
+    /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a hint that
+    /// always fails does not block the others.
     cursor: Option<Bytes>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Hint {
     bytes: usize,
-    /// The time at which the oldest write in the hint was stored, or [`LASTING`].
+    /// When the hint's oldest write was stored, or [`LASTING`].
     since: WallTime,
-    /// A number that changes whenever a write is added to the hint.
+    /// A version number that changes whenever a write is added to the hint.
     version: u64,
-    /// The version that is being handed off, if any. A newer version waits until this hand-off ends, so that a
-    /// frequently written key counts only once towards the window.
+    /// The version currently being handed off, if any. A newer version waits until this hand-off completes, so that a
+    /// hot key counts only once towards the window.
     sent: Option<u64>,
 }
 
@@ -132,38 +130,38 @@ impl HintIndex {
             self.targets.remove(&target);
         }
         let was_there = self.by_age.remove(&(hint.since, target, key.clone()));
-        assert!(was_there, "every hint is listed by age");
+        assert!(was_there, "every hint is in the age index");
         if !self.keeps(key) {
             self.places.remove(&(slot_of(key), key.clone()));
         }
         Some(hint)
     }
 
-    /// Returns the hint with the oldest write if that write was stored before `limit`.
+    /// Returns the oldest hint, provided that its oldest write was stored before `limit`.
     pub fn older_than(&self, limit: WallTime) -> Option<(NodeId, Bytes)> {
         let (since, target, key) = self.by_age.first()?;
         (*since < limit).then(|| (*target, key.clone()))
     }
 
-    /// Adapts the window to the load. The node calls this function at regular intervals. The window is halved if
-    /// clients have been slowed down since the last call. If they have not, the window grows by one, up to `max`. (TCP
-    /// congestion control is similar: Chiu and Jain, 1989.) Hints can wait, but clients cannot.
+    /// Adapts the window to the load; called periodically. The window is halved if clients have been slowed down since
+    /// the last call, and otherwise grows by one, up to `max`. (This resembles TCP congestion control: Chiu and Jain,
+    /// 1989.) Hints can wait, but clients cannot.
     pub fn adapt(&mut self, clients_suffer: bool, max: usize) {
         self.window = if clients_suffer { self.window / 2 } else { self.window + 1 };
         self.window = self.window.clamp(1, max.clamp(1, WINDOW_MAX));
     }
 
-    /// Returns the nodes for which there are hints.
+    /// Returns the nodes that have pending hints.
     pub fn targets(&self) -> Vec<NodeId> {
         self.targets.keys().copied().collect()
     }
 
-    /// Checks the invariants of the index.
+    /// Checks the index's invariants.
     pub fn invariants(&self) -> Result<(), Broken> {
-        holds(self.by_age.len() == self.len(), "every hint is listed once by age")?;
+        holds(self.by_age.len() == self.len(), "every hint is in the age index exactly once")?;
         holds(
             self.places.is_empty() == self.targets.is_empty() && self.places.len() <= self.len(),
-            "the places belong to hints",
+            "every place belongs to a hint",
         )?;
         holds(
             self.targets.is_empty() == (self.bytes == 0),
@@ -176,7 +174,7 @@ impl HintIndex {
         })
     }
 
-    /// Returns a summary of the hints for each target.
+    /// Returns a per-target summary of the hints.
     pub fn kept(&self) -> impl Iterator<Item = TargetHints> {
         self.targets.iter().filter_map(|(&target, Queue { hints, in_flight, .. })| {
             let first = hints.keys().next()?.clone();
@@ -184,12 +182,12 @@ impl HintIndex {
         })
     }
 
-    /// Returns whether there is a hint for a key, regardless of the target.
+    /// Returns whether any target has a pending hint for a key.
     pub fn keeps(&self, key: &[u8]) -> bool {
         self.targets.values().any(|queue| queue.hints.contains_key(key))
     }
 
-    /// Returns the places of the hinted keys from `from` up to, but not including, `to`.
+    /// Returns the keyspace positions of the hinted keys between `from` (inclusive) and `to` (exclusive).
     pub fn places(&self, from: &Place, to: &Place) -> impl Iterator<Item = &Place> {
         self.places.range(from..to)
     }
@@ -210,9 +208,9 @@ impl HintIndex {
         self.targets.values().any(|queue| queue.in_flight > 0)
     }
 
-    /// Returns the key and the version of the next hint for `target`, and marks the hint as in flight. Returns `None`
-    /// if all hints for `target` are in flight, or if the target's share of the window is used up. Large hints make the
-    /// window smaller, because otherwise they would fill the queues between the nodes.
+    /// Returns the key and version of the next hint for `target`, and marks the hint as in flight. Returns `None` if
+    /// all hints for `target` are in flight, or if the target's share of the window is exhausted. Large hints shrink
+    /// the window, because they would otherwise fill the queues between the nodes.
     pub fn next_for(&mut self, target: NodeId) -> Option<(Bytes, u64)> {
         let average = (self.bytes / self.by_age.len().max(1)).max(1);
         let window = self.window.min(BATCH_BYTES / average);
@@ -234,7 +232,7 @@ impl HintIndex {
         Some((key, version))
     }
 
-    /// Records that the target has stored this version of the hint durably. Returns true if the hint can now be
+    /// Records that the target has durably stored this version of the hint. Returns true if the hint can now be
     /// deleted, and false if a write has been added to the hint in the meantime.
     pub fn delivered(&mut self, target: NodeId, key: &Bytes, version: u64) -> bool {
         self.failed(target, key, version);
@@ -242,7 +240,7 @@ impl HintIndex {
         hint.is_some_and(|hint| hint.version == version)
     }
 
-    /// Records that the hand-off of this version has failed. The hand-off is retried when it is the hint's turn again.
+    /// Records that the hand-off of this version has failed. The hand-off is retried on the hint's next turn.
     pub fn failed(&mut self, target: NodeId, key: &Bytes, version: u64) {
         let Some(queue) = self.targets.get_mut(&target) else { return };
         if let Some(hint) = queue.hints.get_mut(key).filter(|hint| hint.sent == Some(version)) {
@@ -278,17 +276,17 @@ mod tests {
         assert_eq!(hints.len(), WINDOW + 4);
     }
 
-    /// If the hint were removed, the write that was added to it during the hand-off would be lost.
+    /// Removing the hint would lose the write that was added during the hand-off.
     #[test]
-    fn a_hint_that_changed_during_its_hand_off_is_kept() {
+    fn a_hint_modified_during_hand_off_is_kept() {
         let mut hints = HintIndex::default();
         hints.insert(TARGET, key(1), 10, WallTime(0));
-        let (sent, version) = hints.next_for(TARGET).expect("a hint must be waiting");
+        let (sent, version) = hints.next_for(TARGET).expect("a hint must be pending");
         hints.insert(TARGET, key(1), 20, WallTime(0));
-        assert!(hints.is_moving() && hints.next_for(TARGET).is_none(), "one version at a time");
+        assert!(hints.is_moving() && hints.next_for(TARGET).is_none(), "only one version may be in flight");
         assert!(!hints.delivered(TARGET, &sent, version));
         assert!(!hints.is_moving());
-        let (sent, version) = hints.next_for(TARGET).expect("the hint must be sent again");
+        let (sent, version) = hints.next_for(TARGET).expect("the hint must be resent");
         assert!(hints.delivered(TARGET, &sent, version) && hints.remove(TARGET, &sent));
         assert_eq!((hints.len(), hints.bytes), (0, 0));
     }
@@ -299,7 +297,7 @@ mod tests {
         (0..3).for_each(|n| hints.insert(TARGET, key(n), 10, WallTime(0)));
         let mut seen = Vec::new();
         for _ in 0..3 {
-            let (sent, version) = hints.next_for(TARGET).expect("a hint must be waiting");
+            let (sent, version) = hints.next_for(TARGET).expect("a hint must be pending");
             hints.failed(TARGET, &sent, version);
             seen.push(sent);
         }
@@ -321,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn large_hints_make_the_window_smaller() {
+    fn large_hints_shrink_the_window() {
         let mut hints = HintIndex::default();
         let size = BATCH_BYTES / 3;
         (0..WINDOW).for_each(|n| hints.insert(TARGET, key(n), size, WallTime(0)));
@@ -335,7 +333,7 @@ mod tests {
     fn the_invariants_detect_a_corrupt_index() {
         let mut sound = HintIndex::default();
         (0..3).for_each(|n| sound.insert(TARGET, key(n), 10, WallTime(n as u64)));
-        sound.next_for(TARGET).expect("a hint must be waiting");
+        sound.next_for(TARGET).expect("a hint must be pending");
         assert_eq!(sound.invariants(), Ok(()));
         let broken = |how: fn(&mut HintIndex)| {
             let mut index = sound.clone();
@@ -350,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_counted_once_for_each_hint() {
+    fn each_hint_counts_once_towards_the_total_size() {
         let mut hints = HintIndex::default();
         hints.insert(TARGET, key(1), 7, WallTime(0));
         hints.insert(TARGET, key(2), 5, WallTime(0));
@@ -361,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_a_place_until_its_last_hint_is_removed() {
+    fn a_key_stays_indexed_until_its_last_hint_is_removed() {
         let mut hints = HintIndex::default();
         let (first, last) = ((Slot(0), Bytes::default()), (Slot(SLOTS), Bytes::default()));
         let place = (slot_of(&key(1)), key(1));
@@ -388,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_halves_when_clients_are_slowed_down_and_grows_back_slowly() {
+    fn the_window_halves_when_client_latency_rises_and_grows_back_slowly() {
         let mut hints = HintIndex::default();
         (0..100).for_each(|n| hints.insert(TARGET, key(n), 1, WallTime(0)));
         let taken = |hints: &HintIndex| {

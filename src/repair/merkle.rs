@@ -1,12 +1,12 @@
-//! Merkle trees over the data of this node, one per slot, updated with every write.
+//! Merkle trees over this node's data, one per slot, updated on every write.
 //!
 //! A tree has two levels: 16 leaves and a root. A leaf is the wrapping sum of the hashes of its entries, so a write
 //! costs one subtraction and one addition, and the order of writes does not matter. (This is an incremental multiset
 //! hash, as in Clarke et al., ASIACRYPT 2003. With 64 bits, it protects against accidental collisions, but not against
-//! attacks.) The roots and the group hashes are computed on demand. Callers of [`Forest::update`] must pass the
-//! correct `old` digest, because a wrong digest causes a difference that repair never removes.
+//! deliberate ones.) The roots and the group hashes are computed on demand. Callers of [`Forest::update`] must pass the
+//! correct `old` digest, because a wrong digest creates a difference that repair can never resolve.
 //!
-//! The trees use about 140 bytes of memory for each non-empty slot, or 2.3 MB if no slot is empty.
+//! The trees use about 140 bytes of memory per non-empty slot, or 2.3 MB if every slot is populated.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -19,30 +19,29 @@ use crate::base::limits::SLOTS;
 
 /// The number of leaves per slot.
 pub const LEAVES: usize = 16;
-/// The number of slots per group. One hash covers all roots of a group, so that messages stay short.
+/// The number of slots per group. One hash covers all roots in a group, which keeps messages small.
 pub const SLOTS_PER_GROUP: u16 = 128;
 pub const GROUPS: u8 = (SLOTS / SLOTS_PER_GROUP) as u8;
 
-/// Steps of this length visit every slot of a group once, and spread evenly over the group (Fibonacci hashing).
+/// A stride that visits every slot of a group once and spreads the visits evenly over the group (Fibonacci hashing).
 const STRIDE: u16 = 79;
 
 const _: () = assert!(GROUPS as u16 * SLOTS_PER_GROUP == SLOTS);
 const _: () = assert!(SLOTS_PER_GROUP.is_power_of_two() && STRIDE % 2 == 1);
 
-// These seeds must never change, because replicas that run different releases must agree on them.
+// These seeds must never change, because replicas running different releases must agree on them.
 const ENTRY_SEED: u64 = 0x656e_7472_795f_7631;
 const LEAF_SEED: u64 = 0x6c65_6166_5f5f_7631;
 
 /// The trees of all non-empty slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Forest {
-    /// The leaves of each non-empty slot. Clones of a node share this map until the next write, so that cloning is
-    /// cheap.
+    /// The leaves of each non-empty slot. The map is copy-on-write, so cloning a node is cheap.
     slots: Arc<BTreeMap<Slot, [u64; LEAVES]>>,
 }
 
-/// Returns the leaf of `key` within its slot. Keys with the same hash tag share a slot, but they are still spread over
-/// the leaves of the slot.
+/// Returns the leaf index of `key` within its slot. Keys with the same hash tag share a slot, but are still spread
+/// across its leaves.
 pub fn leaf_of(key: &[u8]) -> u8 {
     (checksum(LEAF_SEED, key) % LEAVES as u64) as u8
 }
@@ -56,8 +55,8 @@ fn root_of(leaves: &[u64; LEAVES]) -> u64 {
 }
 
 impl Forest {
-    /// Updates the tree of `slot` after the digest of the data under `key` has changed from `old` to `new`. `None`
-    /// means that nothing is stored under the key.
+    /// Updates the tree for `slot` when the digest for `key` changes from `old` to `new`. `None` means that nothing is
+    /// stored under the key.
     pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) {
         assert!(slot.0 < SLOTS, "no such slot");
         let slots = Arc::make_mut(&mut self.slots);
@@ -75,19 +74,19 @@ impl Forest {
         }
     }
 
-    /// Removes all entries from the trees of these slots, so that the caller can add them again.
+    /// Clears the trees for these slots, so that the caller can rebuild them.
     pub fn forget(&mut self, slots: Range<u16>) {
         while let Some((&slot, _)) = self.slots.range(Slot(slots.start)..Slot(slots.end)).next() {
             Arc::make_mut(&mut self.slots).remove(&slot);
         }
     }
 
-    /// Returns the non-empty slots, sorted.
+    /// Returns the non-empty slots in ascending order.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.slots.keys().copied()
     }
 
-    /// Returns the non-empty slots from `first` on, sorted.
+    /// Returns the non-empty slots from `first` onwards, in ascending order.
     pub fn slots_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
         self.slots.range(first..).map(|(&slot, _)| slot)
     }
@@ -113,17 +112,17 @@ impl Forest {
     /// Returns the hash over the roots of all slots in `group` for which `shared` returns true.
     pub fn group_hash(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> u64 {
         let (first, mut hash) = (u16::from(group) * SLOTS_PER_GROUP, 1);
-        // The loop skips empty slots, which do not change the hash. In a small store, most slots are empty.
+        // Skip empty slots, which do not affect the hash. In a small store, most slots are empty.
         let stored = self.slots.range(Slot(first)..Slot(first + SLOTS_PER_GROUP));
         for (slot, leaves) in stored.filter(|&(&slot, _)| shared(slot)) {
-            // The hash includes the slot number, so that equal roots in different slots give different hashes.
+            // The hash includes the slot number, so that equal roots in different slots produce different hashes.
             hash = mix(mix(hash, u64::from(slot.0)), root_of(leaves));
         }
         hash
     }
 }
 
-/// Returns the slots of a group, sorted.
+/// Returns the slots in a group, in ascending order.
 pub(super) fn slots_of(group: u8) -> impl Iterator<Item = Slot> {
     assert!(group < GROUPS, "no such group");
     let first = u16::from(group) * SLOTS_PER_GROUP;
@@ -142,8 +141,8 @@ mod tests {
         true
     }
 
-    /// If these hashes changed, replicas that run different releases would find differences in all slots and repair
-    /// them forever.
+    /// If these hashes changed, replicas running different releases would see every slot as different and never stop
+    /// repairing.
     #[test]
     fn hashes_never_change() {
         let mut forest = Forest::default();

@@ -1,5 +1,5 @@
-//! Layer 2: repair of replicas. Hints carry writes to replicas that were unavailable, Merkle trees find all other
-//! differences, and a refetch restores data that a disk has lost.
+//! Layer 2: replica repair. Hints deliver writes to replicas that were unavailable, Merkle trees find all other
+//! differences, and a refetch restores data lost from a disk.
 
 pub mod compare;
 pub mod exchange;

@@ -1,5 +1,5 @@
-//! Pages of keys. A leaf can contain any number of keys, because keys with the same hash tag share a slot. Therefore, a
-//! leaf is listed in pages. Each page contains the span that it covers, so neither side has to store a position.
+//! Pages of keys. A leaf can contain any number of keys, because keys with the same hash tag share a slot, so leaf
+//! listings are paginated. Each page includes the span that it covers, so neither side has to keep a cursor.
 
 use alloc::vec::Vec;
 
@@ -10,12 +10,12 @@ use crate::base::limits::{FRAME_MAX, KEY_MAX};
 use crate::repair::merkle::{LEAVES, leaf_of};
 use crate::ring::token::slot_of;
 
-/// The maximum number of keys in a page, and in a request for keys.
+/// The maximum number of keys in a page or key request.
 pub const KEYS_MAX: usize = 1024;
 
 const _: () = assert!(KEYS_MAX * (KEY_MAX + 32) + KEY_MAX < FRAME_MAX);
 
-/// The keys of a leaf. If `after` is set, the span contains only the keys that sort after it.
+/// A range of keys in one leaf: all of them or, if `after` is set, only those that sort after it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Span {
     pub slot: Slot,
@@ -23,7 +23,7 @@ pub struct Span {
     pub after: Option<Bytes>,
 }
 
-/// Up to [`KEYS_MAX`] stored keys of a span in ascending order, each with the digest of its data.
+/// Up to [`KEYS_MAX`] stored keys from a span, in ascending order, each with the digest of its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Listing {
     pub entries: Vec<(Bytes, u128)>,
@@ -58,7 +58,7 @@ impl Page {
         let Listing { entries, end } = &self.listing;
         self.span.is_well_formed()
             && entries.len() <= KEYS_MAX
-            // An empty page that is not the last page would be requested over and over.
+            // An empty non-final page would be requested over and over.
             && (*end || !entries.is_empty())
             && entries.iter().all(|(key, _)| key.len() <= KEY_MAX && self.span.contains(key))
             && entries.is_sorted_by(|(left, _), (right, _)| left < right)
@@ -77,7 +77,7 @@ impl Listing {
 pub(super) mod kit {
     use super::*;
 
-    /// Returns `count` keys of the same slot and leaf, in ascending order.
+    /// Returns `count` keys in the same slot and leaf, in ascending order.
     pub fn keys(count: usize) -> Vec<Bytes> {
         let names = (0..10_000).map(|number| Bytes::from(alloc::format!("{{tag}}{number:05}").as_str()));
         names.filter(|key| leaf_of(key) == 3).take(count).collect()
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_malformed_page_is_recognised() {
+    fn a_malformed_page_is_detected() {
         let k = keys(3);
         let well_formed = |after: Option<&Bytes>, entries: &[&Bytes], end| {
             let entries: Vec<(&Bytes, u128)> = entries.iter().map(|&key| (key, 1)).collect();
@@ -110,17 +110,17 @@ mod tests {
         };
         assert!(well_formed(None, &[&k[0], &k[1]], true) && well_formed(Some(&k[0]), &[&k[1]], false));
         assert!(well_formed(Some(&k[2]), &[], true));
-        assert!(!well_formed(None, &[], false), "it would be requested over and over");
+        assert!(!well_formed(None, &[], false), "the page would be requested forever");
         assert!(!well_formed(None, &[&k[1], &k[0]], true), "not sorted");
         assert!(!well_formed(None, &[&k[0], &k[0]], true), "a duplicate key");
         assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "before the span");
-        assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "a key from another slot");
-        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "a key beyond the size limit");
+        assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "the key is in a different slot");
+        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "an oversized key");
         let long = [b"{tag}".as_slice(), &[b'x'; KEY_MAX]].concat();
         let leaf = leaf_of(&long);
         let listing = listing(&[(&Bytes::from(long), 1)], true);
         let span = Span { leaf, ..span(None) };
-        assert!(!Page { span, listing }.is_well_formed(), "a key beyond the size limit");
+        assert!(!Page { span, listing }.is_well_formed(), "an oversized key");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The refetch protocol: a replica that has lost data requests this data from all other replicas.
+//! The refetch protocol: a replica that has lost data requests it from all other replicas.
 //!
 //! ```text
 //! damaged                                    every other replica
@@ -6,18 +6,18 @@
 //!                                     <-----   Content: its data in that part, and the start of the next page
 //! ```
 //!
-//! The damaged replica may have been one of the W replicas that acknowledged a write, and any one of the other replicas
-//! may have the only remaining copy of the write. For this reason, the damaged keys stay unknown until *all* other
-//! replicas have sent all their data in the requested part. Until then, no read reports "not found" for these keys. If
-//! another replica is damaged in the same part, it sends the data that it can read, and lists the parts that it cannot
-//! read. Two such replicas must not wait for each other forever, so a complete response from a third replica is
-//! sufficient. Data that was stored only on the two damaged replicas is lost anyway. If all other replicas are damaged
-//! at the same position, the requesting replica keeps waiting as long as one of them has a read error there, because
-//! such an error can be temporary. If all of them can read the position but find a wrong checksum, the data is lost.
+//! The damaged replica may have been one of the W replicas that acknowledged a write, and any of the others may hold
+//! the only remaining copy. The damaged keys therefore stay unknown until *all* other replicas have sent all their data
+//! in the requested part; until then, no read reports "not found" for them. If another replica is damaged in the same
+//! part, it sends what it can read and lists the parts that it cannot. Two such replicas must not deadlock waiting for
+//! each other, so a complete response from a third replica is sufficient. Data stored only on the two damaged replicas
+//! is lost either way. If all other replicas are damaged at the same position, the requester keeps waiting as long as
+//! one of them has a read error there, because such errors can be transient. If they can all read the position but get
+//! a checksum mismatch, the data is lost.
 //!
-//! The responses contain whole sibling sets, not digests as in the Merkle exchange, because the requesting node has no
-//! data of its own to compare with digests. A response is accepted only if it matches the current request, so a lost or
-//! repeated message costs at most one round.
+//! Responses carry full sibling sets rather than digests as in the Merkle exchange, because the requester has no data
+//! of its own to compare against. A response is accepted only if it matches the current request, so a lost or
+//! duplicated message costs at most one round.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -30,31 +30,31 @@ use crate::base::limits::{KEY_MAX, SLOTS};
 use crate::causal::siblings::Siblings;
 use crate::ring::token::slot_of;
 
-/// The maximum number of entries on a page.
+/// The maximum number of entries per page.
 pub const PAGE_ENTRIES_MAX: usize = 4096;
 /// The maximum number of damaged parts that a page can list.
 pub const UNKNOWN_MAX: usize = 1024;
 
-/// A position in the key space, which is sorted by slot and then by key.
+/// A position in the keyspace, which is ordered by slot and then by key.
 pub type Place = (Slot, Bytes);
 
-/// All positions from `from` up to, but not including, `to`.
+/// The key range from `from` (inclusive) to `to` (exclusive).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Part {
     pub from: Place,
     pub to: Place,
 }
 
-/// A page of the data that one replica stores in a part.
+/// One page of a replica's data for a key range.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Content {
-    /// The requested part.
+    /// The requested key range.
     pub part: Part,
     /// The entries, sorted by slot and key.
     pub entries: Vec<(Bytes, Arc<Siblings>)>,
-    /// The parts of the page that are damaged on the sending replica.
+    /// The key ranges in this page that are damaged on the sending replica.
     pub unknown: Vec<Part>,
-    /// Whether the damage may be temporary (for example, a read error that does not recur).
+    /// Whether the damage may be transient (for example, a read error that does not recur).
     pub may_pass: bool,
     /// The start of the next page, or `None` if this is the last page.
     pub next: Option<Place>,
@@ -66,12 +66,12 @@ impl Part {
         (self.from.0, &*self.from.1) <= place && place < (self.to.0, &*self.to.1)
     }
 
-    /// Returns the slots that the part touches.
+    /// Returns the slots that the part overlaps.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.range().map(Slot)
     }
 
-    /// Returns whether the part contains some or all of a slot.
+    /// Returns whether the part overlaps a slot.
     pub fn touches(&self, slot: Slot) -> bool {
         self.range().contains(&slot.0)
     }
@@ -98,14 +98,14 @@ impl Part {
 }
 
 impl Content {
-    /// Returns the part that this page covers. The following pages cover the rest of the requested part.
+    /// Returns the key range that this page covers. Subsequent pages cover the rest of the requested range.
     pub fn covered(&self) -> Part {
         let Content { part, next, .. } = self;
         Part { from: part.from.clone(), to: next.as_ref().unwrap_or(&part.to).clone() }
     }
 
-    /// Limits the number of damaged parts to `max`, which must be at least 1. Adjacent parts are joined. If there are
-    /// still too many parts, the page ends before the first excess part, and the next page lists that part.
+    /// Caps the number of damaged parts at `max`, which must be at least 1. Adjacent parts are merged. If there are
+    /// still too many, the page is truncated before the first excess part, which goes on the next page.
     pub fn limit_unknown(&mut self, max: usize) {
         if self.unknown.len() <= max {
             return;
@@ -143,10 +143,10 @@ impl Content {
     }
 }
 
-/// The progress of one replica's response.
+/// Tracks how much of the requested data one replica has sent.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Told {
-    /// The index of the current part.
+    /// The index of the part currently being fetched.
     part: usize,
     /// The start of the next page within the part.
     from: Place,
@@ -156,10 +156,10 @@ struct Told {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Refetch {
     parts: Vec<Part>,
-    /// The replicas that have not sent everything yet.
+    /// The replicas that have not finished sending.
     open: BTreeMap<NodeId, Told>,
     found: BTreeMap<Bytes, Siblings>,
-    /// The parts that other replicas could not read because of damage that may be temporary, each with the replica that
+    /// The parts that other replicas could not read because of possibly transient damage, each with the replica that
     /// reported it.
     unknown: Vec<(NodeId, Part)>,
     /// Whether any replica has reported damage of its own.
@@ -169,8 +169,8 @@ pub struct Refetch {
 }
 
 impl Refetch {
-    /// Starts a refetch of all data in `parts` from `replicas`. The refetch stops if it has to hold more than
-    /// `held_max` bytes in memory.
+    /// Starts a refetch of all data in `parts` from `replicas`. The refetch stops if its memory use exceeds `held_max`
+    /// bytes.
     pub fn new(parts: Vec<Part>, replicas: BTreeSet<NodeId>, held_max: usize) -> Refetch {
         let start = parts.first().map(|part| Told { part: 0, from: part.from.clone() });
         let open = replicas.into_iter().filter_map(|node| Some((node, start.clone()?))).collect();
@@ -185,7 +185,7 @@ impl Refetch {
         }
     }
 
-    /// Returns the replicas that have not sent everything yet.
+    /// Returns the replicas that have not finished sending.
     pub fn open(&self) -> impl Iterator<Item = NodeId> {
         self.open.keys().copied()
     }
@@ -195,11 +195,11 @@ impl Refetch {
         self.open.remove(&node);
     }
 
-    /// Returns whether `node` has sent all its data in a slot.
+    /// Returns whether `node` has sent all its data for `slot`.
     pub fn has_sent(&self, node: NodeId, slot: Slot) -> bool {
         let Some(told) = self.open.get(&node) else { return true };
         let left = &self.parts[told.part..];
-        // The parts are sorted, so the slot's data is complete once the last part that touches the slot has been sent.
+        // The parts are sorted, so the slot's data is complete once the last part that overlaps it has been sent.
         let last = left.partition_point(|part| part.from.0 <= slot);
         match last.checked_sub(1) {
             Some(0) => !left[0].touches(slot) || slot < told.from.0,
@@ -208,21 +208,21 @@ impl Refetch {
         }
     }
 
-    /// Returns whether `node` has sent all its data in a slot, except data that is permanently lost.
+    /// Returns whether `node` has sent all its data for `slot`, except data that is permanently lost.
     pub fn has_sent_whole(&self, node: NodeId, slot: Slot) -> bool {
         let mut unknown = self.unknown.iter();
         self.has_sent(node, slot) && !unknown.any(|(of, part)| *of == node && part.touches(slot))
     }
 
-    /// Returns the part to request from `node` next. Returns `None` if the node has sent everything, or if the refetch
-    /// has stopped because it exceeded its memory limit.
+    /// Returns the next part to request from `node`, or `None` if the node has finished sending or the refetch has
+    /// exceeded its memory limit.
     pub fn question(&self, node: NodeId) -> Option<Part> {
         let told = self.open.get(&node).filter(|_| self.held <= self.held_max)?;
         let part = self.parts.get(told.part)?;
         Some(Part { from: told.from.clone(), to: part.to.clone() })
     }
 
-    /// Accepts a response. Returns false if the response does not match the current request to `node`.
+    /// Processes a response. Returns false if it does not match the outstanding request to `node`.
     pub fn take(&mut self, node: NodeId, content: Content) -> bool {
         if self.question(node).as_ref() != Some(&content.part) {
             return false;
@@ -234,7 +234,7 @@ impl Refetch {
         if content.may_pass {
             self.unknown.extend(content.unknown.into_iter().map(|part| (node, part)));
         }
-        let told = self.open.get_mut(&node).expect("the answer matches a question");
+        let told = self.open.get_mut(&node).expect("the response matches a request");
         match content.next {
             Some(from) => told.from = from,
             None => {
@@ -248,7 +248,7 @@ impl Refetch {
         true
     }
 
-    /// Merges the siblings of a key into the data that the refetch has found so far.
+    /// Merges the siblings of a key into the data collected so far.
     pub fn add(&mut self, key: Bytes, siblings: &Siblings) {
         let new = if self.found.contains_key(&key) { 0 } else { key.len() };
         let found = self.found.entry(key).or_default();
@@ -277,13 +277,13 @@ impl Refetch {
         unsettled.is_empty()
     }
 
-    /// Returns the slots for which a replica may be able to send more data later.
+    /// Returns the slots for which a replica may be able to supply more data later.
     pub fn unknown_slots(&self) -> BTreeSet<Slot> {
         self.unknown.iter().flat_map(|(_, part)| part.slots()).collect()
     }
 
-    /// Returns the merged data of all replicas. Returns `None` if a replica has not sent everything yet, or if the
-    /// memory limit has been exceeded.
+    /// Returns the merged data from all replicas, or `None` if a replica has not finished sending or the memory limit
+    /// has been exceeded.
     pub fn found(&self) -> Option<&BTreeMap<Bytes, Siblings>> {
         (self.open.is_empty() && self.held <= self.held_max).then_some(&self.found)
     }
@@ -325,9 +325,9 @@ mod tests {
         assert!(!from(KEY_MAX + 2).is_well_formed());
     }
 
-    /// A node adds its own copies again whenever it tries to complete the repair.
+    /// A node re-adds its own copies each time it tries to complete the repair.
     #[test]
-    fn a_copy_that_arrives_again_takes_no_more_memory() {
+    fn a_duplicate_copy_uses_no_extra_memory() {
         let (key, siblings) = (Bytes::from("foo"), written(1));
         let mut refetch = refetch(key.len() + siblings.value_bytes());
         refetch.open.clear();
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refetch_ends_once_every_replica_has_sent_everything() {
+    fn a_refetch_completes_once_every_replica_has_sent_everything() {
         let mut refetch = refetch(usize::MAX);
         let key = Bytes::from("foo");
         assert_eq!(slot_of(&key), Slot(12_182));
@@ -371,7 +371,7 @@ mod tests {
             assert_eq!(refetch.question(node), None);
         }
         let found = refetch.found().expect("the refetch must be complete");
-        assert_eq!(found[&key].versions().len(), 2, "both versions, since neither replaced the other");
+        assert_eq!(found[&key].versions().len(), 2, "both concurrent versions must be kept");
         let late =
             Content { part: part(0, 8_000), entries: vec![], unknown: vec![], may_pass: false, next: None };
         assert!(!refetch.take(NodeId(3), late));
@@ -454,9 +454,9 @@ mod tests {
     }
 
     /// Regression: if a replica had more damaged parts than a page can list, it sent nothing, and the repair never
-    /// ended.
+    /// completed.
     #[test]
-    fn a_page_with_too_much_damage_ends_early() {
+    fn a_page_with_too_many_damaged_parts_is_truncated() {
         let (foo, bar) = (Bytes::from("foo"), Bytes::from("bar"));
         let (first, second) = (slot_of(&bar).0, slot_of(&foo).0);
         assert!(first < second);

@@ -8,21 +8,21 @@ use crate::base::limits::SLOTS;
 use crate::repair::merkle::Forest;
 use crate::ring::slots::SlotSet;
 
-/// The maximum number of Merkle roots in a request. These roots take 1% of the size of a full page.
+/// The maximum number of Merkle roots in a request. That many roots take up 1% of a full page.
 pub const ROOTS_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Wanted {
     slots: SlotSet,
-    /// The Merkle roots of the next wanted slots that are not empty on the requesting node, sorted by slot.
+    /// The requesting node's Merkle roots for the next wanted slots, sorted by slot. Empty slots are omitted.
     roots: Vec<(Slot, u64)>,
-    /// The first slot whose root did not fit into the request. The page has to end before this slot.
+    /// The first slot whose root did not fit in the request. The page must end before this slot.
     pub end: Slot,
 }
 
 impl Wanted {
-    /// Describes the `slots` from `from` on, with up to `max` roots. `held` is `None` if the trees of the requesting
-    /// node may not match its data.
+    /// Describes the `slots` starting at `from`, with up to `max` roots. `held` is `None` if the requesting node's
+    /// trees may be out of sync with its data.
     pub fn new(slots: SlotSet, from: Slot, held: Option<&Forest>, max: usize) -> Wanted {
         let roots = held.into_iter().flat_map(|held| {
             held.slots_from(from).filter(|&slot| slots.contains(slot)).map(|slot| (slot, held.root(slot)))
@@ -34,7 +34,7 @@ impl Wanted {
     }
 
     /// Returns the wanted slots, except those in which the requesting node already has the same data as the source.
-    /// `source` is `None` if the trees of the source may not match its data.
+    /// `source` is `None` if the source's trees may be out of sync with its data.
     pub fn lacking(self, source: Option<&Forest>) -> SlotSet {
         let Wanted { mut slots, roots, .. } = self;
         for (slot, root) in roots {
@@ -45,7 +45,7 @@ impl Wanted {
         slots
     }
 
-    /// Returns whether a correct peer could have sent this request for a page that starts in the slot `from`.
+    /// Returns whether a correct peer could have sent this request for a page that starts in slot `from`.
     pub fn is_well_formed(&self, from: Slot) -> bool {
         self.roots.len() <= ROOTS_MAX && from < self.end && self.end.0 <= SLOTS
     }
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn only_slots_with_equal_and_reliable_roots_are_left_out() {
+    fn only_slots_with_equal_and_reliable_roots_are_skipped() {
         let (held, source) = (forest([1, 2, 3, 4]), forest([1, 9, 3, 4]));
         let mut slots = SlotSet::default();
         [0, 1, 3, 4].into_iter().for_each(|slot| slots.insert(Slot(slot)));

@@ -1,8 +1,8 @@
 //! [`History`]: the layouts in force.
 //!
-//! Usually, one layout is in force. While the cluster changes, the next layout is in force as well, and every operation
-//! needs a quorum under both layouts (as in "RAMBO", Lynch and Shvartsman, DISC 2002). The older layout stays in force
-//! until the nodes that gain slots have received the data of these slots.
+//! Normally, only one layout is in force. During a layout change, the next layout is also in force, and every operation
+//! needs a quorum under both (as in "RAMBO", Lynch and Shvartsman, DISC 2002). The older layout stays in force until
+//! the nodes that gain slots have received their data.
 
 use alloc::vec::Vec;
 
@@ -12,10 +12,10 @@ use crate::ring::layout::{Layout, LayoutId};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 6;
-/// The maximum number of layouts in force unless one of them was forced. It leaves room for a forced layout, and for
-/// the loss of a further node afterwards.
+/// The maximum number of layouts in force if none was forced. This leaves room for a forced layout and for the
+/// subsequent loss of another node.
 const UNFORCED_MAX: usize = LIVE_MAX - 2;
-/// The version of a forced layout is a multiple of this number, and skips at least this many versions.
+/// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
 
 /// The layouts in force, oldest first. Their versions are consecutive unless a layout was forced.
@@ -45,7 +45,7 @@ impl History {
     }
 
     pub fn newest(&self) -> &Layout {
-        self.0.last().expect("a history has a layout")
+        self.0.last().expect("a history is never empty")
     }
 
     /// Returns the versions of the newest and the oldest layout in force.
@@ -66,15 +66,15 @@ impl History {
         nodes
     }
 
-    /// Returns the history that results when `next` becomes the newest layout, or `None` if too many layouts would then
-    /// be in force.
+    /// Returns the history with `next` appended as the newest layout, or `None` if that would put too many layouts in
+    /// force.
     pub fn followed_by(&self, next: Layout) -> Option<History> {
         assert!(next.id().is_next_of(self.newest().id()), "layouts are decided one at a time");
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
-    /// Returns the history that results when the member `by` forces `next` without a majority. The new version depends
-    /// on the member, so that two sides of a partition are unlikely to force the same version.
+    /// Returns the history after member `by` forces `next` without a majority. The new version depends on the member,
+    /// so that two sides of a partition are unlikely to force the same version.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
         let eras = 2 + (by.0 % u64::from(ERA)) as u32;
         next.version = (self.newest().version / ERA + eras).checked_mul(ERA)?;
@@ -87,13 +87,13 @@ impl History {
         newest - oldest >= ERA
     }
 
-    /// Returns the number of layouts on which the members can decide before older layouts have to be retired.
+    /// Returns how many more layouts the members can agree on before older ones must be retired.
     pub fn room(&self) -> usize {
         if self.is_forced() { LIVE_MAX } else { UNFORCED_MAX }.saturating_sub(self.0.len())
     }
 
-    /// Returns whether the data of a replica under an older layout must not be used. A node that was given up by force
-    /// may have continued with the majority, so its clocks can claim to cover writes that it has never seen.
+    /// Returns whether a replica's data under an older layout must be ignored. A node that was forcibly removed may
+    /// have kept running with the majority, so its clocks can claim to cover writes that it has never seen.
     pub fn disowns(&self, node: NodeId) -> bool {
         self.is_forced() && self.newest().is_lost(node)
     }
@@ -109,22 +109,22 @@ impl History {
         History::from(self.newest().clone())
     }
 
-    /// Merges this history with another node's history. The result omits every layout that either node has
-    /// retired. Returns `None` if this node learns nothing new.
+    /// Merges this history with another node's. The result omits every layout that either node has retired. Returns
+    /// `None` if this node learns nothing new.
     pub fn merged(&self, other: &History) -> Option<History> {
         let (ours, theirs) = (self.0.first()?.version, other.0.first()?.version);
         let newer = if other.newest().version > self.newest().version { other } else { self };
-        // Nodes that were declared lost may have moved their data among themselves. That retires no layout here.
+        // Nodes that were declared lost may have moved data among themselves. Such moves do not retire any layout on
+        // this node.
         let oldest = Some(ours.max(theirs)).filter(|&oldest| !newer.skips(oldest)).unwrap_or(0);
         let layouts = newer.0.iter().filter(|layout| layout.version >= oldest);
         let merged = History(layouts.cloned().collect());
         (!merged.0.is_empty() && merged != *self).then_some(merged)
     }
 
-    /// Returns whether this node's cluster has to give way to the cluster of `other`, which has the same name but was
-    /// founded separately. Two such clusters can arise if the first seed node loses its disk and founds a new cluster.
-    /// A founder that has always been alone gives way to any other cluster. In all other cases, the younger cluster
-    /// gives way.
+    /// Returns whether this node's cluster must yield to the cluster of `other`, which has the same name but was
+    /// founded separately. This can happen if the first seed node loses its disk and founds a new cluster. A founder
+    /// that has always been alone yields to any other cluster; otherwise, the younger cluster yields.
     pub fn yields_to(&self, other: &History) -> bool {
         let order = |history: &History| {
             let newest = history.newest();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_is_bounded_and_ascending() {
+    fn a_history_has_a_bounded_length_and_ascending_versions() {
         assert!(history(3..=8).is_valid() && !history(3..=9).is_valid());
         assert!(!History(Vec::new()).is_valid());
         assert!(!History([layout(3, 3), layout(3, 3)].into()).is_valid());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_merge_keeps_the_newest_layouts_and_drops_those_that_have_ended() {
+    fn a_merge_keeps_the_newest_layouts_and_drops_retired_ones() {
         let merged = |one, other| history(one).merged(&history(other));
         assert_eq!(merged(1..=1, 1..=2), Some(history(1..=2)));
         assert_eq!(merged(1..=2, 2..=2), Some(history(2..=2)));
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_clusters_with_the_same_name_exactly_one_gives_way() {
+    fn exactly_one_of_two_clusters_with_the_same_name_yields() {
         let founded = |at, members| {
             let mut layout = layout(1, members);
             layout.founding = Founding { at: WallTime(at), id: 1 };

@@ -11,7 +11,7 @@ use crate::base::site::Site;
 use crate::base::time::WallTime;
 use crate::ring::strong::StrongPrefixes;
 
-/// The maximum sum of all capacities. It limits the number of tokens to 2 million.
+/// The maximum total capacity. It caps the number of tokens at 2 million.
 pub const CAPACITY_SUM_MAX: u64 = 4 * MEMBERS_MAX as u64;
 
 /// A member of the layout.
@@ -21,30 +21,28 @@ pub struct Member {
     pub site: Site,
     /// The node's share of the data, relative to the other members. The minimum is 1.
     pub capacity: u16,
-    /// The birth number of the disk with which the node became a member. It is random, and identifies the disk.
+    /// The birth number of the node's disk when the node joined. This random number identifies the disk.
     pub birth: u64,
-    /// The ID from which the member's positions on the ring are computed. This is the member's own ID or, if it has
-    /// replaced another member, the seat of that member. A replacement thus takes over exactly the slots of the
-    /// replaced member.
+    /// The ID from which the member's ring positions are derived: its own ID or, if it replaced another member, that
+    /// member's seat. A replacement thus inherits exactly the slots of its predecessor.
     pub seat: NodeId,
 }
 
 impl Member {
-    /// Returns a member with a seat of its own.
+    /// Returns a member with its own seat.
     pub fn new(node: NodeId, site: impl Into<Site>, capacity: u16, birth: u64) -> Member {
         Member { node, site: site.into(), capacity, birth, seat: node }
     }
 }
 
-/// The identity of the first layout of a cluster. It distinguishes clusters that have the same name.
+/// The identity of a cluster's first layout. It distinguishes clusters with the same name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Founding {
     pub at: WallTime,
     pub id: u32,
 }
 
-/// The ID of a layout: the founding of the cluster, and the version of the layout. Both numbers are zero if there is no
-/// layout.
+/// The ID of a layout: the cluster's founding and the layout's version. Both numbers are zero if there is no layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct LayoutId {
     pub founding: u32,
@@ -60,39 +58,40 @@ impl LayoutId {
         LayoutId { version: self.version.saturating_add(1), ..self }
     }
 
-    /// Returns the founding and the version as a single number, for messages whose recipients only compare this number.
+    /// Packs the founding and the version into a single number, for messages whose recipients only need to compare
+    /// layout IDs.
     pub fn number(self) -> u64 {
         u64::from(self.founding) << 32 | u64::from(self.version)
     }
 
     /// Returns whether this layout belongs to the same cluster as `other` and has a higher version. If `other` is zero
-    /// and thus stands for no layout, every layout is newer.
+    /// (no layout), every layout is newer.
     pub fn is_newer_than(self, other: LayoutId) -> bool {
         let is_same_cluster = self.founding == other.founding || other.version == 0;
         is_same_cluster && self.version > other.version
     }
 }
 
-/// The members of the cluster and the number of replicas per key. The record or frame that contains a layout also
-/// contains the format version.
+/// The members of the cluster and the number of replicas per key. The format version is stored in the enclosing record
+/// or frame.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Layout {
     pub founding: Founding,
-    /// The version of the layout. The first layout of a cluster has version 1.
+    /// The layout version. A cluster's first layout is version 1.
     pub version: u32,
     /// The number of replicas per key, in `1..=N_MAX`. If there are fewer hosts than `n`, every host has a replica of
     /// every key.
     pub n: u8,
-    /// The prefixes of strong keys. They are the same in all layouts of a cluster, because strong keys are stored
+    /// The strong key prefixes. They are fixed for the lifetime of a cluster, because strong keys are stored
     /// differently from other keys.
     pub strong: StrongPrefixes,
-    /// The members, sorted by node.
+    /// The members, sorted by node ID.
     members: Vec<Member>,
-    /// The former members whose data is lost, sorted. No node waits for their data.
+    /// The sorted IDs of former members whose data has been lost. No node waits for their data.
     lost: Vec<NodeId>,
 }
 
-/// The reason why a layout is invalid.
+/// Why a layout is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LayoutError {
     /// `n` is not in `1..=N_MAX`.
@@ -102,42 +101,42 @@ pub enum LayoutError {
     Duplicate(NodeId),
     /// Two members have the same positions on the ring.
     SharedSeat(NodeId),
-    /// The decoded members are not sorted by node.
+    /// The decoded members are not sorted by node ID.
     Unsorted,
     NoCapacity(NodeId),
-    /// The capacities add up to more than [`CAPACITY_SUM_MAX`].
+    /// The total capacity exceeds [`CAPACITY_SUM_MAX`].
     TooMuchCapacity(u64),
     /// The zone or host name of the given member is longer than `NAME_MAX` bytes.
     LongZone(NodeId),
-    /// There are too many prefixes of strong keys, or their list is not in normal form.
+    /// There are too many strong-key prefixes, or the list is not in normal form.
     Prefixes,
 }
 
 impl fmt::Display for LayoutError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LayoutError::Replicas(n) => write!(f, "n = {n} is not possible; allowed: 1 to {N_MAX}"),
+            LayoutError::Replicas(n) => write!(f, "n = {n} is not valid; allowed: 1 to {N_MAX}"),
             LayoutError::NoMembers => f.write_str("the layout has no members"),
             LayoutError::TooManyMembers(count) => {
-                write!(f, "{count} members exceed the limit of {MEMBERS_MAX}")
+                write!(f, "the layout has {count} members; the limit is {MEMBERS_MAX}")
             }
             LayoutError::Duplicate(node) => write!(f, "{node} is listed twice"),
             LayoutError::SharedSeat(seat) => write!(f, "two members share the seat of {seat}"),
             LayoutError::Unsorted => f.write_str("the members are not sorted by node"),
             LayoutError::NoCapacity(node) => write!(f, "{node} has capacity 0"),
             LayoutError::TooMuchCapacity(sum) => {
-                write!(f, "the sum of capacities is {sum}, which exceeds the limit of {CAPACITY_SUM_MAX}")
+                write!(f, "the total capacity of {sum} exceeds the limit of {CAPACITY_SUM_MAX}")
             }
             LayoutError::LongZone(node) => {
                 write!(f, "the zone or host name of {node} is longer than {NAME_MAX} bytes")
             }
-            LayoutError::Prefixes => f.write_str("the list of strong prefixes is not valid"),
+            LayoutError::Prefixes => f.write_str("the list of strong prefixes is invalid"),
         }
     }
 }
 
 impl Layout {
-    /// Creates a layout, and returns an error if it is invalid. The `members` may be in any order.
+    /// Creates a layout, or returns an error if it would be invalid. `members` may be in any order.
     pub fn new(version: u32, n: u8, mut members: Vec<Member>) -> Result<Layout, LayoutError> {
         members.sort_by_key(|member| member.node);
         let (founding, strong, lost) = Default::default();
@@ -146,7 +145,7 @@ impl Layout {
         Ok(layout)
     }
 
-    /// Returns the layout that follows this layout. `lost` lists the former members whose data is lost.
+    /// Returns the layout that follows this one. `lost` lists the former members whose data is lost.
     pub fn next(&self, n: u8, members: Vec<Member>, mut lost: Vec<NodeId>) -> Result<Layout, LayoutError> {
         lost.sort_unstable();
         lost.dedup();
@@ -160,13 +159,12 @@ impl Layout {
         LayoutId { founding: self.founding.id, version: self.version }
     }
 
-    /// Returns whether a former member was declared lost together with all its data.
+    /// Returns whether a former member was declared lost along with all its data.
     pub fn is_lost(&self, node: NodeId) -> bool {
         self.lost.binary_search(&node).is_ok()
     }
 
-    /// Checks that the layout is valid. A layout that was received from a peer or read from a disk must pass this check
-    /// before it is used.
+    /// Validates the layout. Any layout received from a peer or read from disk must pass this check before use.
     pub fn validate(&self) -> Result<(), LayoutError> {
         if self.n == 0 || self.n > N_MAX {
             return Err(LayoutError::Replicas(self.n));
@@ -213,17 +211,17 @@ impl Layout {
         &self.lost
     }
 
-    /// Returns the members, sorted by node.
+    /// Returns the members, sorted by node ID.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
 
-    /// Returns the number of hosts on which the members run.
+    /// Returns the number of distinct hosts among the members.
     pub fn hosts(&self) -> usize {
         Site::count_hosts(self.members.iter().map(|member| &member.site))
     }
 
-    /// Returns the number of replicas that each key has: `n`, unless there are fewer hosts.
+    /// Returns the effective number of replicas per key: `n`, or the number of hosts if that is smaller.
     pub fn copies(&self) -> usize {
         self.hosts().min(self.n.into())
     }

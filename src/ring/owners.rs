@@ -3,8 +3,8 @@
 //!
 //! The replicas of a slot are the first N distinct nodes clockwise from the slot's position. However, a node in a zone
 //! without a replica takes precedence over a node in a zone that already has one (as in Cassandra's
-//! NetworkTopologyStrategy). For this reason, if there are at least N zones, the loss of a zone costs each slot at most
-//! one replica. A node that joins takes over at most one replica per slot, and no other node gains a replica.
+//! NetworkTopologyStrategy). With at least N zones, losing a zone therefore costs each slot at most one replica. A
+//! joining node takes over at most one replica per slot, and no other node gains any.
 //!
 //! Nodes on the same host are never replicas of the same slot. If there are fewer than N hosts, a slot has fewer than N
 //! replicas.
@@ -12,11 +12,11 @@
 //! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and at most
 //! 8 × N + 4 bytes per slot. For 1000 members, this is 2.5 MB.
 //!
-//! With three replicas, the load of a node relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90
-//! to 1.12 for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49
-//! slots, which is too few to balance the load. To find the replicas of a slot, the computation walks around the ring.
-//! This walk is long only if one zone has far fewer tokens than the other zones. On average, the number of steps is the
-//! total number of tokens divided by the number of tokens in the smallest required zone.
+//! With three replicas, a node's load relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90 to 1.12
+//! for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49 slots, which
+//! is too few to balance the load. A slot's replicas are found by walking the ring. The walk is long only if one zone
+//! has far fewer tokens than the others. On average, the number of steps is the total number of tokens divided by the
+//! number of tokens in the smallest required zone.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -36,11 +36,12 @@ struct VirtualNode {
 /// The replicas of every slot under one layout.
 pub struct Owners {
     layout: Layout,
-    /// The virtual nodes, sorted by token and then by member, so that the order is unique.
+    /// The virtual nodes, sorted by token, with ties broken by member.
     ring: Vec<VirtualNode>,
-    /// The first slot of each arc. An arc consists of the slots between two tokens, which have the same replicas.
+    /// The first slot of each arc. An arc is the range of slots between two adjacent tokens; all slots in an arc have
+    /// the same replicas.
     firsts: Vec<u16>,
-    /// For each slot, the number of its arc.
+    /// The arc index of each slot.
     arcs: Vec<u16>,
     /// The replicas of arc 0, then those of arc 1, and so on. There are `width` replicas per arc.
     replicas: Vec<NodeId>,
@@ -50,7 +51,7 @@ pub struct Owners {
 impl Owners {
     /// Computes the owners under a valid layout. A decoded layout must pass [`Layout::validate`] first.
     pub fn of(layout: &Layout) -> Owners {
-        assert_eq!(layout.validate(), Ok(()), "a layout is validated before use");
+        assert_eq!(layout.validate(), Ok(()), "a layout must be validated before use");
         let mut ring = Vec::new();
         for (index, member) in layout.members().iter().enumerate() {
             let index = u32::try_from(index).expect("a valid layout has at most MEMBERS_MAX members");
@@ -61,7 +62,7 @@ impl Owners {
         let (zones, zone_count) = number_zones(layout.members());
         let (hosts, width) = (number_hosts(layout.members()), layout.copies());
         let (mut firsts, mut arcs, mut replicas) = (Vec::new(), Vec::with_capacity(SLOTS.into()), Vec::new());
-        // The slots after the last token belong to the first token.
+        // The slots after the last token wrap around to the first token.
         let ends = ring.iter().map(|virtual_node| slots_up_to(virtual_node.token)).chain([SLOTS]);
         let mut first = 0;
         for (from, end) in ends.enumerate() {
@@ -90,13 +91,14 @@ impl Owners {
         &self.replicas[start..start + self.width]
     }
 
-    /// Returns the slots whose replicas may differ from those of the previous slot, sorted. The first is slot 0.
+    /// Returns, in ascending order, the slots whose replicas may differ from those of the preceding slot. Slot 0 is
+    /// always included.
     pub fn boundaries(&self) -> &[u16] {
         &self.firsts
     }
 
-    /// Returns the indexes of the members in token order, clockwise from the position of `slot` and once around the
-    /// ring. A member appears once for each of its tokens.
+    /// Returns the member indexes in token order, for one clockwise pass around the ring from the position of `slot`. A
+    /// member appears once per token.
     pub fn clockwise(&self, slot: Slot) -> impl Iterator<Item = usize> {
         walk(&self.ring, first_after(&self.ring, slot)).map(|member| member as usize)
     }
@@ -107,7 +109,7 @@ fn first_after(ring: &[VirtualNode], slot: Slot) -> usize {
     ring.partition_point(|virtual_node| virtual_node.token < slot_token(slot))
 }
 
-/// Returns the members in token order, once around the ring. The walk begins with the token at index `from`.
+/// Returns the members in token order, for one pass around the ring starting at token index `from`.
 fn walk(ring: &[VirtualNode], from: usize) -> impl Iterator<Item = u32> {
     ring[from..].iter().chain(&ring[..from]).map(|virtual_node| virtual_node.member)
 }
@@ -133,8 +135,8 @@ fn number_hosts(members: &[Member]) -> Vec<u32> {
     (0..).zip(members).map(number).collect()
 }
 
-/// Returns the first `width` members of `walk` that are on distinct hosts. Members in zones without a chosen member
-/// take precedence.
+/// Returns the first `width` members of `walk` that are on distinct hosts. Members in zones that are not yet
+/// represented are preferred.
 fn choose(
     walk: impl Iterator<Item = u32>,
     (zones, hosts): (&[u32], &[u32]),

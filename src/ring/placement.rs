@@ -1,15 +1,15 @@
 //! [`Placement`]: the replicas of every slot under the layouts in force ([`History`]).
 //!
-//! Usually, one layout is in force. While the cluster changes, a slot that moves has the replicas of all layouts in
-//! force, and an operation needs a quorum of the replicas under each layout ([`Placement::sets`]). Most slots have the
-//! same replicas under all these layouts, and are not affected.
+//! Normally, only one layout is in force. During a layout change, a moving slot has the replicas from all layouts in
+//! force, and an operation needs a quorum under each layout ([`Placement::sets`]). Most slots have the same replicas
+//! under all of them and are unaffected.
 //!
-//! Before the older layouts can be retired, **some nodes have to fetch the data of a slot that moves**
-//! ([`Placement::fetches`]). These are the nodes that gain the slot. If the slot has fewer replicas than before, the
-//! nodes that keep the slot have to fetch its data as well. Each copy then matters more: too few of the remaining
-//! replicas may have acknowledged a write, or their copies may have undetected damage.
+//! Before the older layouts can be retired, **some nodes must fetch the data for each moving slot**
+//! ([`Placement::fetches`]). These are the nodes that gain the slot and, if it has fewer replicas than before, also the
+//! nodes that keep it. Each copy then matters more: too few of the remaining replicas may have acknowledged a write, or
+//! their copies may have undetected damage.
 //!
-//! Clones of a placement share its memory. Comparisons and hashes use only the layouts.
+//! Clones of a placement share its memory. Equality and hashing consider only the layouts.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -35,10 +35,11 @@ struct Table {
     /// All slots in ascending order, grouped into runs. Neighbouring slots often have the same replicas, so most work
     /// is done per run.
     runs: Vec<SlotRun>,
+    /// The index of each slot's run. Empty unless the layout is changing.
+    run_of: Vec<u16>,
     /// All ordered pairs of members that are replicas of the same slot.
     partners: BTreeSet<(NodeId, NodeId)>,
-    /// The nodes that have to fetch slots before the older layouts can be retired, each with the number of slots that
-    /// it has to fetch.
+    /// The nodes that must fetch slots before the older layouts can be retired, and how many slots each must fetch.
     fetchers: BTreeMap<NodeId, usize>,
 }
 
@@ -56,9 +57,9 @@ struct Moved {
     nodes: PerReplica<NodeId>,
     /// The distinct replica sets, newest first.
     sets: ArrayVec<Mask, LIVE_MAX>,
-    /// The replicas that have gained the slots and therefore begin without the data of these slots.
+    /// The replicas that have gained the slots and therefore start without the data.
     empty: Mask,
-    /// The replicas that have to fetch the data of the slots. All of them are replicas under the newest layout.
+    /// The replicas that must fetch the slots' data. All of them are replicas under the newest layout.
     fetching: Mask,
 }
 
@@ -70,11 +71,11 @@ impl Placement {
     /// Computes the placement for a single layout, which must be valid.
     pub fn of(layout: &Layout) -> Placement {
         Placement::during(&History::from(layout.clone()), None)
-            .expect("one layout never has too many replicas per slot")
+            .expect("a single layout never exceeds the replica limit")
     }
 
-    /// Computes the placement for a valid history. Reuses the owners that were computed for `known`. Returns `None` if
-    /// a slot has too many replicas in total across all layouts. The members never decide on a layout that would cause
+    /// Computes the placement for a valid history, reusing the owners already computed for `known`. Returns `None` if a
+    /// slot has too many replicas across all layouts combined. The members never agree on a layout that would cause
     /// this.
     pub fn during(history: &History, known: Option<&Placement>) -> Option<Placement> {
         let find = |layout: &Layout| known?.0.owners.iter().find(|owners| owners.layout() == layout).cloned();
@@ -90,7 +91,11 @@ impl Placement {
                 *fetchers.entry(node).or_default() += run.slots.len();
             }
         }
-        let table = Table { history: history.clone(), owners, runs, partners, fetchers };
+        let mut run_of = Vec::new();
+        for (index, run) in (0..).zip(&runs).filter(|_| history.is_changing()) {
+            run_of.resize(run.slots.end.into(), index);
+        }
+        let table = Table { history: history.clone(), owners, runs, run_of, partners, fetchers };
         Some(Placement(Arc::new(table)))
     }
 
@@ -112,12 +117,12 @@ impl Placement {
         self.layout().strong.cover(key)
     }
 
-    /// Returns the entry for `node` in the newest layout in force that contains the node.
+    /// Returns the member entry for `node` from the newest layout in force that includes the node.
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.0.history.layouts().iter().rev().find_map(|layout| layout.member(node))
     }
 
-    /// Returns whether two nodes are the same node, or run on the same host.
+    /// Returns whether two nodes are the same node or run on the same host.
     pub fn shares_host(&self, one: NodeId, other: NodeId) -> bool {
         let sites = self.member(one).zip(self.member(other));
         one == other || sites.is_some_and(|(one, other)| one.site.shares_host(&other.site))
@@ -130,7 +135,7 @@ impl Placement {
         self.moved(slot).map_or_else(|| self.newest().replicas(slot), |moved| &moved.nodes)
     }
 
-    /// Returns the ranges of slots that have the same replicas, in ascending order.
+    /// Returns the runs of consecutive slots that share the same replicas, in ascending order.
     pub fn runs(&self) -> impl Iterator<Item = Range<u16>> {
         self.0.runs.iter().map(|run| run.slots.clone())
     }
@@ -156,48 +161,48 @@ impl Placement {
         is_same(self.newest().replicas(slot), other.newest().replicas(slot))
     }
 
-    /// Returns whether `node` has gained the slot in a layout change and therefore begins without the slot's data.
+    /// Returns whether `node` has gained the slot in a layout change and therefore starts without its data.
     pub fn gains(&self, node: NodeId, slot: Slot) -> bool {
         self.moved(slot).is_some_and(|moved| moved.bit(node) & moved.empty != 0)
     }
 
-    /// Returns whether `node` has to fetch the slot's data from the replicas under the older layouts.
+    /// Returns whether `node` must fetch the slot's data from the replicas under the older layouts.
     pub fn fetches(&self, node: NodeId, slot: Slot) -> bool {
         self.moved(slot).is_some_and(|moved| moved.bit(node) & moved.fetching != 0)
     }
 
-    /// Returns the slots whose data `node` has to fetch.
+    /// Returns the slots whose data `node` must fetch.
     pub fn fetched_by(&self, node: NodeId) -> impl Iterator<Item = Slot> {
         let fetches = move |moved: &Moved| moved.bit(node) & moved.fetching != 0;
         let runs = self.0.runs.iter().filter(move |run| run.moved.as_ref().is_some_and(fetches));
         runs.flat_map(|run| run.slots.clone().map(Slot))
     }
 
-    /// Returns the nodes that have to fetch slots before the older layouts can be retired, sorted.
+    /// Returns the sorted IDs of the nodes that must fetch slots before the older layouts can be retired.
     pub fn fetchers(&self) -> impl Iterator<Item = NodeId> {
         self.0.fetchers.keys().copied()
     }
 
-    /// Returns the number of slots whose data `node` has to fetch.
+    /// Returns the number of slots whose data `node` must fetch.
     pub fn slots_to_fetch(&self, node: NodeId) -> usize {
         self.0.fetchers.get(&node).copied().unwrap_or(0)
     }
 
     /// Returns the replica sets of a slot under the older layouts.
     pub fn older_sets(&self, slot: Slot) -> impl Iterator<Item = &[NodeId]> {
-        let (_, older) = self.0.owners.split_last().expect("a history has a layout");
+        let (_, older) = self.0.owners.split_last().expect("a history is never empty");
         older.iter().map(move |owners| owners.replicas(slot))
     }
 
     /// Returns whether `lost` contains a majority of the replicas of any slot, under any layout in force. The other
-    /// replicas of such a slot may lack acknowledged writes.
+    /// replicas of such a slot may be missing acknowledged writes.
     pub fn loses_majority(&self, lost: &[NodeId]) -> bool {
         let is_short = |set: &[NodeId]| 2 * set.iter().filter(|node| lost.contains(node)).count() > set.len();
         let mut slots = self.runs().map(|run| Slot(run.start));
         slots.any(|slot| self.0.owners.iter().any(|owners| is_short(owners.replicas(slot))))
     }
 
-    /// Returns whether `theirs` is a layout of another cluster with the same name.
+    /// Returns whether `theirs` belongs to a different cluster with the same name.
     pub fn is_of_other_cluster(&self, theirs: LayoutId) -> bool {
         theirs.version > 0 && theirs.founding != self.id().founding
     }
@@ -207,14 +212,14 @@ impl Placement {
         if theirs == self.id() || !self.id().is_newer_than(theirs) {
             return false;
         }
-        // If the node's layout has been retired, the replicas under that layout are unknown, so the node counts as
+        // If the node's layout has been retired, its replica sets are no longer known, so the node is treated as
         // outdated.
         let newer = self.0.owners.iter().skip_while(|owners| owners.layout().id() != theirs);
         let mut sets = newer.map(|owners| owners.replicas(slot));
         sets.next().is_none_or(|first| sets.any(|set| !is_same(set, first)))
     }
 
-    /// Returns the members that share at least one slot with `node`, sorted.
+    /// Returns the sorted IDs of the members that share at least one slot with `node`.
     pub fn partners(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         let (first, last) = ((node, NodeId(0)), (node, NodeId(u64::MAX)));
         self.0.partners.range(first..=last).map(|pair| pair.1)
@@ -235,7 +240,7 @@ impl Placement {
         }
         let mut walk = self.newest().clockwise(slot);
         core::iter::from_fn(move || {
-            // Without this count, the search after the last fallback would walk around the whole ring.
+            // Without this counter, the iterator would scan the entire ring after yielding the last fallback.
             left = left.checked_sub(1)?;
             let next = walk.find(|&member| !core::mem::replace(&mut met[member], true));
             Some(members[next.expect("every member has a token")].node)
@@ -243,20 +248,17 @@ impl Placement {
     }
 
     fn newest(&self) -> &Owners {
-        self.0.owners.last().expect("a history has a layout")
+        self.0.owners.last().expect("a history is never empty")
     }
 
     fn moved(&self, slot: Slot) -> Option<&Moved> {
-        if !self.0.history.is_changing() {
-            return None;
-        }
-        let run = self.0.runs.partition_point(|run| run.slots.end <= slot.0);
-        self.0.runs[run].moved.as_ref()
+        let run = *self.0.run_of.get(usize::from(slot.0))?;
+        self.0.runs[usize::from(run)].moved.as_ref()
     }
 }
 
 impl SlotRun {
-    /// Divides all slots into runs. Returns `None` if a slot has too many replicas.
+    /// Partitions all slots into runs. Returns `None` if a slot has too many replicas.
     fn all(owners: &[Arc<Owners>]) -> Option<Vec<SlotRun>> {
         let sets = |slot| owners.iter().rev().map(move |owners| owners.replicas(Slot(slot)));
         let mut runs: Vec<SlotRun> = Vec::new();
@@ -278,7 +280,7 @@ impl SlotRun {
     }
 
     fn replicas<'a>(&'a self, owners: &'a [Arc<Owners>]) -> &'a [NodeId] {
-        let newest = owners.last().expect("a history has a layout");
+        let newest = owners.last().expect("a history is never empty");
         self.moved.as_ref().map_or_else(|| newest.replicas(Slot(self.slots.start)), |moved| &moved.nodes)
     }
 }
@@ -299,7 +301,7 @@ impl Moved {
             if !moved.sets.contains(&set) {
                 moved.sets.push(set);
             }
-            // Only nodes that are replicas under every older layout begin with the data.
+            // Only nodes that are replicas under every older layout start with the data.
             let older = seats[at + 1..].iter().fold(Mask::MAX, |all, older| all & older);
             moved.empty |= set & !older;
         }
@@ -437,7 +439,7 @@ mod tests {
         }
     }
 
-    /// If this placement changed, an upgrade would move the data of every cluster.
+    /// If this placement changed, an upgrade would move data in every cluster.
     #[test]
     fn placement_never_changes() {
         let placement = Placement::of(&layout(3, (1..=7).map(|node| member(node, node % 3, 1)).collect()));
@@ -453,9 +455,10 @@ mod tests {
         assert_ne!(Placement::of(&one), Placement::of(&two));
     }
 
-    /// Each of ten equal nodes has a load within 20% of its share. The measured range is -7% to +6%.
+    /// The load on each of ten nodes of equal capacity is within 20% of its fair share. The measured range is -7% to
+    /// +6%.
     #[test]
-    fn equal_nodes_get_similar_loads() {
+    fn nodes_of_equal_capacity_get_similar_loads() {
         let share = u64::from(SLOTS) * 3 / 10;
         let load = load(&Placement::of(&layout(3, flat(10))));
         assert_eq!(load.len(), 10);
@@ -477,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn during_a_join_a_moved_slot_needs_a_quorum_of_both_sets() {
+    fn during_a_join_a_moved_slot_needs_a_quorum_in_both_replica_sets() {
         let placement = during(&[&[1, 2, 3], &[1, 2, 3, 4]]);
         let fetched = slots().filter(|&slot| placement.fetches(NodeId(4), slot));
         assert!(placement.fetched_by(NodeId(4)).eq(fetched));
@@ -503,15 +506,15 @@ mod tests {
         assert!(settled.sets(moved).is_none() && settled.fetchers().next().is_none());
     }
 
-    /// Of three replicas, two may have acknowledged a write. If one of these two leaves, only one of the remaining
-    /// replicas has the write. If that replica also leaves, the write is lost, unless the other replica has fetched it.
+    /// A write may have been acknowledged by only two of three replicas. If one of the two leaves, only one remaining
+    /// replica has the write. If that replica also leaves, the write is lost, unless the other replica has fetched it.
     #[test]
     fn the_remaining_replicas_fetch_a_slot_that_loses_a_replica() {
         let placement = during(&[&[1, 2, 3], &[1, 2]]);
         assert!(slots().all(|slot| placement.fetches(NodeId(1), slot) && !placement.gains(NodeId(1), slot)));
         assert!(
             during(&[&[1, 2, 3, 4], &[1, 2, 3]]).slots_to_fetch(NodeId(1)) > 0,
-            "node 1 must fetch the slots that lose node 4"
+            "node 1 must fetch the slots that lose node 4 as a replica"
         );
     }
 
@@ -548,8 +551,8 @@ mod tests {
             }
         }
 
-        /// When a node joins, no other node gains replicas. Conversely, when a node leaves, only its slots get a new
-        /// replica, and each of these slots gets exactly one.
+        /// When a node joins, no other node gains replicas. Conversely, when a node leaves, each of its slots gets
+        /// exactly one new replica, and other slots are unaffected.
         #[test]
         fn a_join_moves_replicas_only_to_the_new_node(members in some_members(2..10), n in 1u8..=4) {
             let joiner = *members.iter().map(|member| &member.node).nth(members.len() / 2).expect("not empty");
@@ -564,9 +567,9 @@ mod tests {
         }
     }
 
-    /// The new node takes over its share of the slots (3/11), with a deviation of at most 20%.
+    /// The new node takes over its fair share of the slots (3/11), to within 20%.
     #[test]
-    fn a_new_node_takes_over_about_its_share() {
+    fn a_new_node_takes_over_roughly_its_fair_share() {
         let after = Placement::of(&layout(3, flat(11)));
         let before = Placement::of(&layout(3, flat(10)));
         let moved = slots().filter(|&slot| set(&before, slot) != set(&after, slot)).count() as u64;
@@ -576,7 +579,7 @@ mod tests {
 
     /// With one replica per key, a node of capacity 3 holds three times as much data as a node of capacity 1 (±25%).
     #[test]
-    fn the_load_of_a_node_matches_its_capacity() {
+    fn node_load_is_proportional_to_capacity() {
         let members = (1..=8).map(|node| member(node, 0, if node <= 2 { 3 } else { 1 })).collect();
         for (node, held) in load(&Placement::of(&layout(1, members))) {
             let share = u64::from(SLOTS) / 12 * if node.0 <= 2 { 3 } else { 1 };

@@ -1,14 +1,14 @@
-//! The preference list: the order in which to contact the replicas of a slot, and the stand-ins for replicas that are
-//! unavailable (Dynamo, sections 4.5 and 4.6). The caller decides which nodes are usable. The ring itself does not
-//! change when a node fails.
+//! The preference list: the order in which to contact the replicas of a slot, and the stand-ins for unavailable
+//! replicas (Dynamo, sections 4.5 and 4.6). The caller decides which nodes are usable. The ring itself does not change
+//! when a node fails.
 
 use crate::base::id::{NodeId, Slot, Zone};
 use crate::base::limits::PerReplica;
 use crate::ring::placement::Placement;
 
-/// Returns the replicas of `slot` in the order in which to contact them: this node if it is a replica, then usable
-/// replicas in `zone`, then other usable replicas, then replicas that have just gained the slot, and finally the
-/// unusable replicas, which may still respond.
+/// Returns the replicas of `slot` in preference order: this node if it is a replica, then usable replicas in `zone`,
+/// then other usable replicas, then replicas that have just gained the slot, and finally the unusable replicas, which
+/// may still respond.
 pub fn order(
     placement: &Placement,
     slot: Slot,
@@ -29,8 +29,8 @@ pub fn order(
     order
 }
 
-/// Returns the next usable node clockwise that can stand in for a replica of `slot`. Its host must have neither a
-/// replica of the slot nor one of the `taken` nodes, because two copies on one host would count twice.
+/// Returns the next usable node clockwise that can stand in for a replica of `slot`. Its host must not already run a
+/// replica of the slot or any of the `taken` nodes, because two copies on one host would count twice.
 pub fn next_stand_in(
     placement: &Placement,
     slot: Slot,
@@ -42,8 +42,8 @@ pub fn next_stand_in(
     placement.fallbacks(slot).find(|&node| usable(node) && is_free(node))
 }
 
-/// Assigns the [next stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in with
-/// the replica that it stands in for. If there are too few usable nodes, some replicas get no stand-in.
+/// Assigns the [next stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in
+/// paired with the replica that it covers. If there are too few usable nodes, some replicas get no stand-in.
 pub fn stand_ins(
     placement: &Placement,
     slot: Slot,
@@ -68,7 +68,7 @@ mod tests {
 
     const SLOT: Slot = Slot(77);
 
-    /// Returns the zone of a node. Each node is in a zone of its own.
+    /// Returns the zone of a node. Each node is in its own zone.
     fn zone(node: u64) -> Zone {
         Zone(alloc::format!("z{node}").as_str().into())
     }
@@ -88,9 +88,9 @@ mod tests {
         let stranger = placement.fallbacks(SLOT).next().expect("six members");
         assert_eq!(*order(&placement, SLOT, stranger, &zone(0), |node| node == c), [c, a, b]);
         let near = order(&placement, SLOT, stranger, &zone(b.0), |_| true);
-        assert_eq!(*near, [b, a, c], "a replica in the same zone comes before a remote one");
+        assert_eq!(*near, [b, a, c], "a same-zone replica must precede a remote one");
         let away = order(&placement, SLOT, stranger, &zone(b.0), |node| node != b);
-        assert_eq!(*away, [a, c, b], "a usable replica comes before a near but unusable one");
+        assert_eq!(*away, [a, c, b], "a usable replica must precede a nearby unusable one");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! [`SlotSet`]: a set of slots that uses one bit per slot.
+//! [`SlotSet`]: a set of slots, stored as a bitmap.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use crate::base::limits::SLOTS;
 
 const WORD: u16 = u64::BITS as u16;
 
-/// A set of slots. The set uses no memory until the first slot is inserted, and 2 KiB from then on.
+/// A set of slots. It allocates 2 KiB on the first insert, and nothing before that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SlotSet(Vec<u64>);
 
@@ -46,8 +46,7 @@ impl SlotSet {
         self.0.iter().all(|&word| word == 0)
     }
 
-    /// Returns the runs of slots that are not in the set. Each pair contains the first slot of a run and the first slot
-    /// after the run.
+    /// Returns the runs of slots that are not in the set, as half-open ranges (start, end).
     pub fn gaps(&self) -> Vec<(Slot, Slot)> {
         let mut gaps: Vec<(Slot, Slot)> = Vec::new();
         for slot in (0..SLOTS).map(Slot).filter(|&slot| !self.contains(slot)) {
@@ -65,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_set_contains_what_was_inserted_and_nothing_else() {
+    fn a_set_contains_exactly_the_inserted_slots() {
         let mut set = SlotSet::default();
         assert!(set.is_empty() && !set.contains(Slot(0)));
         let slots = [0, 1, 63, 64, 9_000, SLOTS - 1].map(Slot);

@@ -11,10 +11,9 @@ use crate::base::name::Name;
 /// The prefix that makes a key strong in every cluster.
 const PREFIX: &str = "strong:";
 
-/// The prefixes of all registers of a cluster: [`PREFIX`], and those that were chosen when the cluster was founded.
+/// The prefixes of a cluster's registers: [`PREFIX`], plus those chosen when the cluster was founded.
 ///
-/// The chosen prefixes are sorted, and none of them is redundant. Two lists that cover the same keys are therefore
-/// equal.
+/// The chosen prefixes are sorted, and redundant ones are removed, so two lists that cover the same keys are equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct StrongPrefixes(Vec<Name>);
 
@@ -37,13 +36,12 @@ impl StrongPrefixes {
         key.starts_with(PREFIX.as_bytes()) || self.0.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
-    /// Returns all prefixes, beginning with the built-in one.
+    /// Returns all prefixes, starting with the built-in one.
     pub fn all(&self) -> impl Iterator<Item = &str> {
         [PREFIX].into_iter().chain(self.0.iter().map(|prefix| &**prefix))
     }
 
-    /// Returns whether the number and the lengths of the prefixes are within their limits, and whether the list is in
-    /// normal form.
+    /// Returns whether the list is in normal form and within the limits on prefix count and length.
     pub fn is_valid(&self) -> bool {
         self.0.len() <= PREFIXES_MAX
             && self.0.iter().all(Name::is_valid)
@@ -51,7 +49,7 @@ impl StrongPrefixes {
     }
 }
 
-/// Prints the prefixes as a phrase for error messages, such as `strong:, cfg: or lock:`.
+/// Formats the prefixes as a list for error messages, such as `strong:, cfg: or lock:`.
 impl fmt::Display for StrongPrefixes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, prefix) in self.all().enumerate() {

@@ -1,4 +1,4 @@
-//! Positions: the slot of a key, and the positions of slots and nodes on the ring of 2^64 tokens.
+//! Maps keys to slots, and slots and nodes to positions on the ring of 2^64 tokens.
 
 use crc::{CRC_16_XMODEM, Crc, Table};
 
@@ -7,13 +7,13 @@ use crate::base::id::{NodeId, Slot};
 use crate::base::limits::SLOTS;
 
 /// The number of virtual nodes per unit of capacity. More virtual nodes balance the load better but use more memory.
-/// The documentation of the `owners` module lists measurements.
+/// See the `owners` module documentation for measurements.
 pub const TOKENS_PER_CAPACITY: u16 = 128;
 
-/// With this table, one step covers 16 bytes.
+/// This table lets the CRC process 16 bytes per step.
 static CRC: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
-/// A fixed seed. A different seed would move the data of every cluster.
+/// A fixed seed. Changing it would move data in every cluster.
 const NODE_TOKEN_SEED: u64 = 0x6b76_7369_6d2d_7231;
 
 const _: () = assert!(SLOTS.is_power_of_two() && SLOTS > 1);
@@ -29,8 +29,7 @@ pub fn slot_of(key: &[u8]) -> Slot {
     Slot(CRC.checksum(hash_tag(key)) % SLOTS)
 }
 
-/// Returns the text between the first `{` and the next `}`, or the whole key if there is no such text or if this text
-/// is empty.
+/// Returns the text between the first `{` and the next `}`, or the whole key if that text is missing or empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
     let tag = key.iter().position(|&byte| byte == b'{').and_then(|open| {
         let rest = key.get(open + 1..)?;
@@ -51,7 +50,7 @@ pub fn slots_up_to(token: Token) -> u16 {
     (token.0 >> (64 - SLOTS.trailing_zeros())) as u16 + 1
 }
 
-/// Returns the positions of a node. A higher capacity adds positions, but does not move the existing positions.
+/// Returns a node's positions on the ring. Increasing the capacity adds positions but does not move existing ones.
 pub fn node_tokens(node: NodeId, capacity: u16) -> impl Iterator<Item = Token> {
     let count = u64::from(capacity) * u64::from(TOKENS_PER_CAPACITY);
     (0..count).map(move |ordinal| Token(mix(mix(NODE_TOKEN_SEED, node.0), ordinal)))
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn more_capacity_adds_tokens_and_moves_none() {
+    fn increasing_capacity_adds_tokens_without_moving_existing_ones() {
         let small: Vec<Token> = node_tokens(NodeId(9), 1).collect();
         let large: Vec<Token> = node_tokens(NodeId(9), 3).collect();
         assert_eq!(small.len(), usize::from(TOKENS_PER_CAPACITY));

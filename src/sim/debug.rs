@@ -1,14 +1,14 @@
-//! The engine behind `kvsim debug`: moves through a run in both directions, shows the state at any moment, and changes
-//! the future.
+//! The engine behind `kvsim debug`: steps forwards and backwards through a run, shows the state at any moment, and
+//! alters what happens next.
 //!
-//! - A [`session`] is a run that can move to any moment, forwards or backwards. The number of a moment is the number of
-//!   events before it.
-//! - A [`condition`] is something that becomes true during a run, such as "n2 believes that n5 is down".
+//! - A [`session`] is a run that can move to any moment, forwards or backwards. A moment is identified by the number of
+//!   events that precede it.
+//! - A [`condition`] is a predicate that becomes true during a run, such as "n2 believes that n5 is down".
 //! - [`show`] describes the cluster, a node or a key.
-//! - [`compare`] lists the differences between two moments, or between the ends of two runs.
-//! - An [`address`] lets other people open a moment.
+//! - [`compare`] lists the differences between two moments, or between the final states of two runs.
+//! - An [`address`] identifies a moment so that it can be shared.
 //! - [`why`] lists the events that led to a state.
-//! - [`command`] interprets what the user types.
+//! - [`command`] interprets user input.
 
 pub mod address;
 pub mod command;

@@ -1,11 +1,11 @@
 //! Drives a [`World`](crate::sim::world::World) from its first event to its verdict.
 //!
-//! - [`run`] performs the whole sequence: a phase with clients and faults, a calm phase in which the cluster recovers,
+//! - [`run`] executes the whole sequence: a phase with clients and faults, a calm phase in which the cluster recovers,
 //!   and the verdict. [`narrate`] describes a run event by event.
-//! - [`heal`] checks at intervals whether the cluster would recover if all faults ended; [`stuck`] explains why a
+//! - [`heal`] periodically checks whether the cluster would recover if all faults ended; [`stuck`] explains why a
 //!   cluster does not recover.
 //! - [`service`] checks that a recovered cluster serves clients through every node.
-//! - [`twin`] runs two worlds side by side to verify determinism; [`difference`] finds the first field in which they
+//! - [`twin`] runs two worlds in lockstep to verify determinism; [`difference`] finds the first field in which they
 //!   differ.
 
 pub mod conclude;

@@ -1,14 +1,14 @@
 //! Explains why a run fails: which events led to the failure, and which of them were necessary for it.
 //!
 //! - [`causes`] finds the event that caused each event.
-//! - [`words`] describes messages, and the data that a node has for a key, in a few words.
-//! - [`watched`] detects changes to the data of a node.
+//! - [`words`] provides short descriptions of messages and of a node's data for a key.
+//! - [`watched`] detects changes to a node's data.
 //! - [`record`] lists what happened to one key during a run.
-//! - [`trial`] reruns a failing simulation with an event left out or delayed, and [`needed`] uses such trials to find
+//! - [`trial`] reruns a failing simulation with an event omitted or delayed, and [`needed`] uses such trials to find
 //!   the events on which the failure depends.
-//! - [`diagram`] shows the listed events between clients and nodes as text, and [`drawing`] shows them as SVG.
-//! - [`narrative`] tells the most important of these events in sentences.
-//! - [`explanation`] puts all of this together, as text, as a page, or as JSON.
+//! - [`diagram`] renders the recorded events between clients and nodes as text, and [`drawing`] renders them as SVG.
+//! - [`narrative`] summarises the most important of these events in prose.
+//! - [`explanation`] combines all of this into text, a web page or JSON.
 
 pub mod causes;
 pub mod diagram;

@@ -3,14 +3,14 @@
 //!
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
 //!   fault may happen.
-//! - The [`adversary`] chooses the targets of faults. It uses the judge's knowledge of the whole cluster.
+//! - The [`adversary`] chooses fault targets, using the judge's global view of the cluster.
 //! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that this storage contains what each
 //!   acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
-//! - The [`vote_ledger`] checks that the replicas of registers keep the promises on which proposers rely.
+//! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on.
 //! - The [`membership`] record shows how news of failures spreads, and which nodes are wrongly declared down.
-//! - After the run, the [`history`] contains the clients' requests with their responses, and a [`probe`] contains the
-//!   data that the nodes store. Each [`check`] uses this information to test one promise. [`expect`] compares the run
-//!   with the expectations in the scenario.
+//! - After the run, the [`history`] holds the client requests and their responses, and a [`probe`] holds the data
+//!   stored on the nodes. Each [`check`] uses them to verify one promise. [`expect`] compares the run with the
+//!   scenario's expectations.
 
 pub mod adversary;
 pub mod audit;
@@ -29,7 +29,9 @@ pub mod vote_ledger;
 use std::format;
 use std::vec::Vec;
 
+use crate::base::id::NodeId;
 use crate::base::time::Instant;
+use crate::causal::dot::Dot;
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::check::finding::Finding;
@@ -41,9 +43,7 @@ use crate::sim::judge::stable::{StableStorage, host_of};
 use crate::sim::judge::vote_ledger::VoteLedger;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
-use crate::sim::world::disk::{Asked, DiskFault};
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
@@ -58,7 +58,7 @@ pub struct Judge {
     stable: StableStorage,
     hint_ledger: HintLedger,
     vote_ledger: VoteLedger,
-    /// The host whose sync ends with the next event; `None` if there is no such host or its node is not running.
+    /// The host whose sync completes with the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     membership: Membership,
     /// Failures that no simulated fault explains.
@@ -81,12 +81,12 @@ impl Judge {
         }
     }
 
-    /// Prepares for the next event in `world`. Returns false if this event is a fault that would destroy more than the
-    /// budget allows. Such a fault must not happen.
+    /// Prepares for the next event in `world`. Returns false if the event is a fault that would destroy more than the
+    /// budget allows, in which case it must not be injected.
     pub fn allows_next(&mut self, world: &World) -> bool {
         let Some((at, event)) = world.next_event() else { return true };
         let changes_disks = match event {
-            // An audit is most likely to reveal a premature promise if it takes place just before an aimed fault.
+            // Audit just before an aimed fault, when a premature promise is most likely to be exposed.
             Event::Fault { index } => {
                 let fault = &world.faults()[*index];
                 fault.aim.is_some() || fault.action.changes_disks()
@@ -95,23 +95,16 @@ impl Judge {
             _ => false,
         };
         self.syncing = match event {
-            // If a host's node is not running, the host may contain another node's disk, so syncs on this host are
-            // ignored.
+            // Syncs are ignored on a host whose node is down, because the host may contain another node's disk.
             Event::Synced { node, .. } => Some(*node as usize).filter(|host| world.hosts()[*host].is_up()),
             _ => None,
         };
-        // The amount of unsynced data is largest just before a sync ends.
+        // The amount of unsynced data is largest just before a sync completes.
         if changes_disks || (self.syncing.is_some() && self.audit.is_due(at)) {
             self.audit.audit(world.hosts(), at);
         }
-        let &Event::Fault { index } = event else { return true };
-        // Read errors destroy nothing, but a node cannot tell them from damage if they occur several times in a row.
-        if let Action::Disk { node, what: DiskFault::Error { on: Asked::Read, .. } } =
-            world.faults()[index].action
-        {
-            self.note_bad_disk(world, node);
-        }
-        world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction))
+        !matches!(event, Event::Fault { .. })
+            || world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction))
     }
 
     fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction) -> bool {
@@ -121,23 +114,23 @@ impl Judge {
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
         // A single node cannot repair damage.
-        let is_alone = scenario.nodes[0].n == 1
+        let is_alone = scenario.orders_of_n().any(|n| n == 1)
             || ghost::newest_placement(world)
                 .is_some_and(|placement| placement.layout().members().len() == 1);
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
             && (scenario.unrestricted || !is_alone)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {
-            if *forgets {
-                self.vote_ledger.excuse(*host);
-            }
+            // No repair can restore a vote whose last copy is gone, not even on replicas that were damaged earlier.
+            let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
+            (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.ghost.note(harm, lost);
             self.note_bad_disk(world, *host);
         }
         allowed
     }
 
-    /// Records a fault of the disk in `host`, which belongs to another node if the disks are swapped.
+    /// Records a fault on the disk in `host`, which belongs to a different node if the disks have been swapped.
     fn note_bad_disk(&mut self, world: &World, host: usize) {
         self.ghost.note_bad_disk(world.hosts()[host].owner().and_then(host_of).unwrap_or(host));
     }
@@ -162,7 +155,7 @@ impl Judge {
                 }
                 Observation::Stopped { host } => {
                     self.membership.stopped(*host, hosts, now);
-                    // Writes that were never synced may have survived a crash, so the disk is read again.
+                    // Unsynced writes may have survived a crash, so the disk is reread.
                     if !self.stable.is_stopped() {
                         self.stable.read_again(*host, hosts);
                     }
@@ -178,23 +171,13 @@ impl Judge {
                     self.adversary.note_read(now, &world.history()[*operation].key);
                 }
                 Observation::Acknowledged { operation, dot, durable, hints, replicas } => {
-                    self.adversary.note_write(world, &world.history()[*operation], *dot, durable + hints);
-                    self.ghost.note_acknowledged(*operation, *dot, *durable, world.history());
-                    // If a disk was damaged while the write was in flight, the acknowledgement may have counted that
-                    // disk, so the promise is reduced by the number of such disks.
-                    let timeout = world.scenario().nodes[0].consistency.timeout;
-                    let harmed = self.ghost.harmed_within(now, timeout).count();
-                    let promise = Promise::of(world, *operation, *dot, (*durable, *hints), replicas);
-                    if !promise.hinted.is_empty() {
-                        self.hint_ledger.seat(&promise.key, promise.dot);
-                    }
-                    let promise = promise.less(u8::try_from(harmed).unwrap_or(u8::MAX));
-                    self.audit.acknowledged(&promise, replicas, hosts, &mut self.stable, now);
-                    self.audit.promise(promise);
+                    self.acknowledged(world, *operation, *dot, (*durable, *hints), replicas);
                 }
                 Observation::RegisterAsked { proposer, op, key, ask } => {
                     self.vote_ledger.asked(*proposer, *op, key, ask);
                 }
+                // The ballots of two clusters cannot be compared.
+                Observation::RegisterAnswered { .. } if self.ghost.has_second_cluster() => {}
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
                     self.vote_ledger.answered(*replica, (*proposer, *op), answer, now);
                 }
@@ -203,13 +186,34 @@ impl Judge {
                     let lost = self.ghost.lost(world, None);
                     let forgets = !lost.versions.is_empty();
                     self.ghost.note(Harm { at: now, node: *host, forgets }, lost);
+                    self.ghost.note_bad_disk(*host);
                     self.ghost.replaced += 1;
                 }
+                Observation::ActorsRenewed { host } => self.ghost.note_renewal(*host),
+                Observation::Founded => self.ghost.note_founding(now),
+                Observation::BlindAck => self.ghost.note_blind_ack(now),
                 Observation::Unexplained { host, kind, what } => {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
         }
+    }
+
+    fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8), replicas: &[NodeId]) {
+        let (now, operation, (durable, hints)) = (world.now(), &world.history()[index], copies);
+        self.adversary.note_write(world, operation, dot, durable + hints);
+        self.ghost.note_acknowledged(index, dot, durable, world.history());
+        // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
+        // promise is reduced by the number of such disks. A paused node relays acknowledgements even after the timeout.
+        let in_flight = world.scenario().nodes[0].consistency.timeout.max(now.since(operation.start));
+        let harmed = self.ghost.harmed_within(now, in_flight).count();
+        let promise = Promise::of(world, index, dot, copies, replicas);
+        if !promise.hinted.is_empty() {
+            self.hint_ledger.seat(&promise.key, promise.dot);
+        }
+        let promise = promise.less(u8::try_from(harmed).unwrap_or(u8::MAX));
+        self.audit.acknowledged(&promise, replicas, world.hosts(), &mut self.stable, now);
+        self.audit.promise(promise);
     }
 
     /// Records which data a sync has made durable. The node may already have halted, for example because its next sync
@@ -226,7 +230,7 @@ impl Judge {
         self.audit.synced(&hosts[host], self.stable.appended(host), now);
     }
 
-    /// Returns the adversary, which chooses the targets of faults.
+    /// Returns the adversary, which chooses fault targets.
     pub fn adversary(&self) -> &Adversary {
         &self.adversary
     }
@@ -247,8 +251,8 @@ impl Judge {
         &self.vote_ledger
     }
 
-    /// Audits all promises made since the last audit. The judge also starts audits on its own; this method is for
-    /// callers that need an audit at a particular moment.
+    /// Audits all promises made since the last audit. The judge also runs audits automatically; this method is for
+    /// callers that need one at a specific moment.
     pub fn audit_now(&mut self, world: &World) {
         self.audit.audit(world.hosts(), world.now());
     }
@@ -262,8 +266,8 @@ impl Judge {
         &self.violations
     }
 
-    /// Disables all further audits. Callers use this method for clones of a simulation that are judged in other ways,
-    /// and to measure the cost of audits.
+    /// Disables all further audits. Used for simulation clones that are judged in other ways, and for measuring the
+    /// cost of auditing.
     pub fn stop_audits(&mut self) {
         self.audit.stop();
         self.stable.stop();

@@ -4,12 +4,12 @@
 //! - [`world`]: the simulated nodes with their disks and clocks, the network, the clients, and a single event queue.
 //! - [`judge`]: inspects a world and decides whether the store keeps its promises. The world does not depend on the
 //!   judge.
-//! - [`drive`]: runs a world to its end, checks at intervals that a copy of the world can recover, and finds where two
-//!   runs with the same seed diverge.
-//! - [`report`]: presents the results to people and tools.
+//! - [`drive`]: runs a world to completion, periodically checks that a copy of the world can recover, and finds where
+//!   two runs with the same seed diverge.
+//! - [`report`]: presents the results in human-readable and machine-readable form.
 //! - [`shrink`]: finds the smallest run that fails in the same way as a given run.
-//! - [`debug`]: moves through a run in both directions, and changes its future.
-//! - [`explain`]: finds the events without which a run would not fail.
+//! - [`debug`]: steps forwards and backwards through a run, and alters what happens next.
+//! - [`explain`]: finds the events that are necessary for a run to fail.
 
 pub mod debug;
 pub mod drive;

@@ -1,7 +1,7 @@
-//! Reports on a run: for people as text ([`text`] with a [`picture`]) or as a page ([`page`] with a [`chart`]), and for
-//! tools as [`json`]. If a run fails, the text report begins with a page that shows what went wrong ([`failure`]). This
-//! page describes operations and faults in the form of a [`story`]. The reports are based on [`stats`], [`series`] and
-//! [`timeline`]. [`wrap`] fits text to the width of a terminal.
+//! Run reports: as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
+//! machine-readable [`json`]. If a run fails, the text report starts with a page showing what went wrong ([`failure`]),
+//! which presents operations and faults as a [`story`]. The reports are based on [`stats`], [`series`] and
+//! [`timeline`]. [`wrap`] fits text to the terminal width.
 
 pub mod chart;
 pub mod failure;
@@ -19,13 +19,13 @@ pub mod wrap;
 
 use std::string::String;
 
-/// Information about a run that its world does not contain.
+/// Information about a run that is not stored in its world.
 #[derive(Clone, Debug)]
 pub struct Setting {
     /// The command line that reproduces the run.
     pub replay: String,
-    /// The real time that the run took, in nanoseconds. The simulator itself never reads a real clock.
+    /// The run's wall-clock duration, in nanoseconds. The simulator itself never reads a real clock.
     pub wall_ns: u64,
-    /// The number of columns that text may use.
+    /// The number of columns available for text.
     pub width: usize,
 }

@@ -1,7 +1,7 @@
 //! [`Scenario`]: the specification of a run.
 //!
 //! A scenario file is read in two steps: it is parsed into the types in `file`, and `meaning` then applies defaults and
-//! checks that the parts are consistent. Every error message points to a position in the file and states what is
+//! checks that the parts are consistent. Every error message points to a location in the file and states what is
 //! allowed there.
 
 pub mod adversary;
@@ -56,7 +56,7 @@ use crate::sim::world::workload::plan::ClientPlan;
 /// issued it.
 pub const CLUSTER: &str = "kvsim";
 
-/// The name of a scenario. It adds nothing to hashes, because it has no effect on a run.
+/// The name of a scenario. It is excluded from hashes, because it has no effect on a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioName(pub String);
 
@@ -78,15 +78,15 @@ impl Deref for ScenarioName {
     }
 }
 
-/// A scenario whose parts are consistent.
+/// A validated scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scenario {
     pub name: ScenarioName,
-    /// The configurations of the nodes n1, n2, and so on.
+    /// The configurations of nodes n1, n2, and so on.
     pub nodes: Vec<Config>,
-    /// The number of nodes, counted from the first, that start at the beginning and form the cluster.
+    /// The number of founding nodes. The first `founders` nodes are up when the run starts and form the cluster.
     pub founders: usize,
-    /// The length of the period in which clients send requests and faults occur.
+    /// The length of the phase in which clients send requests and faults occur.
     pub duration: Duration,
     /// The maximum time that the cluster may take to recover after the clients have stopped and all faults have ended.
     pub settle: Duration,
@@ -96,14 +96,14 @@ pub struct Scenario {
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,
-    /// The CPU time of one step on every host; `None` if it is drawn for each host.
+    /// The CPU time per step on every host, or `None` if it is chosen randomly for each host.
     pub step: Option<Duration>,
     pub clocks: ClockPlan,
-    /// One plan for each group of clients.
+    /// One plan per client group.
     pub clients: Vec<ClientPlan>,
     pub faults: Vec<Fault>,
     pub rates: Vec<Rate>,
-    /// The kinds of fault that a swarm may draw.
+    /// The fault kinds that a swarm may choose from.
     pub swarm: Vec<FaultKind>,
     pub adversary: Option<AdversaryPlan>,
     /// Whether faults may destroy the last copy of an acknowledged version.
@@ -112,7 +112,7 @@ pub struct Scenario {
     pub regression: Option<Regression>,
 }
 
-/// The outcome of an earlier run. A replay must end with the same verdict.
+/// The outcome of an earlier run. A replay must produce the same verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Regression {
     pub seed: u64,
@@ -124,11 +124,11 @@ pub struct Regression {
     pub story: String,
 }
 
-/// Further results of an earlier run. A replay reports how its own results differ from them.
+/// Additional results of an earlier run. A replay reports how its own results differ from them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Recorded {
     pub events: u64,
-    /// The numbers of operations that succeeded, were rejected, or had an unknown outcome.
+    /// The number of operations that succeeded, were rejected, or had an unknown outcome, respectively.
     pub ok: u64,
     pub rejected: u64,
     pub unknown: u64,
@@ -137,8 +137,7 @@ pub struct Recorded {
 }
 
 impl Scenario {
-    /// Returns the largest possible error of any node's wall clock during the run, or `None` if the error has no useful
-    /// bound.
+    /// Returns an upper bound on any node's wall-clock error during the run, or `None` if there is no useful bound.
     fn clock_error(&self) -> Option<Duration> {
         let aims = self.adversary.iter().flat_map(|adversary| &adversary.aims).flat_map(|(_, kinds)| kinds);
         let mut drawn = self.swarm.iter().chain(aims).copied().chain(self.rates.iter().map(|rate| rate.kind));
@@ -152,13 +151,13 @@ impl Scenario {
         self.clocks.error(Duration(self.duration.0.saturating_add(self.settle.0)), faults)
     }
 
-    /// Returns the index of the node with this address.
+    /// Returns the index of the node at the given address.
     pub fn number(&self, address: &Address) -> Option<usize> {
         self.nodes.iter().position(|config| config.address == *address)
     }
 
-    /// Returns the values of N during the run: the initial value, and each value that an operator sets.
-    fn orders_of_n(&self) -> impl Iterator<Item = u8> {
+    /// Returns every value that N takes during the run: the initial value, and each value set by an operator.
+    pub fn orders_of_n(&self) -> impl Iterator<Item = u8> {
         let orders = self.faults.iter().filter_map(|fault| match fault.action {
             Action::Replicas { n } => Some(n),
             _ => None,
@@ -166,15 +165,15 @@ impl Scenario {
         core::iter::once(self.nodes[0].n).chain(orders)
     }
 
-    /// Returns the maximum number of replicas of a key. A cluster with few nodes may have fewer replicas of each key
-    /// than configured. While the layout changes, both the old and the new replicas of a key count.
+    /// Returns the maximum number of replicas per key. A small cluster may have fewer than configured. During a layout
+    /// change, both the old and the new replicas count.
     pub fn replicas(&self) -> u8 {
         let n = self.orders_of_n().max().unwrap_or(1).min(u8::try_from(self.nodes.len()).unwrap_or(u8::MAX));
         if self.changes_layout() { 2 * n } else { n }
     }
 
-    /// Returns the minimum number of replicas of a key. The cluster may shrink temporarily, because some nodes may
-    /// leave before others join.
+    /// Returns the minimum number of replicas per key. The cluster may shrink temporarily, because some nodes may leave
+    /// before others join.
     pub fn fewest_replicas(&self) -> u8 {
         if self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. })) {
             return 1;
@@ -192,8 +191,8 @@ impl Scenario {
             || self.has_open_membership()
     }
 
-    /// Returns whether the final members depend on the course of the run: on the load, or on the state that an
-    /// operator's intervention meets.
+    /// Returns whether the final membership depends on how the run unfolds: on the load, or on the cluster's state when
+    /// an operator intervenes.
     pub fn has_open_membership(&self) -> bool {
         self.nodes.iter().any(|node| node.join == Join::Spare)
             || self
@@ -202,8 +201,8 @@ impl Scenario {
                 .any(|fault| matches!(fault.action, Action::Abort { .. } | Action::Force { .. }))
     }
 
-    /// Returns whether every client request needs responses from a majority of the replicas. Stand-ins do not count as
-    /// replicas.
+    /// Returns whether every client request requires responses from a majority of the replicas. Stand-ins do not count
+    /// as replicas.
     pub fn is_strict(&self) -> bool {
         let is_strict =
             |asked: &Consistency| (asked.r, asked.w, asked.sloppy) == (Level::Quorum, Level::Quorum, false);
@@ -220,8 +219,8 @@ impl Scenario {
         (0..self.nodes.len()).filter(|node| !leaves(node)).count()
     }
 
-    /// Returns the longest time that the news of a node's failure or return may take to spread. A node that acts on
-    /// outdated information for longer is at fault.
+    /// Returns the longest time that news of a node's failure or return may take to spread. A node that acts on stale
+    /// information for any longer is at fault.
     pub fn news_within(&self) -> Duration {
         let config = &self.nodes[0];
         let every = |rounds: u32| config.gossip_every.saturating_mul(rounds.into());
@@ -234,9 +233,8 @@ impl Scenario {
     }
 }
 
-/// The minimum numbers of nodes that a request requires, as the simulator calculates them. What a consistency level
-/// based on zones requires depends on the key ([`Places`](crate::sim::judge::promise::Places)), so such a level counts
-/// as 1 here.
+/// The minimum node counts that a request requires, as calculated by the simulator. What a zone-based consistency level
+/// requires depends on the key ([`Places`](crate::sim::judge::promise::Places)), so such a level counts as 1 here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     /// The number of nodes that must acknowledge a write.
@@ -245,12 +243,12 @@ pub struct Asked {
     pub copies: u8,
     /// The number of replicas that must have a write on disk.
     pub disks: u8,
-    /// The number of replicas that must have the result of a read on disk.
+    /// The number of replicas that must have a read's result on disk.
     pub sources: u8,
 }
 
 impl Asked {
-    /// Returns the requirements of a request that has these `options` and is sent to a node with this `config`.
+    /// Returns the requirements of a request with the given `options`, sent to a node with the given `config`.
     pub fn of(options: &Options, config: &Config) -> Asked {
         let default = config.consistency;
         let zones = options.zones.unwrap_or(default.zones);
@@ -260,7 +258,7 @@ impl Asked {
         let (copies, disks) = match options.dw.unwrap_or(default.dw) {
             Durability::AsAcknowledged if options.sloppy.unwrap_or(default.sloppy) => (acks, floors),
             Durability::AsAcknowledged => (acks, acks),
-            // It is enough if this many replicas have the write on disk.
+            // Only the specified number of replicas need to have the write on disk.
             Durability::Replicas(level) => (fewest(level, config.n), fewest(level, config.n)),
         };
         let r = fewest(options.r.unwrap_or(default.r), config.n);
@@ -270,9 +268,9 @@ impl Asked {
     }
 }
 
-/// Returns the smallest number of replicas that a level may require. (What a level based on zones actually requires
+/// Returns the smallest number of replicas that a level may require. (The actual requirement of a zone-based level
 /// depends on the layout.) The function deliberately duplicates the nodes' own calculation: a judge must not rely on
-/// the code that it judges.
+/// the code under test.
 fn fewest(level: Level, n: u8) -> u8 {
     match level {
         Level::One | Level::LocalQuorum | Level::EachQuorum => 1,
@@ -287,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_determine_how_many_nodes_a_write_needs() {
+    fn options_determine_how_many_acknowledgements_a_write_needs() {
         let asked = |cluster: &str, clients: &str| {
             let text = format!("[cluster]\nnodes = 5\n{cluster}\n[run]\nduration = \"9s\"\n{clients}");
             let scenario = Scenario::read(&text, "levels").expect("a scenario");

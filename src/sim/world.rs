@@ -1,10 +1,10 @@
-//! [`World`]: a whole cluster with its network, disks, clocks and clients, as one value.
+//! [`World`]: an entire cluster, including its network, disks, clocks and clients, as a single value.
 //!
-//! A world is plain data. It can be cloned between any two events, even while a job is half done or a partition is
-//! active. The clone then behaves exactly like the original. Nothing in a world reads a real clock, and all random
-//! numbers derive from the seed.
+//! A world is plain data. It can be cloned between any two events, even in the middle of a job or a partition, and the
+//! clone behaves exactly like the original. Nothing in a world reads a real clock, and all random numbers derive from
+//! the seed.
 //!
-//! This file defines the state, and the [`handlers`] change it. The world accesses its nodes only through [`face`], and
+//! This file defines the state, and the [`handlers`] mutate it. The world accesses its nodes only through [`face`], and
 //! does not depend on the judge. Information that would be lost before the judge could read it is recorded as an
 //! [`Observation`].
 
@@ -55,19 +55,19 @@ use crate::sim::world::timing::Timing;
 use crate::sim::world::trace::Trace;
 use crate::sim::world::workload::Client;
 
-/// The time within which all founding nodes start.
+/// The time window within which all founding nodes start.
 const START_WITHIN: Duration = Duration::from_millis(10);
 
-/// An event that has been processed, as reports describe it.
+/// A processed event, as shown in reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
     pub at: Instant,
     pub kind: &'static str,
-    /// The index of the node, client or fault concerned.
+    /// The index of the node, client or fault involved.
     pub whom: u64,
 }
 
-/// A change to an event that has not happened yet.
+/// A change to a pending event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     Omit,
@@ -85,27 +85,27 @@ pub struct World {
     pub(super) network: Network,
     timing: Timing,
     pub(super) clients: Vec<Client>,
-    /// The operations of all clients. Copies of a world share this list until one copy adds an operation.
+    /// The operations of all clients. Copies of a world share this list until one of them adds an operation.
     pub(super) history: Arc<Vec<Operation>>,
     /// The scenario's faults, followed by those drawn from the seed.
     faults: Arc<[Fault]>,
     drawn: Arc<[Drawn]>,
     /// The effect of each fault, in the same order as `faults`.
     effects: Vec<Effect>,
-    /// Saved copies of disks. The key of each copy is the index of the fault that will restore it.
+    /// Saved disk copies, keyed by the index of the fault that will restore them.
     copies: BTreeMap<usize, SimDisk>,
-    /// The active disk swaps. Each entry contains the index of the fault and the indices of the two hosts.
+    /// The active disk swaps, each as a fault index and two host indices.
     swapped: Vec<(usize, usize, usize)>,
     /// The adversary's faults that are still waiting for a target.
     waiting_aims: Vec<usize>,
-    /// The hosts that have been targets of faults. Only these hosts are checked for the effects of faults.
+    /// The hosts that faults have targeted. Only these are checked for fault effects.
     troubled: BTreeSet<usize>,
-    /// The number of times that each fact has occurred, indexed by [`Fact`].
+    /// The number of times each fact has occurred, indexed by [`Fact`].
     facts: Vec<u64>,
     coverage: Coverage,
-    /// The observations made during the last event. The next event clears this list.
+    /// The observations from the last event. Cleared by the next event.
     observations: Vec<Observation>,
-    /// The versions of the newest and oldest layouts in the placement that all hosts share.
+    /// The versions of the newest and oldest layouts in the placement shared by all hosts.
     placed: (u32, u32),
     trace: Trace,
     /// Whether the clients have stopped and all faults have ended.
@@ -113,7 +113,7 @@ pub struct World {
     scratch: Scratch,
 }
 
-/// A part of a world that can be compared with the same part of another world.
+/// A component of a world that can be compared with its counterpart in another world.
 pub(super) trait Part: fmt::Debug {
     fn state_hash(&self) -> u64;
 }
@@ -124,7 +124,7 @@ impl<T: fmt::Debug + Hash> Part for T {
     }
 }
 
-/// Buffers that all events reuse, to avoid allocations.
+/// Buffers reused across events to avoid allocations.
 #[derive(Clone, Debug, Default)]
 struct Scratch {
     outbox: Outbox,
@@ -138,7 +138,7 @@ impl Hash for Scratch {
 }
 
 impl World {
-    /// Creates the world of a scenario at time zero. No node has started yet.
+    /// Creates a scenario's world at time zero. No node has started yet.
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> World {
         let nodes = scenario.nodes.len();
         let host = |(number, config)| {
@@ -154,7 +154,7 @@ impl World {
             }
         }
         let mut queue = Queue::default();
-        // Nodes that are neither founders nor spares start later, at the times that the scenario sets.
+        // Nodes that are neither founders nor spares start later, at the times specified in the scenario.
         let starts = |node: usize| node < scenario.founders || scenario.nodes[node].join == Join::Spare;
         for node in (0..nodes as u32).filter(|&node| starts(node as usize)) {
             let after = Stream::new(seed, "host.start", node.into()).between(Duration::ZERO, START_WITHIN);
@@ -200,10 +200,10 @@ impl World {
         }
     }
 
-    /// Processes the next event. Returns `None` if no event is left.
+    /// Processes the next event. Returns `None` if there are no more events.
     ///
-    /// This method applies a fault even if the fault destroys data. A
-    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault may happen.
+    /// This method applies a fault even if it destroys data. A
+    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault is allowed.
     pub fn step(&mut self) -> Option<Step> {
         let (at, event) = self.queue.pop()?;
         assert!(at >= self.now, "time must not run backwards");
@@ -232,12 +232,12 @@ impl World {
         self.queue.scheduled()
     }
 
-    /// Returns the position of the next event in scheduling order, counted from 0.
+    /// Returns the next event's 0-based position in scheduling order.
     pub fn next_place(&self) -> Option<u64> {
         self.queue.next_place()
     }
 
-    /// Adds a fault. It begins at its scheduled time or, if that time has passed, immediately.
+    /// Adds a fault. It starts at its scheduled time, or immediately if that time has passed.
     pub fn add_fault(&mut self, fault: Fault) {
         let (index, at) = (self.faults.len(), fault.at.max(self.now));
         self.faults = self.faults.iter().cloned().chain([fault]).collect();
@@ -245,19 +245,19 @@ impl World {
         self.queue.schedule(at, Event::Fault { index });
     }
 
-    /// Returns the scheduled events in the order in which they will happen.
+    /// Returns the scheduled events in the order they will occur.
     pub fn pending(&self) -> impl Iterator<Item = (Instant, &Event)> {
         self.queue.in_order()
     }
 
-    /// Omits or delays the next event, to show whether a failure depends on it.
+    /// Drops or delays the next event, to show whether a failure depends on it.
     pub fn change_next(&mut self, change: Change) {
         let Some((at, event)) = self.queue.pop() else { return };
         let later = match change {
             Change::Omit => None,
             Change::Delay(by) => Some(at + by),
         };
-        // A host waits for these events at an exact time, and would otherwise never schedule them again.
+        // A host expects these events at an exact time. Unless that time is updated, the host never reschedules them.
         let awaited = match event {
             Event::Wake { node, .. } => Some(&mut self.hosts[node as usize].wake_at),
             Event::Ready { node, .. } => Some(&mut self.hosts[node as usize].turn),
@@ -271,8 +271,8 @@ impl World {
         }
     }
 
-    /// Gives the world another future: from now on, the network, the disks and the clients draw from streams that also
-    /// depend on `salt`. Faults and events that are already scheduled stay as they are.
+    /// Gives the world a different future: from now on, the network, the disks and the clients draw from streams that
+    /// also depend on `salt`. Faults and events that are already scheduled are unaffected.
     pub fn reseed(&mut self, salt: u64) {
         let seed = mix(mix(self.seed, self.events), salt);
         self.timing = Timing::default();
@@ -302,7 +302,7 @@ impl World {
         &self.hosts
     }
 
-    /// Returns a host, so that a test can damage it.
+    /// Returns a mutable reference to a host, so that tests can tamper with it.
     pub fn host_mut(&mut self, node: usize) -> &mut Host {
         &mut self.hosts[node]
     }
@@ -324,7 +324,7 @@ impl World {
         &self.faults
     }
 
-    /// Returns the choices that were drawn from the seed before the run.
+    /// Returns the random choices drawn from the seed before the run.
     pub fn drawn(&self) -> &[Drawn] {
         &self.drawn
     }
@@ -334,7 +334,7 @@ impl World {
         &self.effects
     }
 
-    /// Returns how often each fact has occurred.
+    /// Returns how many times each fact has occurred.
     pub fn facts(&self) -> impl Iterator<Item = (Fact, u64)> {
         Fact::ALL.iter().copied().zip(self.facts.iter().copied())
     }
@@ -358,10 +358,10 @@ impl World {
         state_hash(self)
     }
 
-    /// Returns the parts of the world with their names. The most informative parts come first. When two worlds differ,
-    /// their parts are compared one by one in this order.
+    /// Returns the world's named parts, most informative first. When two worlds differ, their parts are compared in
+    /// this order.
     pub(super) fn parts(&self) -> Vec<(String, &dyn Part)> {
-        // This pattern lists every field. The compiler therefore reports an error if a new field is missing here.
+        // The pattern is exhaustive, so forgetting to add a new field here is a compile error.
         #[rustfmt::skip]
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
@@ -406,12 +406,12 @@ impl World {
         self.hosts.iter().map(Host::jobs).sum()
     }
 
-    /// Returns the number of clients that are waiting for a response.
+    /// Returns the number of clients waiting for a response.
     pub fn waiting(&self) -> usize {
         self.clients.iter().filter(|client| client.open.is_some()).count()
     }
 
-    /// Returns the history entries of all operations that are still in progress.
+    /// Returns the history entries of all outstanding operations.
     pub fn open_operations(&self) -> impl Iterator<Item = &Operation> {
         self.clients.iter().filter_map(|client| Some(&self.history[client.open.as_ref()?.index]))
     }

@@ -1,34 +1,33 @@
-//! A cache of limited size for table blocks. It uses the S3-FIFO policy (Yang et al., "FIFO Queues are All You Need for
+//! A size-limited cache for table blocks, using the S3-FIFO policy (Yang et al., "FIFO Queues are All You Need for
 //! Cache Eviction", SOSP 2023). The cache is deterministic: after the same reads, it contains the same blocks on every
 //! machine.
 //!
 //! New blocks enter a short queue, which may take up a tenth of the cache. A block that has been hit at least twice by
 //! the time it reaches the front of this queue moves to the main queue. Other blocks are evicted when they reach the
 //! front, but the cache remembers their IDs for a while. If an evicted block is read again during that time, it goes
-//! directly to the main queue. In the main queue, each hit gives a block one more pass through the queue. With this
-//! policy, the blocks of a scan pass only through the short queue, and displace no blocks from the main queue, whereas
-//! the blocks of a new working set reach the main queue after two or three reads.
+//! directly to the main queue. In the main queue, each hit gives a block one more pass through the queue. As a result,
+//! scanned blocks pass only through the short queue and displace nothing from the main queue, whereas a new working set
+//! reaches the main queue after two or three reads.
 //!
-//! These hit rates were measured with a cache of 64 MiB, blocks of 4 KiB, and a store four times as large as the cache:
+//! These hit rates were measured with a 64 MiB cache, 4 KiB blocks, and a store four times the size of the cache:
 //!
-//! - 85% for reads that follow Zipf's law.
-//! - 94% for random reads from a working set of 12,000 blocks, which changes every 400,000 reads.
-//! - 50% if these random reads alternate with the reads of a scan. No cache can reach a higher rate in this case.
+//! - 85% for Zipf-distributed reads.
+//! - 94% for random reads from a working set of 12,000 blocks that changes every 400,000 reads.
+//! - 50% if these random reads are interleaved with a scan. No cache can do better on this workload.
 //!
-//! An earlier cache with the CLOCK policy reached 82%, 8% and 28% in these three cases. That cache inserted each new
-//! block directly in front of the clock hand, so the new block was the next block to be evicted.
+//! An earlier CLOCK-based cache achieved 82%, 8% and 28% in these three cases. It inserted each new block directly in
+//! front of the clock hand, making it the next to be evicted.
 //!
-//! **There is only one shard.** Many caches are divided into shards, so that threads do not wait for each other's
-//! locks. This cache needs no lock: it belongs to the engine, which has one owner, and jobs bypass the cache. With
-//! shards, each lookup would have to compute another hash, and some shards would be full while others still had space.
-//! The project uses neither `quick_cache` nor `moka`, because these crates are built for many threads. In addition,
-//! simulations clone and hash the caches of all nodes. The hash must include the order in which blocks will be evicted,
-//! and these crates do not expose this order.
+//! **There is only one shard.** Many caches are sharded to reduce lock contention. This cache needs no lock: it belongs
+//! to the engine, which has a single owner, and jobs bypass it. Sharding would cost an extra hash per lookup, and some
+//! shards would fill up while others still had space. The project uses neither `quick_cache` nor `moka`, because both
+//! are designed for concurrent access. Simulations also clone and hash every node's cache, and the hash must include
+//! the eviction order, which these crates do not expose.
 //!
-//! The footers and filters of tables are stored separately from the blocks, and are found with a single lookup by table
-//! number, because every search in a table starts with them. Like blocks, filters count towards the size of the cache.
-//! They take up at most half of the cache. Filters that do not fit into this half are cached like blocks. Footers do
-//! not count towards the size, because each footer is smaller than a hundred bytes.
+//! Every search in a table starts with its footer and filter, so these are stored separately from the blocks and found
+//! with a single lookup by table number. Like blocks, filters count towards the cache size. They take up at most half
+//! of the cache; any that do not fit are cached like blocks. Footers do not count, because each is under a hundred
+//! bytes.
 
 use alloc::collections::VecDeque;
 
@@ -37,19 +36,19 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::map::Map;
 use crate::storage::table::Footer;
 
-/// The ID of a block: the number of its table and its offset. File numbers are never reused, so the blocks of removed
-/// tables are never read again, and are eventually evicted.
+/// A block's ID: its table number and offset. File numbers are never reused, so the blocks of removed tables are never
+/// read again, and are eventually evicted.
 pub type BlockId = (u64, u64);
 
-/// The size of the whole cache, as a multiple of the size of the short queue.
+/// The ratio of the total cache size to the size of the short queue.
 const NEW_SHARE: u64 = 10;
-/// The number of hits that a block needs in order to move from the short queue to the main queue. A block with fewer
-/// hits is evicted when it reaches the front of the short queue.
+/// The number of hits a block needs to be promoted from the short queue to the main queue. A block with fewer hits is
+/// evicted when it reaches the front of the short queue.
 const HITS_TO_STAY: u8 = 2;
-/// The maximum number of hits that are counted for a block.
+/// The cap on a block's hit count.
 const HITS_MAX: u8 = 3;
 
-/// A block in a queue.
+/// A cached block, stored in one of the queues.
 #[derive(Clone, Debug, Hash)]
 struct CachedBlock {
     id: BlockId,
@@ -57,16 +56,15 @@ struct CachedBlock {
     hits: u8,
 }
 
-/// A first-in, first-out queue. Each item has a number, by which it can be found. Items are numbered from 0 in the
-/// order in which they are added.
+/// A FIFO queue whose items can be looked up by sequence number. Items are numbered from 0 in insertion order.
 #[derive(Clone, Debug, Hash)]
 struct Fifo<T> {
     items: VecDeque<T>,
-    /// The number of the item at the front.
+    /// The sequence number of the item at the front of the queue.
     front: u64,
 }
 
-/// The location of a block.
+/// The location of a block in the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Spot {
     New(u64),
@@ -79,15 +77,15 @@ enum Spot {
 /// [`Engine::take_events`](super::Engine::take_events).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ReadEvents {
-    /// Whether the cache evicted a block because it was full.
+    /// Whether a block was evicted because the cache was full.
     pub evicted: bool,
-    /// Whether the first attempt to read a part of a table failed and the second attempt succeeded.
+    /// Whether the first attempt to read part of a table failed but the retry succeeded.
     pub retried: bool,
-    /// Whether the filter of a table could not be read. If so, every lookup in that table has to search its blocks.
+    /// Whether a table's filter could not be read. If so, every lookup in that table has to search the table's blocks.
     pub filter_lost: bool,
 }
 
-/// The footer and the filter of a table.
+/// A table's footer and filter.
 #[derive(Clone, Debug, Hash)]
 struct CachedTable {
     footer: Footer,
@@ -103,8 +101,8 @@ pub struct Cache {
     filter_bytes: u64,
     new: Fifo<CachedBlock>,
     main: Fifo<CachedBlock>,
-    /// The IDs of evicted blocks. When an ID is added, the oldest IDs are dropped if there are more IDs than blocks in
-    /// the cache.
+    /// The IDs of evicted blocks. When an ID is added, the oldest IDs are dropped if the IDs outnumber the cached
+    /// blocks.
     gone: Fifo<BlockId>,
     spots: Map<BlockId, Spot>,
     tables: Map<u64, CachedTable>,
@@ -116,7 +114,7 @@ impl<T> Fifo<T> {
         Fifo { items: VecDeque::new(), front: 0 }
     }
 
-    /// Appends an item and returns its number.
+    /// Appends an item and returns its sequence number.
     fn push(&mut self, item: T) -> u64 {
         self.items.push_back(item);
         self.front + self.items.len() as u64 - 1
@@ -134,8 +132,8 @@ impl<T> Fifo<T> {
 }
 
 impl Cache {
-    /// Returns a cache for at most `capacity` bytes of blocks and filters. The cache's own data structures do not count
-    /// towards this limit.
+    /// Returns a cache that holds at most `capacity` bytes of blocks and filters. The cache's own data structures do
+    /// not count towards this limit.
     pub fn new(capacity: u64) -> Cache {
         Cache {
             capacity,
@@ -161,8 +159,8 @@ impl Cache {
         Some(slot.block.clone())
     }
 
-    /// Adds a block that [`Cache::get`] did not find. A block that does not fit into the space left by the filters is
-    /// not cached.
+    /// Adds a block that [`Cache::get`] did not find. A block that does not fit in the space left by the filters is not
+    /// cached.
     pub fn insert(&mut self, id: BlockId, block: Bytes) {
         let weight = block.len() as u64;
         if weight > self.capacity - self.filter_bytes {
@@ -195,7 +193,7 @@ impl Cache {
         holds(self.filter_bytes <= self.capacity / 2, "filters use at most half of the cache")?;
         let remembered = self.new.items.len() + self.main.items.len() + self.gone.items.len();
         let is_found = self.spots.len() <= remembered && self.spots.len() >= self.blocks();
-        holds(is_found, "every cached block is found by its ID")
+        holds(is_found, "every cached block can be looked up by its ID")
     }
 
     fn blocks(&self) -> usize {
@@ -214,13 +212,13 @@ impl Cache {
         self.tables.insert(table, CachedTable { footer, filter: None });
     }
 
-    /// Returns the filter of a table, if it is cached.
+    /// Returns a table's filter, if it is cached.
     pub fn filter(&self, table: u64) -> Option<&[u8]> {
         self.tables.get(&table)?.filter.as_deref()
     }
 
-    /// Caches the filter of a table until the table is removed. The footer of the table must be cached already. Returns
-    /// false if the filter does not fit into the half of the cache that filters may use.
+    /// Caches a table's filter until the table is removed. The table's footer must already be cached. Returns false if
+    /// the filter does not fit in the half of the cache available to filters.
     pub fn keep_filter(&mut self, table: u64, filter: &Bytes) -> bool {
         let weight = filter.len() as u64;
         if self.filter_bytes + weight > self.capacity / 2 {
@@ -234,7 +232,7 @@ impl Cache {
         true
     }
 
-    /// Removes the footer and the filter of a table.
+    /// Removes a table's footer and filter.
     pub fn forget_table(&mut self, table: u64) {
         let filter = self.tables.remove(&table).and_then(|known| known.filter);
         self.filter_bytes -= filter.map_or(0, |filter| filter.len() as u64);
@@ -252,8 +250,8 @@ impl Cache {
         }
     }
 
-    /// Removes the oldest block from the short queue. If the block has enough hits, it moves to the main queue. If it
-    /// has too few, it is evicted.
+    /// Removes the oldest block from the short queue. The block is promoted to the main queue if it has enough hits,
+    /// and evicted otherwise.
     fn evict_new(&mut self) {
         let Some(slot) = self.new.pop() else { return };
         self.new_bytes -= slot.block.len() as u64;
@@ -267,8 +265,8 @@ impl Cache {
         while self.gone.items.len() > self.blocks() {
             let number = self.gone.front;
             let Some(id) = self.gone.pop() else { return };
-            // Since this ID was added to the queue, the block may have been cached again, and may even have been
-            // evicted a second time. If so, its current location must not be forgotten.
+            // Since this ID was queued, the block may have been cached again, and may even have been evicted a second
+            // time. If so, its current location must be preserved.
             if self.spots.get(&id) == Some(&Spot::Gone(number)) {
                 self.spots.remove(&id);
             }
@@ -297,7 +295,7 @@ mod tests {
         Bytes::from(alloc::vec![7u8; len])
     }
 
-    /// Reads a block of 100 bytes, and returns whether it was already cached.
+    /// Reads a 100-byte block and returns whether it was already cached.
     fn read(cache: &mut Cache, n: u64) -> bool {
         let hit = cache.get((n, 0)).is_some();
         if !hit {
@@ -359,8 +357,8 @@ mod tests {
     fn a_block_in_use_outlives_unused_blocks() {
         let mut cache = Cache::new(10_000);
         read(&mut cache, 9999);
-        // The loop repeatedly reads more blocks than fit into the cache. Each of these blocks is read again soon after
-        // its eviction, and therefore enters the main queue.
+        // The loop repeatedly reads more blocks than fit in the cache. Each is reread soon after being evicted and
+        // therefore enters the main queue.
         for n in 0..3000 {
             read(&mut cache, n % 150);
             assert!(read(&mut cache, 9999), "a block in use was evicted in round {n}");

@@ -1,34 +1,36 @@
-//! The storage settings that an operator can choose.
+//! Operator-configurable storage settings.
 
 use crate::base::chosen::chosen_limits;
 use crate::storage::wal::FRAME_BYTES;
 
 chosen_limits! {
-    /// Storage settings. They can change each time the store is opened, because files on disk do not depend on them.
+    /// Storage settings. They can be changed whenever the store is opened, because files on disk do not depend on them.
     Config:
     /// The memtable is frozen and flushed when its log reaches this size, in bytes. At twice this size, writes are
     /// rejected if the previous memtable has not been flushed yet.
     memtable_bytes: u64 = 8 << 20, 4_096 to 1 << 30;
     /// The size at which compaction starts a new table, in bytes.
     table_bytes: u64 = 8 << 20, 4_096 to 1 << 30;
-    /// The size at which a data block ends, in bytes.
+    /// The target size of a data block, in bytes.
     block_bytes: u32 = 4 << 10, 256 to 1 << 20;
     /// The memory for cached table blocks (data, indexes and filters), in bytes.
     cache_bytes: u64 = 32 << 20, 0 to 1u64 << 40;
-    /// Level 0 is compacted when it has this many tables, and writes are rejected at [`LEVEL0_STALL`] times as many.
+    /// Level 0 is compacted when it reaches this many tables, and writes are rejected at [`LEVEL0_STALL`] times as
+    /// many.
     level0_tables: u32 = 4, 1 to 100;
-    /// Disk space reserved in case the disk fills up, in bytes. It must suffice to flush the memtables and to restart.
-    /// Zero reserves nothing.
+    /// Disk space reserved in case the disk fills up, in bytes. It must be enough to flush the memtables and restart.
+    /// Zero disables the reserve.
     reserve_bytes: u64 = 1 << 20, 0 to 1 << 30;
-    /// The size at which a log frame ends, in bytes. A group of writes can consist of several frames.
+    /// The target size of a log frame, in bytes. A group of writes can span several frames.
     frame_bytes: usize = FRAME_BYTES, 1 to 1 << 20;
-    /// The size of a level relative to the one above.
+    /// The size ratio between a level and the level above it.
     level_fanout: u64 = 10, 2 to 100;
     /// A table with deletes is compacted once this many writes have followed its newest write.
     delete_age: u64 = 1 << 20, 1 to 1u64 << 40;
-    /// Tables in one edit of a manifest's snapshot. The limit keeps every frame small enough to be decoded.
+    /// The maximum number of tables per edit in a manifest snapshot. The limit keeps every frame small enough to
+    /// decode.
     edit_tables: usize = 256, 1 to 256;
-    /// Entries that a scan of the whole store reads at a time.
+    /// The number of entries that a full scan of the store reads at a time.
     scan_entries: usize = 256, 1 to 1 << 16;
 }
 

@@ -1,4 +1,4 @@
-//! The engine: its state in memory, and the functions that keep this state consistent with the disk.
+//! The engine: its in-memory state, and the functions that keep it consistent with the disk.
 
 mod background;
 mod damage;
@@ -31,15 +31,15 @@ use crate::storage::wal::{Position, Wal};
 /// The longest delay that [`Engine::delay`] returns.
 pub const DELAY_MAX: Duration = Duration::from_millis(1);
 
-/// The ID of a sync that the engine requested. It is unique until the store is opened again.
+/// The ID of a sync requested by the engine. Unique until the store is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SyncTicket(pub u64);
 
-/// The ID of a job that the engine has handed to its driver. It is unique until the store is opened again.
+/// The ID of a job handed to the driver. Unique until the store is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobId(pub u64);
 
-/// A request to the driver: sync `target`, and report the result with [`Engine::synced`].
+/// A request to the driver to sync `target` and report the result with [`Engine::synced`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SyncRequest {
     pub ticket: SyncTicket,
@@ -51,7 +51,7 @@ pub struct SyncRequest {
 enum Work {
     Waiting,
     Running(JobId),
-    /// The new tables are durable, but the manifest edit that adds them is not durable yet.
+    /// The new tables are durable, but the manifest edit that adds them is not yet durable.
     Written,
 }
 
@@ -74,20 +74,20 @@ struct Compaction {
     job: Option<Job>,
     inputs: Vec<u64>,
     is_repair: bool,
-    /// The level of the new tables.
+    /// The output level.
     into: u8,
     /// The file numbers reserved for the new tables.
     numbers: core::ops::Range<u64>,
 }
 
-/// A table that is being verified.
+/// A table being verified.
 #[derive(Clone, Debug, Hash)]
 struct Scrubbing {
     table: Arc<TableMeta>,
     work: Work,
 }
 
-/// A manifest edit that is not durable yet.
+/// A manifest edit that is not yet durable.
 #[derive(Clone, Debug, Hash)]
 struct PendingEdit {
     number: u64,
@@ -104,13 +104,13 @@ enum EngineStatus {
     Poisoned(Poisoned),
 }
 
-/// The storage engine of one node. The [module documentation](super) describes the path of a write.
+/// A node's storage engine. The [module documentation](super) describes the write path.
 #[derive(Clone, Debug, Hash)]
 pub struct Engine {
     config: Config,
     status: EngineStatus,
-    /// The memtable that receives new writes. Scans and clones of the engine share this memtable instead of copying it.
-    /// The first write after a clone copies the memtable.
+    /// The memtable that receives new writes. It is shared copy-on-write with scans and engine clones: the first write
+    /// after a clone copies it.
     active: Arc<Memtable>,
     frozen: Option<Frozen>,
     levels: Levels,
@@ -123,14 +123,14 @@ pub struct Engine {
     pending: VecDeque<PendingEdit>,
     compaction: Option<Compaction>,
     scrub: Option<Scrubbing>,
-    /// The number of the table that was scrubbed last.
+    /// The file number of the most recently scrubbed table.
     scrubbed: u64,
-    /// The known damaged blocks. Tables with damaged blocks are not compacted.
+    /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: BTreeSet<BlockId>,
-    /// The damaged tables, with the keys that the damage makes unknown. `None` if the damage or the set of tables has
-    /// changed since this list was last computed.
+    /// The damaged tables, with the keys whose state is unknown as a result. `None` if the damage or the set of tables
+    /// has changed since this list was last computed.
     suspects: Option<Vec<Suspect>>,
-    /// Damaged blocks that are not recorded in the manifest yet.
+    /// Damaged blocks that have not yet been recorded in the manifest.
     unrecorded: Vec<BlockId>,
     /// Whether the last search found that no compaction was due. Reset when the set of tables or the set of damaged
     /// blocks changes.
@@ -146,9 +146,9 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Opens the store on `disk`, or creates a store if the disk is empty. Blocks on syncs. If this function succeeds,
-    /// all recovered data is durable. If it fails, no data is lost. If the disk is full, the reserved space is used to
-    /// open the store, and the store accepts no writes until there is more space.
+    /// Opens the store on `disk`, or creates one if the disk is empty. Blocks on syncs. On success, all recovered data
+    /// is durable; on failure, no data is lost. If the disk is full, the store is opened using the reserved space and
+    /// rejects writes until more space is available.
     pub fn open(config: Config, disk: &mut dyn Disk) -> Result<(Engine, Recovery), OpenError> {
         assert!(config.level0_tables > 0 && config.table_bytes > 0, "the configuration must be valid");
         let Opened { levels, wal, manifest, next_file, damaged, recovery } = recovery::open(&config, disk)?;
@@ -198,7 +198,7 @@ impl Engine {
         self.wal.appended()
     }
 
-    /// Returns the position up to which all writes survive a crash of the process, but not necessarily a power failure.
+    /// Returns the position up to which all writes survive a process crash, but not necessarily a power failure.
     pub fn written(&self) -> Position {
         self.wal.written()
     }
@@ -229,18 +229,18 @@ impl Engine {
         !self.reserve.takes_writes()
     }
 
-    /// Restores a piece of the reserve, unless a job may need the space. Returns whether the reserve has grown.
+    /// Restores part of the reserve, unless a job may need the space. Returns whether the reserve has grown.
     pub fn restore_reserve(&mut self, disk: &mut dyn Disk) -> bool {
         let is_due = matches!(self.status, EngineStatus::Open) && self.is_full() && !self.is_working();
         is_due && (self.reserve.restore(disk) || !self.reserve.is_empty())
     }
 
-    /// Returns the rare events that occurred during reads since the last call to this function.
+    /// Returns the rare events that occurred during reads since the last call.
     pub fn take_events(&mut self) -> ReadEvents {
         core::mem::take(&mut self.cache.events)
     }
 
-    /// Returns the reason why the engine has stopped, or `None` if it has not stopped.
+    /// Returns why the engine stopped, or `None` if it is still running.
     pub fn poisoned(&self) -> Option<Poisoned> {
         match self.status {
             EngineStatus::Poisoned(poisoned) => Some(poisoned),
@@ -248,13 +248,13 @@ impl Engine {
         }
     }
 
-    /// Returns the value of `key`, or `None` if the key does not exist. An error means that the result is unknown
-    /// because of damage, which [`Engine::suspects`] then lists.
+    /// Returns the value of `key`, or `None` if it does not exist. An error means that the result is unknown because of
+    /// damage, which [`Engine::suspects`] then lists.
     pub fn get(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Option<Bytes>, ReadError> {
         self.get_with(key, disk, Bytes::new)
     }
 
-    /// Looks up a key like [`Engine::get`], but passes the value to `take` without copying it first.
+    /// Like [`Engine::get`], but passes the value to `take` without copying it first.
     pub fn get_with<T>(
         &mut self,
         key: &[u8],
@@ -286,8 +286,8 @@ impl Engine {
         Ok(None)
     }
 
-    /// Returns up to `limit` live entries with `from <= key < to`, sorted by key. To continue a scan, append a zero
-    /// byte to the last returned key, and pass the result as `from`.
+    /// Returns up to `limit` live entries with `from <= key < to`, sorted by key. To resume a scan, append a zero byte
+    /// to the last returned key and pass the result as `from`.
     pub fn scan(
         &mut self,
         from: &[u8],
@@ -299,8 +299,8 @@ impl Engine {
         found.inspect_err(|error| self.note_damage([*error], disk))
     }
 
-    /// Scans like [`Engine::scan`], but skips keys that are unknown because of damage. Fails only if a block is
-    /// malformed despite its valid checksum.
+    /// Like [`Engine::scan`], but skips keys that are unknown because of damage. Fails only if a block is malformed
+    /// despite its valid checksum.
     pub fn scan_around(
         &mut self,
         from: &[u8],
@@ -311,8 +311,8 @@ impl Engine {
         self.scan_past(from, to, limit, true, disk)
     }
 
-    /// Scans like [`Engine::scan_around`], but includes the newest readable entry for each unknown key. The damage may
-    /// hide a newer entry, so this function is only for callers that tolerate outdated values.
+    /// Like [`Engine::scan_around`], but includes the newest readable entry for each unknown key. The damage may hide a
+    /// newer entry, so this function is only for callers that can tolerate stale values.
     pub fn scan_beside(
         &mut self,
         from: &[u8],
@@ -337,7 +337,7 @@ impl Engine {
                 Ok(found) => return Ok(found),
                 Err(error) => error,
             };
-            // The loop continues only if the damaged block was not known yet, so it terminates.
+            // The loop terminates because it retries only when new damage is discovered.
             if self.damaged.contains(&(error.file.number, error.offset)) {
                 return Err(error);
             }
@@ -346,7 +346,7 @@ impl Engine {
     }
 
     /// Scans the store, skipping the damaged blocks of the tables in `around`. If `hides` is set, also skips all keys
-    /// that the damage makes unknown.
+    /// whose state is unknown because of the damage.
     fn walk(
         &mut self,
         from: &[u8],
@@ -373,7 +373,7 @@ impl Engine {
         while found.len() < limit {
             match merge.next(&mut pages)? {
                 Some((key, _)) if key >= to => break,
-                // This entry is skipped, because a damaged block may contain a newer entry for the same key.
+                // Skip this entry: a damaged block may contain a newer entry for the same key.
                 Some((key, _)) if hides && around.iter().any(|suspect| suspect.contains(key)) => {}
                 Some((key, Some(value))) => found.push((Bytes::new(key), Bytes::new(value))),
                 Some((_, None)) => {}
@@ -383,10 +383,10 @@ impl Engine {
         Ok(found)
     }
 
-    /// Sets `key` to a value, or deletes the key if `value` is `None`. The write is visible immediately. It is durable
-    /// once [`Engine::durable`] has reached the returned position. Never blocks: if background work is too far behind,
-    /// the write is rejected. If the disk fills up just after a write was accepted, the write becomes durable as soon
-    /// as there is space.
+    /// Sets `key` to a value, or deletes the key if `value` is `None`. The write is visible immediately, and durable
+    /// once [`Engine::durable`] reaches the returned position. Never blocks: if background work has fallen too far
+    /// behind, the write is rejected. If the disk fills up just after a write was accepted, the write becomes durable
+    /// as soon as space is available.
     pub fn put(
         &mut self,
         key: &[u8],
@@ -417,8 +417,8 @@ impl Engine {
         Ok(position)
     }
 
-    /// Appends the current group of writes to the log, using the reserved space if necessary. If there is still no
-    /// space, the group stays in memory until the next call to this function.
+    /// Appends the current write group to the log, using the reserved space if necessary. If there is still no space,
+    /// the group stays in memory until the next call.
     fn write_group(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let mut written = self.wal.write_group(disk);
         if written == Err(DiskError::Full) && self.reserve.takes_writes() {
@@ -433,9 +433,9 @@ impl Engine {
         }
     }
 
-    /// Returns how long the caller should wait before the next [`Engine::put`], so that background work can keep up.
-    /// The delay grows with the backlog, from zero to [`DELAY_MAX`]. If the backlog grows further, writes are rejected.
-    /// Without the delay, clients would write at full speed until their writes were rejected.
+    /// Returns how long the caller should wait before the next [`Engine::put`] to let background work keep up. The
+    /// delay grows with the backlog, from zero to [`DELAY_MAX`]; beyond that, writes are rejected. Without this
+    /// backpressure, clients would write at full speed until their writes were rejected.
     pub fn delay(&self) -> Duration {
         let share = |value: u64, from: u64, until: u64| {
             let over = value.saturating_sub(from).min(until.saturating_sub(from));
@@ -449,7 +449,7 @@ impl Engine {
         Duration(tables.max(memory))
     }
 
-    /// Returns whether compaction is too far behind, or the log of the current memtable has reached twice its normal
+    /// Returns whether compaction has fallen too far behind, or the active memtable's log has reached twice its normal
     /// size. The latter happens if the previous memtable is still being flushed, or if a sync takes a very long time.
     fn is_behind(&mut self) -> bool {
         let stall = self.config.level0_tables.saturating_mul(LEVEL0_STALL);
@@ -480,8 +480,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns whether a flush or a compaction is running. While the disk is full, new writes are rejected as long as
-    /// such a job is running, because the job may need the remaining space in order to finish and free more space.
+    /// Returns whether a flush or a compaction is running. While the disk is full, new writes are rejected until the
+    /// job finishes, because it may need the remaining space to complete and free up more.
     fn is_working(&self) -> bool {
         let flush = self.frozen.as_ref().map(|frozen| frozen.work);
         let compaction = self.compaction.as_ref().map(|compaction| compaction.work);
@@ -509,7 +509,7 @@ impl Engine {
             EngineStatus::Poisoned(poisoned) => return Err(poisoned),
         }
         if !self.reserve.takes_writes() {
-            // The end frame is more important than the partially restored reserve.
+            // The end frame takes priority over the partially restored reserve.
             reserve::release(disk);
         }
         self.wal.end(disk).map_err(|(operation, why)| self.poison(operation, why))?;

@@ -1,18 +1,18 @@
-//! Errors, grouped by the party that can resolve them: the operator ([`OpenError`]), the other replicas
-//! ([`ReadError`]) or the client ([`WriteError`]). [`Poisoned`] means that the engine has stopped.
+//! Errors, grouped by who can resolve them: the operator ([`OpenError`]), the other replicas ([`ReadError`]) or the
+//! client ([`WriteError`]). [`Poisoned`] means that the engine has stopped.
 
 use core::fmt;
 
 use crate::disk::{DiskError, FileName, SyncTarget};
 
-/// The reason why a store could not be opened. The failed attempt did not remove any file that the store needs.
+/// Why a store could not be opened. The failed attempt did not remove any file that the store needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum OpenError {
-    /// The disk failed. Another attempt may succeed.
+    /// The disk failed. A retry may succeed.
     Disk(DiskError),
-    /// Durable data is missing or was altered. Another attempt will fail too.
+    /// Durable data is missing or corrupt. A retry will also fail.
     Corrupt { file: FileName, offset: u64, what: &'static str },
-    /// The file is intact, but has a format version that this program does not support.
+    /// The file is intact, but its format version is not supported.
     Version { file: FileName, version: u16 },
 }
 
@@ -44,8 +44,8 @@ impl fmt::Display for OpenError {
 
 impl core::error::Error for OpenError {}
 
-/// The error that is returned if a read needs a damaged or unreadable block. The block begins at byte `offset` of
-/// `file`. This node cannot determine whether the key exists, but other replicas can.
+/// The error returned when a read needs a damaged or unreadable block. The block starts at byte `offset` of `file`.
+/// This node cannot determine whether the key exists, but other replicas can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadError {
     pub file: FileName,
@@ -54,20 +54,20 @@ pub struct ReadError {
 
 impl fmt::Display for ReadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot read: the block at byte {1} of {0} is damaged", self.file, self.offset)
+        write!(f, "read failed: the block at byte {1} of {0} is damaged", self.file, self.offset)
     }
 }
 
 impl core::error::Error for ReadError {}
 
-/// The reason why a write was rejected. A rejected write changes nothing, unless the reason is `Poisoned`.
+/// Why a write was rejected. A rejected write has no effect, unless the reason is `Poisoned`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WriteError {
     /// The engine is poisoned or closed. If this write poisoned the engine, the write may or may not survive a restart.
     Poisoned,
-    /// Flushes and compactions are too far behind. Try again later.
+    /// Flushes and compactions have fallen too far behind. Retry later.
     Overloaded,
-    /// The disk is full. Reads still work, and writes are accepted again as soon as there is space.
+    /// The disk is full. Reads still work, and writes resume as soon as space is available.
     Full,
     /// The key is longer than [`super::KEY_MAX`], or the value is longer than [`super::VALUE_MAX`].
     TooLarge,
@@ -77,25 +77,25 @@ impl fmt::Display for WriteError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             WriteError::Poisoned => "the store stopped accepting writes because its disk failed",
-            WriteError::Overloaded => "flushes or compactions are too far behind",
+            WriteError::Overloaded => "flushes or compactions have fallen too far behind",
             WriteError::Full => "the disk is full",
-            WriteError::TooLarge => "the key or the value is too large",
+            WriteError::TooLarge => "the key or value is too large",
         })
     }
 }
 
 impl core::error::Error for WriteError {}
 
-/// The reason why a repair did not start. If a repair does not start, the store remains unchanged.
+/// Why a repair did not start. The store is left unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RepairError {
-    /// A compaction or another repair is running. Try again once it has finished.
+    /// A compaction or another repair is running. Retry once it has finished.
     Busy,
     /// The set of damaged blocks has changed, or the table no longer exists. Call [`super::Engine::suspects`] again.
     Outdated,
     /// An entry is outside the suspect ranges.
     Outside,
-    /// An older table that covers these ranges is damaged too. Repair that table first.
+    /// An older table that covers these ranges is also damaged. Repair that table first.
     Deeper,
     /// The engine is poisoned or closed.
     Poisoned,
@@ -105,9 +105,9 @@ impl fmt::Display for RepairError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             RepairError::Busy => "a compaction or another repair is running",
-            RepairError::Outdated => "the damage has changed",
+            RepairError::Outdated => "the set of damaged blocks has changed",
             RepairError::Outside => "an entry is outside the damaged ranges",
-            RepairError::Deeper => "an older table is damaged too",
+            RepairError::Deeper => "an older table is also damaged",
             RepairError::Poisoned => "the store stopped because its disk failed",
         })
     }
@@ -122,12 +122,12 @@ pub enum Operation {
     Sync(SyncTarget),
 }
 
-/// The disk failure that stopped the engine. After this failure, the content of the disk is unknown. To recover,
-/// restart the node or replace the disk.
+/// The disk failure that stopped the engine. Such a failure leaves the disk in an unknown state. To recover, restart
+/// the node or replace the disk.
 ///
 /// The engine never retries a failed sync. A retry can succeed without writing anything, because the kernel may have
-/// dropped the unwritten pages or marked them as clean (Rebello et al., "Can Applications Recover from fsync
-/// Failures?", USENIX ATC 2020).
+/// dropped the unwritten pages or marked them clean (Rebello et al., "Can Applications Recover from fsync Failures?",
+/// USENIX ATC 2020).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Poisoned {
     pub why: DiskError,

@@ -15,16 +15,16 @@
 //! 56  payload          padded with zeros to a multiple of 8 bytes
 //! ```
 //!
-//! All integers are little-endian. Frames start at multiples of 8 bytes, so that the frames after a damaged frame can
-//! be found by checking every such offset.
+//! All integers are little-endian. Frames are aligned to 8 bytes, so the frames after a damaged one can be found by
+//! probing every aligned offset.
 //!
 //! The `synced` field distinguishes a torn tail from damage. After a crash, the unsynced end of a file can contain
-//! anything. So recovery cuts off an invalid frame unless a later frame records that the invalid frame had been synced.
-//! If there is such a record, the data of the invalid frame was durable, and cutting off the frame would silently lose
-//! data. (The idea comes from Pebble's `walSync` chunk. RocksDB and fjall cannot distinguish the two cases.) There is
-//! one kind of damage that recovery cannot distinguish from a torn tail. If a log was not closed, no later frame
-//! records its last sync, so a flipped bit in the data of that sync looks like a torn write. The frame with that bit
-//! and everything after it are cut off and counted in [`super::Recovery::torn_bytes`].
+//! anything, so recovery truncates the file at an invalid frame unless a later frame records that the invalid frame had
+//! been synced. In that case, the frame's data was durable, and truncating the file would silently lose data. (The idea
+//! comes from Pebble's `walSync` chunk. RocksDB and fjall cannot distinguish the two cases.) There is one kind of
+//! damage that recovery cannot distinguish from a torn tail. If a log was not closed, no later frame records its last
+//! sync, so a flipped bit in the data of that sync looks like a torn write. That frame and everything after it are
+//! discarded and counted in [`super::Recovery::torn_bytes`].
 
 use alloc::vec::Vec;
 
@@ -33,21 +33,21 @@ use crate::base::codec::{self, Encode};
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileName};
 
-/// The version of the frame format. Changes:
+/// The frame format version. Version history:
 ///
-/// - 2: the manifest counts the deletes in each table, and tables can be in more than two levels.
-/// - 3: a frame of the commit log contains a group of writes, encoded as in `record.rs`. The manifest records damage.
+/// - 2: the manifest counts the deletes in each table, and there can be more than two levels.
+/// - 3: a commit log frame contains a group of writes, encoded as in `record.rs`. The manifest records damage.
 pub const FORMAT_VERSION: u16 = 3;
 pub const HEADER_LEN: usize = 56;
-/// The maximum length of a payload, in bytes. A frame whose header contains a larger length is damaged.
+/// The maximum payload length, in bytes. A frame whose header specifies a greater length is damaged.
 pub const PAYLOAD_MAX: usize = DECODE_LIMIT;
 const ALIGNMENT: usize = 8;
 const MAGIC: u32 = u32::from_le_bytes(*b"KVFR");
 /// The number of bytes that a [`Reader`] normally reads at a time.
 const WINDOW: usize = 256 << 10;
 
-/// Returns the checksum seed for an offset in a file. Because of this seed, correct bytes in the wrong file or at the
-/// wrong offset fail the check.
+/// Returns the checksum seed for an offset in a file. The seed ensures that otherwise valid bytes in the wrong file or
+/// at the wrong offset fail the check.
 pub fn context(file: FileName, offset: u64) -> u64 {
     mix(checksum(file.number, file.kind.stem().as_bytes()), offset)
 }
@@ -67,7 +67,7 @@ impl FrameKind {
     }
 }
 
-/// The header fields that the caller chooses.
+/// The header fields supplied by the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Head {
     pub kind: FrameKind,
@@ -76,7 +76,7 @@ pub struct Head {
     pub synced: u64,
 }
 
-/// Encodes a frame that will be stored at `offset` in `file`.
+/// Encodes a frame to be stored at `offset` in `file`.
 pub fn encode<T: Encode>(file: FileName, offset: u64, head: Head, payload: &T) -> Vec<u8> {
     let mut bytes = alloc::vec![0u8; HEADER_LEN];
     codec::encode_into(payload, &mut bytes);
@@ -86,7 +86,7 @@ pub fn encode<T: Encode>(file: FileName, offset: u64, head: Head, payload: &T) -
 
 /// Turns `bytes` into a frame. The caller passes [`HEADER_LEN`] bytes of space for the header, followed by the payload.
 pub fn seal(file: FileName, offset: u64, head: Head, bytes: &mut Vec<u8>) {
-    assert!(offset.is_multiple_of(ALIGNMENT as u64), "frames must start at multiples of 8 bytes");
+    assert!(offset.is_multiple_of(ALIGNMENT as u64), "frames must be aligned to 8 bytes");
     let length = bytes.len() - HEADER_LEN;
     assert!(length <= PAYLOAD_MAX, "the payload is too long");
     bytes.resize(bytes.len().next_multiple_of(ALIGNMENT), 0);
@@ -117,8 +117,8 @@ impl Appender {
         Appender { file, len: 0 }
     }
 
-    /// Appends a frame. If the disk is full, removes the partial frame, so that the file is unchanged. After any other
-    /// error, the content at the end of the file is unknown, and nothing more may be appended.
+    /// Appends a frame. If the disk is full, rolls back the partial frame, leaving the file unchanged. After any other
+    /// error, the end of the file is in an unknown state, and nothing more may be appended.
     pub fn append<T: Encode>(
         &mut self,
         head: Head,
@@ -128,7 +128,7 @@ impl Appender {
         self.write(&encode(self.file, self.len, head, payload), disk)
     }
 
-    /// Appends a frame like [`Appender::append`], but builds it in place. `bytes` is the input for [`seal`].
+    /// Like [`Appender::append`], but builds the frame in place. `bytes` is the input for [`seal`].
     pub fn append_built(
         &mut self,
         head: Head,
@@ -156,8 +156,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Removes a partial frame. If the partial frame remained in the file, recovery would mistake it for the end of the
-    /// file, and would ignore everything after it.
+    /// Removes a partial frame, which recovery would otherwise mistake for the end of the file, ignoring everything
+    /// after it.
     fn undo(&self, disk: &mut dyn Disk) -> DiskError {
         let undone = match self.len {
             0 => disk.remove(self.file).or_else(|error| match error {
@@ -183,7 +183,7 @@ pub struct Frame {
 #[derive(Clone, Debug)]
 pub enum FrameRead {
     Frame(Frame),
-    /// The end of the file.
+    /// The end of the file was reached.
     End,
     Bad,
     /// An intact frame with an unsupported format version.
@@ -251,8 +251,8 @@ impl<'a> Reader<'a> {
         Ok(FrameRead::Frame(Frame { head, payload, end: offset + total as u64 }))
     }
 
-    /// Returns whether the file contains only zeros from `offset` on. A commit log may end in zeros, because a
-    /// driver may extend the log before the space is needed.
+    /// Returns whether the file contains only zeros from `offset` on. A commit log may end in zeros, because a driver
+    /// may preallocate space for it.
     pub fn is_blank(&mut self, mut offset: u64) -> Result<bool, DiskError> {
         while offset < self.len {
             let count = (self.len - offset).min(WINDOW as u64) as usize;
@@ -268,7 +268,7 @@ impl<'a> Reader<'a> {
     /// Returns the highest `synced` position in any intact frame at or after `from`, or zero if there is no such frame.
     ///
     /// Checks every offset that is a multiple of 8. Part of a value could be mistaken for a frame only if it contained
-    /// the number of the file and its own offset in the file. Both numbers are checked before the checksum is computed.
+    /// the file number and its own offset. Both numbers are checked before the checksum is computed.
     pub fn furthest_promise(&mut self, from: u64) -> Result<u64, DiskError> {
         let mut offset = from.next_multiple_of(ALIGNMENT as u64);
         let mut promise = 0;
@@ -309,7 +309,7 @@ mod tests {
 
     /// Golden values: existing disks contain frames in this format.
     #[test]
-    fn golden_frame() {
+    fn frame_encoding_matches_the_golden_values() {
         let frame = encode(LOG, 64, HEAD, &Bytes::from("payload"));
         assert_eq!(frame.len(), 64);
         assert_eq!(u64_at(&frame, 0), 0x14a5_61fd_8d7f_e0ce, "checksum");

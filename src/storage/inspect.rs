@@ -1,4 +1,4 @@
-//! Inspects a store without opening it. The inspection changes nothing, and continues when it finds damage.
+//! Inspects a store without opening it. Inspection is read-only and continues past any damage.
 
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -14,7 +14,7 @@ use crate::storage::table::pages::Pages;
 use crate::storage::table::reader;
 use crate::storage::table::{KeyRange, TableMeta};
 
-/// The information that the manifest contains about a table.
+/// A table's metadata from the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableInfo {
     pub level: u8,
@@ -27,33 +27,33 @@ pub struct TableInfo {
     pub last: Bytes,
 }
 
-/// Damage that was found in a file.
+/// Damage found in a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub file: FileName,
     /// The offset of the damage, in bytes.
     pub offset: u64,
     pub what: String,
-    /// The keys that are unknown because of the damage, if any.
+    /// The keys whose state is unknown because of the damage, if any.
     pub unknown: Option<KeyRange>,
 }
 
-/// The content of a data directory.
+/// The contents of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
-    /// All files with their sizes, in bytes.
+    /// All files, each with its size in bytes.
     pub files: Vec<(FileName, u64)>,
     /// The live tables, sorted by level.
     pub tables: Vec<TableInfo>,
     /// The result that recovery would return if the store were opened; `None` if the logs cannot be replayed.
     pub recovery: Option<Recovery>,
-    /// The total size of the files whose checksums all match, in bytes.
+    /// The total size of the files that passed checksum verification, in bytes.
     pub verified_bytes: u64,
     pub findings: Vec<Finding>,
 }
 
 /// Inspects the store on `disk`. If `verify` is set, reads every block of every table. Otherwise, only checks that each
-/// table has the expected length. Reads the logs and the manifest in both cases.
+/// table has the expected length. The logs and the manifest are always read.
 pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskError> {
     let mut found = Inspection::default();
     for file in disk.list()? {
@@ -68,7 +68,7 @@ pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskErro
         }
         Err(error) => {
             found.findings.push(finding(error)?);
-            // If the damage is in a log, the tables are still known.
+            // If the damage is in a log, the tables can still be listed.
             if let Ok(Some(current)) = manifest::read_current(disk)
                 && let Ok(contents) = manifest::read(current, disk)
             {
@@ -122,7 +122,7 @@ fn check_tables(levels: &Levels, verify: bool, found: &mut Inspection, disk: &mu
         let all = || Some(KeyRange { first: table.first.clone(), last: table.last.clone() });
         if disk.len(table.file()) != Ok(table.size()) {
             // If the end of the manifest is lost as well, `examine` has already reported the first missing table. The
-            // new finding replaces that report.
+            // new finding supersedes that one.
             found.findings.retain(|finding| finding.file != table.file());
             found.findings.push(report(0, "the file is missing or has the wrong length", all()));
             continue;

@@ -10,29 +10,28 @@ use crate::storage::table::TableMeta;
 /// The number of levels. Level 0 receives flushed memtables. With a fanout of 10, the other six levels have room for a
 /// million memtables.
 pub const LEVELS: usize = 7;
-/// The last level. Below it, there are no older values that a delete would have to hide.
+/// The last level. There are no older values below it for a delete to shadow.
 pub const LAST_LEVEL: u8 = LEVELS as u8 - 1;
 
-/// A change to the set of live tables and logs. It takes effect atomically.
+/// An atomic change to the set of live tables and logs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct ManifestEdit {
-    /// New tables with their levels.
+    /// The added tables, each with its level.
     pub added: Vec<(u8, TableMeta)>,
-    /// The numbers of the removed tables.
+    /// The file numbers of the removed tables.
     pub removed: Vec<u64>,
-    /// The number of the oldest log that is still needed.
+    /// The file number of the oldest log that is still needed.
     pub log_floor: u64,
-    /// The position up to which all writes are in tables.
+    /// The position up to which all writes have been flushed to tables.
     pub flushed: u64,
-    /// A number that is higher than all file numbers in use.
+    /// A number greater than all file numbers in use.
     pub next_file: u64,
-    /// The damaged blocks that were found since the last edit. Each entry contains the number of the table and the
-    /// offset of the block.
+    /// The damaged blocks found since the last edit, each as a table number and a block offset.
     pub damaged: Vec<(u64, u64)>,
 }
 
-/// The tables of each level. In level 0, the key ranges of tables may overlap, and the newest table comes first. In the
-/// other levels, tables are sorted by key and do not overlap.
+/// The tables of each level. In level 0, key ranges may overlap, and the newest table comes first. In the other levels,
+/// tables are sorted by key and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Levels {
     levels: [Vec<Arc<TableMeta>>; LEVELS],
@@ -72,13 +71,13 @@ impl Levels {
         self.level(level).iter().fold(0, |sum, table| sum.saturating_add(table.size()))
     }
 
-    /// Returns the position of the newest write that can be in a table.
+    /// Returns the position of the newest write that any table may contain.
     pub fn newest(&self) -> u64 {
         self.tables().map(|table| table.newest).max().unwrap_or(0)
     }
 
-    /// Returns the levels that result from `edit`, or the reason why `edit` is invalid. Edits made by the engine are
-    /// always valid; edits that were read from disk may be invalid.
+    /// Returns the levels after applying `edit`, or the reason `edit` is invalid. Edits made by the engine are always
+    /// valid; edits read from disk may not be.
     pub fn apply(&self, edit: &ManifestEdit) -> Result<Levels, &'static str> {
         let mut next = self.clone();
         for number in &edit.removed {
@@ -96,15 +95,12 @@ impl Levels {
                 return Err("a table is added twice");
             }
             if table.first > table.last {
-                return Err("the first key of a table is greater than its last key");
+                return Err("a table's first key is greater than its last key");
             }
             if table.deletes > table.entries {
                 return Err("a table has more deletes than entries");
             }
-            let level = next
-                .levels
-                .get_mut(usize::from(*level))
-                .ok_or("a table is in a level that does not exist")?;
+            let level = next.levels.get_mut(usize::from(*level)).ok_or("a table has an invalid level")?;
             level.push(Arc::new(table.clone()));
         }
         let [newest_first, by_key @ ..] = &mut next.levels;

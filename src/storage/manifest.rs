@@ -1,14 +1,14 @@
-//! The manifest: a log of [`ManifestEdit`]s, which are stored in frames. The edits define the set of live tables and
-//! logs. The file `current` identifies the newest manifest.
+//! The manifest: a log of [`ManifestEdit`]s stored in frames. The edits define the set of live tables and logs. The
+//! file `current` identifies the newest manifest.
 //!
-//! Each time the store is opened, a new manifest is written. It starts with a snapshot of the live tables. To publish
-//! the new manifest atomically, the file `current` is replaced. The snapshot also reflects the last edits in the old
-//! manifest. After a restart, the process may have read these edits from the page cache even though they had never
-//! reached the disk. So nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
+//! Each time the store is opened, a new manifest is written, starting with a snapshot of the live tables, and published
+//! atomically by replacing the file `current`. The snapshot also reflects the last edits in the old manifest. After a
+//! restart, the process may have read these edits from the page cache even though they had never reached the disk, so
+//! nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
 //!
-//! `current` also records the number of edits in the snapshot, so that a truncated snapshot counts as damage and not as
-//! a torn tail. If a later edit looks torn, either its sync never succeeded, or it was the very last edit and was
-//! damaged after its sync. In the second case, the files that the edit made obsolete may already have been removed.
+//! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
+//! than a torn tail. If a later edit looks torn, either its sync never succeeded, or it was the very last edit and was
+//! damaged after its sync. In the latter case, the files that the edit made obsolete may already have been removed.
 //! Recovery then detects that these files are missing.
 
 use alloc::vec::Vec;
@@ -22,11 +22,11 @@ use crate::storage::limits::NUMBER_MAX;
 
 pub const CURRENT: FileName = FileName::new(FileKind::Current, 0);
 
-/// The content of `current`.
+/// The contents of the `current` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Current {
     pub manifest: u64,
-    /// The number of edits in the manifest when it was published. There is at least one edit.
+    /// The number of edits in the manifest when it was published. Always at least one.
     pub edits: u64,
 }
 
@@ -43,8 +43,8 @@ impl Manifest {
         self.frames.file
     }
 
-    /// Writes and syncs a new manifest that contains `levels` and `rest`. `rest` is an edit without tables. Each edit
-    /// in the manifest adds at most `edit_tables` tables. `current` does not refer to the new manifest yet.
+    /// Writes and syncs a new manifest that contains `levels` and `rest`, an edit without tables. Each edit in the
+    /// manifest adds at most `edit_tables` tables. `current` does not refer to the new manifest yet.
     pub fn create(
         number: u64,
         levels: &Levels,
@@ -69,8 +69,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Appends an edit and returns its number. The edit takes effect once [`Manifest::durable`] has reached that
-    /// number.
+    /// Appends an edit and returns its number. The edit takes effect once [`Manifest::durable`] reaches that number.
     pub fn append(&mut self, edit: &ManifestEdit, disk: &mut dyn Disk) -> Result<u64, DiskError> {
         let number = self.appended + 1;
         let head = Head { kind: FrameKind::Data, count: 1, first: number, synced: self.durable };
@@ -87,17 +86,14 @@ impl Manifest {
         self.durable
     }
 
-    /// Records that all edits up to `number` have been synced.
+    /// Records that all edits up to and including `number` have been synced.
     pub fn synced(&mut self, number: u64) {
-        assert!(
-            self.durable <= number && number <= self.appended,
-            "the number of the synced edit is out of range"
-        );
+        assert!(self.durable <= number && number <= self.appended, "the synced edit number is out of range");
         self.durable = number;
     }
 
-    /// Makes `current` refer to this manifest, and syncs the change. The directory entries of the manifest and of all
-    /// files that it lists must already be durable.
+    /// Points `current` at this manifest and syncs the change. The directory entries of the manifest and of all the
+    /// files it lists must already be durable.
     pub fn publish(&self, temp: FileName, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert_eq!(self.durable, self.appended, "only a durable manifest can be published");
         let current = Current { manifest: self.frames.file.number, edits: self.appended };
@@ -122,15 +118,15 @@ pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
         _ => return Err(corrupt("the checksum does not match")),
     };
     let current: Current = codec::decode(&frame.payload).map_err(|_| corrupt("the content is malformed"))?;
-    if current.edits == 0 { Err(corrupt("the manifest it names has no edits")) } else { Ok(Some(current)) }
+    if current.edits == 0 { Err(corrupt("it refers to a manifest with no edits")) } else { Ok(Some(current)) }
 }
 
-/// The content of a manifest.
+/// The decoded contents of a manifest.
 #[derive(Clone, Debug)]
 pub struct Contents {
     pub levels: Levels,
-    /// The last edit, without its tables. It lists all known damage in live tables, including damage that earlier edits
-    /// recorded.
+    /// The last edit, without its tables. It lists all known damage in live tables, including damage recorded by
+    /// earlier edits.
     pub rest: ManifestEdit,
     /// Whether the file ends with an invalid frame.
     pub is_torn: bool,
@@ -151,7 +147,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
             FrameRead::Frame(Frame { head, payload, end }) => {
                 edits += 1;
                 if head.first != edits {
-                    return Err(corrupt(offset, "the edit before this one is missing"));
+                    return Err(corrupt(offset, "the preceding edit is missing"));
                 }
                 let edit: ManifestEdit =
                     codec::decode(&payload).map_err(|_| corrupt(offset, "an edit is malformed"))?;
@@ -159,7 +155,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                     || edit.next_file >= NUMBER_MAX
                     || edit.log_floor >= edit.next_file
                 {
-                    return Err(corrupt(offset, "an edit contains impossible numbers"));
+                    return Err(corrupt(offset, "an edit contains out-of-range numbers"));
                 }
                 contents.levels = contents.levels.apply(&edit).map_err(|what| corrupt(offset, what))?;
                 damaged.extend_from_slice(&edit.damaged);
@@ -170,7 +166,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
             FrameRead::End => break,
             FrameRead::Bad => {
                 if reader.furthest_promise(offset)? > edits {
-                    return Err(corrupt(offset, "an edit that was synced is damaged"));
+                    return Err(corrupt(offset, "a synced edit is damaged"));
                 }
                 // There is no evidence that this edit was ever synced, so it is ignored.
                 contents.is_torn = true;

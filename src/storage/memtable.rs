@@ -1,15 +1,15 @@
 //! The memtable: the newest writes, kept in memory and sorted by key.
 //!
-//! Records are stored back to back in large chunks. So a write normally needs no allocation, and only a few chunks have
-//! to be freed when a memtable is dropped. Only references to the records are sorted. A reference takes up 16 bytes. It
-//! consists of the first 8 bytes of the key and the position of the record. Most comparisons need only these 8 bytes
-//! and not the record itself. The references are stored in leaves, with up to [`LEAF`] in each. An array holds a lower
-//! bound for each leaf. Together, the array and the leaves form a B+ tree with two levels (Bayer and McCreight 1972).
-//! An insert shifts references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the
-//! array. For memtables of a few megabytes, the array fits into the CPU cache. A skip list would have no advantage: it
-//! allows several threads to write at the same time, but a memtable has a single owner.
+//! Records are stored back to back in large chunks, so a write normally needs no allocation, and only a few chunks have
+//! to be freed when a memtable is dropped. Only references to the records are sorted. A reference takes up 16 bytes:
+//! the first 8 bytes of the key and the position of the record. Most comparisons need only these 8 bytes and not the
+//! record itself. The references are stored in leaves of up to [`LEAF`] each. An array holds a lower bound for each
+//! leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts
+//! references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the array. For
+//! memtables of a few megabytes, the array fits in the CPU cache. A skip list would offer no advantage: it allows
+//! concurrent writers, but a memtable has a single owner.
 //!
-//! A search in the tree touches many cache lines, so lookups of single keys use a hash index instead.
+//! A tree search touches many cache lines, so point lookups use a hash index instead.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,16 +19,16 @@ use crate::base::map::Map;
 use crate::storage::record::{self, Record};
 use crate::storage::table::filter;
 
-/// The maximum number of references in a leaf.
+/// The maximum number of record references in a leaf.
 const LEAF: usize = 128;
-/// The size of a chunk, in bytes. A longer record gets a chunk of its own.
+/// The chunk size, in bytes. A longer record gets its own chunk.
 const CHUNK: usize = 64 << 10;
 
 /// The position of a record, with the first bytes of its key.
 #[derive(Clone, Copy, Debug, Hash)]
 struct RecordRef {
-    /// The first 8 bytes of the key, big-endian, padded with zeros. If two prefixes differ, the keys are in the same
-    /// order as the prefixes.
+    /// The first 8 bytes of the key, big-endian, padded with zeros. If two prefixes differ, they determine the order of
+    /// the keys.
     prefix: u64,
     place: RecordPlace,
 }
@@ -47,7 +47,7 @@ pub struct Memtable {
     /// One bound for each leaf. Each bound except the first is a lower bound on the keys in its leaf, and an upper
     /// bound on the keys in the previous leaf.
     bounds: Vec<RecordRef>,
-    /// The newest record for each [hash](filter::hash) of a key.
+    /// The newest record for each key [hash](filter::hash).
     newest: Map<u64, RecordPlace>,
 }
 
@@ -80,7 +80,7 @@ impl Memtable {
             slots.insert(at, slot);
             return;
         }
-        // If keys are inserted in ascending order, this way of splitting fills every leaf completely.
+        // If keys are inserted in ascending order, this split leaves every leaf full.
         let mut upper = slots.split_off(if at == LEAF { LEAF } else { LEAF / 2 });
         if at < LEAF / 2 {
             slots.insert(at, slot);
@@ -93,13 +93,13 @@ impl Memtable {
     }
 
     /// Returns the value of a key: `None` if the memtable does not contain the key, and `Some(None)` if the key was
-    /// deleted. `hash` is the [hash](filter::hash) of the key.
+    /// deleted. `hash` is the key's [hash](filter::hash).
     pub fn get(&self, key: &[u8], hash: u64) -> Option<Option<&[u8]>> {
         let (newest, value) = self.record_at(*self.newest.get(&hash)?);
         if newest == key {
             return Some(value);
         }
-        // Another key has the same hash.
+        // The hash collides with that of a different key, so fall back to a tree search.
         let (leaf, found) = self.find(key)?;
         let (_, value) = self.record(self.leaves[leaf][found.ok()?]);
         Some(value)
@@ -109,7 +109,7 @@ impl Memtable {
         self.leaves.is_empty()
     }
 
-    /// Copies a record into the chunks, and returns a reference to the record.
+    /// Copies a record into the chunks and returns a reference to it.
     fn keep(&mut self, record: Record) -> RecordRef {
         let len = record::len(record);
         if self.chunks.last().is_none_or(|chunk| chunk.len() + len > CHUNK && !chunk.is_empty()) {
@@ -137,7 +137,7 @@ impl Memtable {
         slot.prefix.cmp(&prefix).then_with(|| self.record(slot).0.cmp(key))
     }
 
-    /// Returns the index of the leaf for `key`, and the result of a binary search within this leaf. Returns `None` only
+    /// Returns the index of the leaf for `key`, and the result of a binary search within that leaf. Returns `None` only
     /// if there are no leaves.
     fn find(&self, key: &[u8]) -> Option<(usize, Result<usize, usize>)> {
         let prefix = prefix(key);
@@ -149,8 +149,7 @@ impl Memtable {
     }
 }
 
-/// A cursor over a memtable. It shares ownership of the memtable, so that a job can keep the cursor from one time slice
-/// to the next.
+/// A cursor over a memtable. It shares ownership of the memtable, so that a job can hold the cursor across time slices.
 #[derive(Clone, Debug, Hash)]
 pub struct MemtableCursor {
     table: Arc<Memtable>,
@@ -159,7 +158,7 @@ pub struct MemtableCursor {
 }
 
 impl MemtableCursor {
-    /// Returns a cursor at the first key.
+    /// Returns a cursor positioned at the first key.
     pub fn new(table: Arc<Memtable>) -> MemtableCursor {
         MemtableCursor { table, leaf: 0, at: 0 }
     }
@@ -228,7 +227,7 @@ mod tests {
         /// Some keys are prefixes of other keys, some contain zeros, and some are slightly shorter or longer than the 8
         /// bytes that a reference stores.
         #[test]
-        fn a_memtable_is_a_sorted_map(
+        fn a_memtable_behaves_like_a_sorted_map(
             writes in proptest::collection::vec(
                 (proptest::collection::vec(0u8..3, 0..11), proptest::option::of(any::<u8>())),
                 0..900,
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_with_the_same_hash_are_told_apart() {
+    fn keys_with_the_same_hash_are_distinguished() {
         let mut table = Memtable::default();
         table.insert(b"first", Some(b"1"));
         table.insert(b"second", Some(b"2"));

@@ -8,11 +8,11 @@ use alloc::vec::Vec;
 
 use crate::base::codec::Malformed;
 
-/// The value length that marks a delete.
+/// The sentinel value length that marks a delete.
 const DELETED: u32 = u32::MAX;
 const HEADER_LEN: usize = 6;
 
-/// A key with its value, or with `None` if the key was deleted.
+/// A key and its value. The value is `None` for a delete.
 pub type Record<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// Returns the encoded size of a record, in bytes.
@@ -66,7 +66,7 @@ mod tests {
 
     /// Golden values: existing disks contain records in this format.
     #[test]
-    fn golden_records() {
+    fn record_encoding_matches_the_golden_values() {
         let mut bytes = Vec::new();
         push(&mut bytes, (b"key", Some(b"value")));
         push(&mut bytes, (b"gone", None));

@@ -8,14 +8,14 @@
 //!
 //! Step 3 ensures that a restarted process never serves a write that could still be lost. If a sync failed before the
 //! restart, the kernel may return the unsynced bytes from the page cache and consider them clean even though they are
-//! not on the disk. Syncing the old log again would then succeed without writing them (Rebello et al. 2020). So
-//! recovery *copies* the surviving writes to a new file and syncs that file. The new file is a table, which would have
-//! to be written sooner or later anyway. The cost is one small table per restart. Compaction later merges this table
-//! with other tables.
+//! not on disk. Syncing the old log again would then succeed without writing them (Rebello et al. 2020). Recovery
+//! therefore *copies* the surviving writes to a new file and syncs that file. The new file is a table, which would have
+//! to be written sooner or later anyway. The cost is one small table per restart, which compaction later merges with
+//! others.
 //!
-//! If a crash interrupts recovery before `current` has been replaced, the old `current` and all files that it refers to
-//! are unchanged, but there may be new, unreferenced files. The numbers of these files are never reused, because each
-//! new number is higher than the numbers of all existing files.
+//! If a crash interrupts recovery before `current` has been replaced, the old `current` and all the files it references
+//! are unchanged, but there may be new, unreferenced files. Their numbers are never reused, because each new number is
+//! higher than that of any existing file.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -38,32 +38,32 @@ use crate::storage::reserve;
 use crate::storage::table::TableMeta;
 use crate::storage::wal::{self, LogStart, Position, Wal};
 
-/// The result of a recovery.
+/// The result of recovery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Recovery {
     /// The number of writes replayed from the log.
     pub replayed: u64,
-    /// The number of bytes cut from the end of the log. There is no evidence that any of these bytes were synced.
-    /// However, damage to the last synced writes looks the same as a torn tail. So if this number is not zero, the node
-    /// should soon compare its data with the data of the other replicas.
+    /// The number of bytes truncated from the end of the log. There is no evidence that any of these bytes were synced.
+    /// However, damage to the last synced writes looks the same as a torn tail, so if this number is non-zero, the node
+    /// should promptly compare its data with the other replicas.
     pub torn_bytes: u64,
     /// Whether the store was closed cleanly. If so, no write can be missing.
     pub clean: bool,
-    /// The number of unreferenced files that were removed.
+    /// The number of unreferenced files that recovery removed.
     pub removed_orphans: u64,
     /// The number of tables among the removed files. An interrupted flush or compaction leaves its output or its inputs
     /// behind.
     pub orphan_tables: u64,
-    /// The number of logs that were replayed. If a frozen memtable had not been flushed yet, there were several logs.
+    /// The number of logs replayed. There are several if a frozen memtable had not yet been flushed.
     pub logs: u64,
     /// Whether an edit at the end of the manifest was ignored because there was no evidence that it had been synced.
     pub is_manifest_torn: bool,
-    /// Whether the disk was full, so that the reserved space was needed to open the store.
+    /// Whether the disk was full and the store had to be opened using the reserved space.
     pub used_reserve: bool,
 }
 
 impl Recovery {
-    /// Returns whether the end of the log was cut off. See [`Recovery::torn_bytes`].
+    /// Returns whether the log was truncated. See [`Recovery::torn_bytes`].
     pub fn is_tail_uncertain(&self) -> bool {
         self.torn_bytes > 0
     }
@@ -80,13 +80,12 @@ pub struct Opened {
     pub recovery: Recovery,
 }
 
-/// Recovers the store. If the disk is full, deletes the reserve and tries again.
+/// Recovers the store. If the disk is full, deletes the reserve and retries.
 pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let before = disk.list()?;
     match attempt(config, disk) {
         Err(OpenError::Disk(DiskError::Full)) if reserve::release(disk) => {
-            // The files that the first attempt created are not needed, and take up space. If the first attempt removed
-            // files, these files were not needed either.
+            // The files created by the first attempt only waste space, and any files it removed were not needed.
             for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
                 disk.remove(file)?;
             }
@@ -101,7 +100,7 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let files = disk.list()?;
     let mut numbers = Numbers::above(&files)?;
     let Survey { contents, replay, live, has_all_tables } = read(&files, disk)?;
-    // The zeros at the end of each log are removed, because the flush may need their space if the disk is full.
+    // Trim the trailing zeros from each log, because the flush may need the space if the disk is full.
     for (log, end) in replay.ends {
         if end < disk.len(log)? {
             disk.truncate(log, end)?;
@@ -131,7 +130,7 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     manifest.publish(FileName::new(FileKind::Temp, temp), disk)?;
 
     let orphan = |file: &&FileName| !live.contains(file) && !is_kept(**file);
-    // If a live table is missing, unreferenced tables are kept for examination.
+    // If a live table is missing, unreferenced tables are kept for inspection.
     let is_useless = |file: &FileName| has_all_tables || file.kind != FileKind::Table;
     let files: Vec<FileName> = files.into_iter().filter(is_useless).collect();
     let removed_orphans = files.iter().filter(orphan).count() as u64;
@@ -143,11 +142,11 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     Ok(Opened { levels, wal, manifest, next_file: numbers.next, damaged, recovery })
 }
 
-/// The content of the data directory before recovery changes anything.
+/// The contents of the data directory before recovery changes anything.
 struct Survey {
     contents: Contents,
     replay: Replay,
-    /// The files that belong to the store.
+    /// The files that the store still references.
     live: BTreeSet<FileName>,
     has_all_tables: bool,
 }
@@ -175,8 +174,7 @@ pub struct Examined {
     pub recovery: Recovery,
 }
 
-/// Reads the files that would be read if the store were opened, but changes nothing. Returns `None` if there is no
-/// store.
+/// Reads the same files as opening the store would, without modifying anything. Returns `None` if there is no store.
 pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     let files = disk.list()?;
     Numbers::above(&files)?;
@@ -185,7 +183,7 @@ pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery }))
 }
 
-/// A generator of file numbers that are higher than those of all existing files.
+/// Allocates file numbers higher than that of any existing file.
 struct Numbers {
     next: u64,
 }
@@ -193,12 +191,12 @@ struct Numbers {
 impl Numbers {
     fn above(files: &[FileName]) -> Result<Numbers, OpenError> {
         let mut next = 1;
-        for file in files {
+        for file in files.iter().filter(|&&file| file != FileName::REPLACEMENT) {
             if file.number >= NUMBER_MAX {
                 return Err(OpenError::Corrupt {
                     file: *file,
                     offset: 0,
-                    what: "the file number is impossibly large",
+                    what: "the file number is out of range",
                 });
             }
             next = next.max(file.number + 1);
@@ -213,8 +211,8 @@ impl Numbers {
 }
 
 /// Checks that a directory without `current` contains no data: no table, and no log with a write. If there is no data,
-/// either the directory is new, or a crash interrupted the creation of the store. If there is data, `current` has been
-/// lost, and starting with an empty store would lose all data.
+/// either the directory is new, or a crash interrupted store creation. If there is data, `current` has been lost, and
+/// starting with an empty store would discard that data.
 fn check_is_new(files: &[FileName], disk: &mut dyn Disk) -> Result<(), OpenError> {
     let what = "the file is missing, but the directory contains data";
     let lost = OpenError::Corrupt { file: CURRENT, offset: 0, what };
@@ -231,15 +229,15 @@ fn check_is_new(files: &[FileName], disk: &mut dyn Disk) -> Result<(), OpenError
     Ok(())
 }
 
-/// Returns whether all tables exist with their full length. A missing table is treated like a damaged block: the keys
-/// in the table are unknown, but the store can still be opened. (Blocks are verified when they are read.)
+/// Returns whether all tables exist and have the expected length. A missing table is treated like a damaged block: its
+/// keys are unknown, but the store can still be opened. (Blocks are verified when they are read.)
 ///
-/// If the end of the manifest is lost as well, the store must not be opened. The lost end may have contained the edit
+/// If the end of the manifest is lost as well, the store must not be opened. The lost tail may have contained the edit
 /// that removed the missing table. If so, the levels may also list other obsolete tables, and may lack new tables.
 fn check_tables(contents: &mut Contents, disk: &mut dyn Disk) -> Result<bool, OpenError> {
     let mut has_all = true;
     for table in contents.levels.tables() {
-        // If the length cannot be read, the engine tries a second time, as it does for blocks.
+        // If the file length cannot be read, the engine retries once, as it does for blocks.
         let len = disk.len(table.file()).or_else(|_first| disk.len(table.file()));
         if len == Ok(table.size()) {
             continue;
@@ -257,7 +255,7 @@ fn check_tables(contents: &mut Contents, disk: &mut dyn Disk) -> Result<bool, Op
     Ok(has_all)
 }
 
-/// The state of the replay.
+/// The state of log replay.
 #[derive(Default)]
 struct Replay {
     memtable: Memtable,
@@ -272,12 +270,12 @@ struct Replay {
 enum LogEnd {
     /// The log has valid writes up to this offset, and nothing but zeros after it.
     Whole(u64),
-    /// The log has no valid writes from this offset on.
+    /// The log is torn at this offset, and contains no valid writes beyond it.
     Torn(u64),
 }
 
 impl Replay {
-    /// Replays the logs of `manifest` from number `floor` on, and returns their names.
+    /// Replays the logs of `manifest` starting at file number `floor`, and returns their names.
     fn run(
         &mut self,
         manifest: u64,
@@ -293,7 +291,7 @@ impl Replay {
         }
         self.found.logs = logs.len() as u64;
         if logs.first() != Some(&wal::file(floor)) {
-            let what = "the file is missing, or belongs to another manifest";
+            let what = "the file is missing, or belongs to a different manifest";
             return Err(OpenError::Corrupt { file: wal::file(floor), offset: 0, what });
         }
         for (at, log) in logs.iter().enumerate() {
@@ -322,10 +320,10 @@ impl Replay {
                 FrameRead::End | FrameRead::Bad => return Ok(LogEnd::Torn(offset)),
             };
             if (head.kind == FrameKind::Start) != (offset == 0) {
-                return corrupt(offset, "a start frame is in the wrong place");
+                return corrupt(offset, "a start frame is misplaced");
             }
             if head.first != self.position.next().0 {
-                // This log starts too late: the previous log was cut off exactly between two frames, so its end is
+                // This log starts too late: the previous log was truncated exactly at a frame boundary, so its end is
                 // missing. The `synced` positions show whether the missing data was durable. A gap within a log is
                 // always damage.
                 let hole = head.kind == FrameKind::Start && head.first > self.position.next().0;
@@ -356,7 +354,7 @@ impl Replay {
         }
     }
 
-    /// Ignores the rest of `log` from `offset` on, and all later logs. Fails if a frame in the ignored part records
+    /// Discards the rest of `log` from `offset` on, and all later logs. Fails if a frame in the discarded part records
     /// that a missing write was synced. After a clean shutdown, no write can be missing, so nothing is counted as torn.
     fn cut(
         &mut self,
@@ -368,7 +366,7 @@ impl Replay {
         for (file, from) in core::iter::once((log, offset)).chain(later.iter().map(|file| (*file, 0))) {
             let mut reader = Reader::open(file, disk)?;
             if reader.furthest_promise(from)? > self.position.0 {
-                let what = "a write that was synced is damaged or missing";
+                let what = "a synced write is damaged or missing";
                 return Err(OpenError::Corrupt { file: log, offset, what });
             }
             if !self.found.clean && !reader.is_blank(from)? {
@@ -384,8 +382,7 @@ fn has_writes(log: FileName, disk: &mut dyn Disk) -> Result<bool, DiskError> {
     Ok(!Reader::open(log, disk)?.is_blank(2 * HEADER_LEN as u64)?)
 }
 
-/// Returns the number of the manifest that was the newest when the log was started, or `None` if the start frame is
-/// torn.
+/// Returns the number of the newest manifest at the time the log was started, or `None` if the start frame is torn.
 fn begun_under(log: FileName, disk: &mut dyn Disk) -> Result<Option<u64>, OpenError> {
     match Reader::open(log, disk)?.look(0)? {
         FrameRead::Frame(frame) if frame.head.kind == FrameKind::Start => {
@@ -397,7 +394,7 @@ fn begun_under(log: FileName, disk: &mut dyn Disk) -> Result<Option<u64>, OpenEr
     }
 }
 
-/// Stores the recovered writes in a durable table.
+/// Flushes the recovered writes to a durable table.
 fn flush(
     config: &Config,
     memtable: Memtable,
@@ -417,7 +414,7 @@ fn is_kept(file: FileName) -> bool {
     matches!(file.kind, FileKind::Identity | FileKind::Current | FileKind::Reserve | FileKind::Layout)
 }
 
-/// Removes all files in `files` that the new manifest does not refer to. If a crash interrupts or undoes the removal,
+/// Removes all files in `files` that the new manifest does not reference. If a crash interrupts or undoes the removal,
 /// the files are removed when the store is next opened.
 fn remove_unused(files: &[FileName], levels: &Levels, disk: &mut dyn Disk) -> Result<(), OpenError> {
     let tables: BTreeSet<FileName> = levels.tables().map(|table| table.file()).collect();

@@ -1,33 +1,33 @@
-//! The reserve: a file whose only purpose is to occupy space. It is deleted when the disk is full.
+//! The reserve: a placeholder file that sets disk space aside. It is deleted when the disk is full.
 //!
 //! A disk can fill up in the middle of a flush or a compaction. Without a reserve, there would be no room for the flush
 //! that frees a log, or for the manifest edit that adds the flushed table. After a restart, there would be no room for
-//! recovery either, even though no data was damaged. So when the engine finds that the disk is full, it deletes the
+//! recovery either, even though no data was damaged. When the engine finds that the disk is full, it deletes the
 //! reserve and rejects new writes. Flushes and compactions in progress can use the freed space, and reads still work.
-//! From then on, the engine tries to restore a piece of the reserve each time it rejects a write, and the node tries
-//! every few seconds. Once the reserve is complete, writes are accepted again. No restart is needed: a complete reserve
-//! proves that there is space. (RocksDB issues 919, 8217, 9762 and 11643 report stores that remained blocked even after
-//! space had become available.)
+//! From then on, the engine tries to restore part of the reserve each time it rejects a write, and the node does the
+//! same every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a full reserve
+//! proves that space is available. (RocksDB issues 919, 8217, 9762 and 11643 report stores that remained blocked even
+//! after space had become available.)
 //!
-//! If a compaction needs more space than is available, it fails again each time the reserve has been restored. So the
-//! node waits before each retry, and doubles the waiting time after each failure ([`super::Engine::pause_jobs`]).
+//! If a compaction needs more space than is available, it fails again each time the reserve has been restored. The node
+//! therefore backs off before each retry, doubling the delay after each failure ([`super::Engine::pause_jobs`]).
 
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
 pub const FILE: FileName = FileName::new(FileKind::Reserve, 0);
 
-/// The maximum number of bytes by which the reserve grows when a write is rejected. Writing these bytes takes less than
-/// a millisecond.
+/// The maximum number of bytes by which the reserve grows when a write is rejected. Writing this much takes less than a
+/// millisecond.
 const PIECE: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
-    /// The reserve is complete, and writes are accepted.
+    /// The reserve is fully allocated, and writes are accepted.
     Whole,
     /// The reserve was deleted so that work in progress can finish. Writes are rejected.
     Released,
-    /// The disk was full again despite the freed space. No job that writes files starts until the reserve is complete
-    /// again.
+    /// The disk filled up again despite the freed space. No job that writes files starts until the reserve is fully
+    /// restored.
     Exhausted,
 }
 
@@ -39,8 +39,8 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Allocates `target` bytes unless they are already allocated. If the disk is full, the returned reserve is
-    /// incomplete.
+    /// Allocates `target` bytes unless they are already allocated. If the disk is full, the returned reserve is only
+    /// partially allocated.
     pub fn open(target: u64, disk: &mut dyn Disk) -> Result<Reserve, DiskError> {
         let mut reserve = Reserve { target, len: 0, state: State::Whole };
         match disk.len(FILE) {
@@ -85,18 +85,18 @@ impl Reserve {
     }
 
     /// Handles a full disk by deleting the reserve. If the reserve has already been deleted, there is nothing left to
-    /// free, so no job that writes files may start until the reserve is complete again.
+    /// free, so no job that writes files may start until the reserve is fully restored.
     pub fn ran_out(&mut self, disk: &mut dyn Disk) {
         self.state = match self.state {
             State::Whole => State::Released,
             State::Released | State::Exhausted => State::Exhausted,
         };
         self.len = 0;
-        // An error can be ignored: if the removal fails, no space is freed, and the next write to the disk fails again.
+        // Errors can be ignored: if the removal fails, no space is freed, and the next write to the disk fails again.
         let _ = disk.remove(FILE);
     }
 
-    /// Restores a piece of the reserve. Returns whether the reserve is now complete. If the disk is still full, deletes
+    /// Restores part of the reserve, and returns whether it is now fully restored. If the disk is still full, deletes
     /// the reserve again.
     pub fn restore(&mut self, disk: &mut dyn Disk) -> bool {
         if self.state == State::Whole {
@@ -112,9 +112,9 @@ impl Reserve {
         self.state == State::Whole
     }
 
-    /// Adds a piece to the reserve.
+    /// Grows the reserve by at most `PIECE` bytes.
     fn lay_by(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        assert!(self.len < self.target, "the reserve is already complete");
+        assert!(self.len < self.target, "the reserve is already fully allocated");
         let piece = (self.target - self.len).min(PIECE) as usize;
         disk.pad(FILE, piece, self.len)?;
         self.len += piece as u64;
@@ -122,7 +122,7 @@ impl Reserve {
     }
 }
 
-/// Deletes the reserve to make space for opening or closing a store. Returns whether the reserve was deleted.
+/// Deletes the reserve to make room for opening or closing a store. Returns whether the reserve was deleted.
 pub fn release(disk: &mut dyn Disk) -> bool {
     disk.remove(FILE).is_ok()
 }

@@ -1,14 +1,14 @@
-//! [`LogTail`]: a reader that follows the commit log of a store while the engine writes to that log.
+//! [`LogTail`]: a reader that tails a store's commit log while the engine is writing to it.
 //!
-//! The simulator uses this reader to follow the synced part of each node's log. It thus learns which writes are durable
-//! without asking the node.
+//! The simulator uses this reader to tail the synced part of each node's log, which shows which writes are durable
+//! without querying the node.
 
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::frame::{Frame, FrameKind, FrameRead, Reader};
 use crate::storage::record;
 use crate::storage::wal::Position;
 
-/// A reader that follows a commit log. It remembers how far it has read.
+/// A reader that tails a commit log and tracks its read position.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogTail {
     file: FileName,
@@ -24,19 +24,18 @@ impl LogTail {
         logs.max().map(|file| LogTail { file, offset: 0, last: Position(0), has_gap: false })
     }
 
-    /// Returns the position of the last write that was read.
+    /// Returns the position of the last write read.
     pub fn last(&self) -> Position {
         self.last
     }
 
-    /// Returns whether the reader has missed writes because a log was removed before the reader had reached the end of
-    /// that log.
+    /// Returns whether the reader has missed writes because a log was removed before it had been fully read.
     pub fn has_gap(&self) -> bool {
         self.has_gap
     }
 
-    /// Calls `each` for every write that was added since the last call, in log order. Passes the position, the key and
-    /// the value of the write; the value is `None` if the key was deleted. Stops at the first incomplete frame.
+    /// Calls `each` for every write appended since the last call, in log order. Passes the write's position, key and
+    /// value; the value is `None` if the key was deleted. Stops at the first incomplete frame.
     pub fn read(
         &mut self,
         disk: &mut dyn Disk,
@@ -44,7 +43,7 @@ impl LogTail {
     ) -> Result<(), DiskError> {
         loop {
             self.read_file(disk, &mut each)?;
-            // The engine syncs each log before the next log, so if a later log has data, the current log is complete.
+            // The engine syncs each log before the next one, so if a later log has data, the current log is complete.
             let later = disk.list()?.into_iter().find(|file| file.kind == FileKind::Wal && *file > self.file);
             match later {
                 Some(next) if disk.len(next)? > 0 => (self.file, self.offset) = (next, 0),

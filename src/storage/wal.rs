@@ -1,23 +1,23 @@
-//! The commit log: a sequence of frames that contain all writes, in order. A write stays in the log until it is in a
-//! table.
+//! The commit log: a sequence of frames that contain all writes, in order. A write stays in the log until it has been
+//! flushed to a table.
 //!
 //! Each memtable has its own log. When the memtable is frozen, its log is closed, and the next log begins with a start
-//! frame. The positions `appended >= written >= syncing >= durable` count the writes in all logs together, and so does
-//! the `synced` position in every frame. Therefore, a frame in a later log can prove that the invalid end of an earlier
-//! log is damage and not a torn tail.
+//! frame. The positions `appended >= written >= syncing >= durable` count writes across all logs, as does the `synced`
+//! position in every frame. A frame in a later log can therefore prove that the invalid end of an earlier log is damage
+//! rather than a torn tail.
 //!
-//! **Group commit.** Writes are collected in memory as a group, which is written to the log when a sync is about to
+//! **Group commit.** Writes are buffered in memory as a group, which is written to the log when a sync is about to
 //! start. A group usually becomes one frame, with one header, one checksum and one disk operation. A large group
-//! becomes several frames. During a sync, the group stays in memory and grows, because a disk that does not finish a
-//! sync can also block writes, and would then block the whole node. The disadvantage is that the group is lost not only
-//! in a power failure, but also if the process is killed. However, none of the writes in the group have been
-//! acknowledged as durable. The payload of a data frame is a sequence of [`super::record`]s.
+//! becomes several frames. During a sync, the group stays in memory and grows, because a disk that is stuck in a sync
+//! can also block writes, which would block the whole node. The trade-off is that the group is lost not only in a power
+//! failure, but also if the process is killed. However, none of the writes in the group have been acknowledged as
+//! durable. The payload of a data frame is a sequence of [`super::record`]s.
 //!
-//! **One sync at a time, in log order.** Each sync covers everything that was appended during the previous sync. The
-//! records of a new log must never become durable before the records of the old log. If they did, a crash could leave a
-//! gap in the sequence of writes (LevelDB issue 193). So after a new log has been started, the order of syncs is: the
-//! old log, the directory (for the entry of the new log), and the new log. `durable` advances past a record only after
-//! the record's own log has been synced.
+//! **One sync at a time, in log order.** Each sync covers everything appended during the previous sync. A new log's
+//! records must never become durable before the old log's, or a crash could leave a gap in the sequence of writes
+//! (LevelDB issue 193). After a new log has been started, syncs therefore run in this order: the old log, the directory
+//! (for the new log's entry), and the new log. `durable` advances past a record only after the record's own log has
+//! been synced.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -29,11 +29,11 @@ use crate::storage::error::Operation;
 use crate::storage::frame::{Appender, FrameKind, HEADER_LEN, Head};
 use crate::storage::record::{self, Record};
 
-/// The default size, in bytes, at which a data frame ends.
+/// The default target size of a data frame, in bytes.
 pub const FRAME_BYTES: usize = 64 << 10;
 
-/// The sequence number of a write. The first write to a store has number 1. The number 0 stands for no write. If a
-/// position is durable, all writes up to this position are durable.
+/// The sequence number of a write. The first write to a store is number 1; 0 means no write. If a position is durable,
+/// so are all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Position(pub u64);
 
@@ -51,7 +51,7 @@ pub fn file(number: u64) -> FileName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct LogStart {
     /// The number of the newest manifest when the log was started. If `current` refers to a different manifest, a crash
-    /// interrupted the process of opening the store: this log had been started, but the new manifest had not been
+    /// occurred while the store was being opened: this log had been started, but the new manifest had not been
     /// published yet.
     pub manifest: u64,
 }
@@ -64,12 +64,12 @@ struct NextFrame {
     count: u32,
 }
 
-/// Writes that are not in a file yet.
+/// Writes still buffered in memory.
 #[derive(Clone, Debug, Default, Hash)]
 struct WriteGroup {
-    /// Only the last frame can still grow.
+    /// The group's frames. Only the last one can still grow.
     frames: VecDeque<NextFrame>,
-    /// The size of all frames, in bytes.
+    /// The total size of the frames, in bytes.
     len: u64,
     /// Whether the last attempt to write the group failed because the disk was full.
     is_stuck: bool,
@@ -81,7 +81,7 @@ impl WriteGroup {
             self.frames.push_back(NextFrame { bytes: alloc::vec![0; HEADER_LEN], count: 0 });
             self.len += HEADER_LEN as u64;
         }
-        let frame = self.frames.back_mut().expect("there is a frame that can grow");
+        let frame = self.frames.back_mut().expect("the group has an open frame");
         let before = frame.bytes.len();
         record::push(&mut frame.bytes, record);
         frame.count += 1;
@@ -89,7 +89,7 @@ impl WriteGroup {
     }
 }
 
-/// A closed log that is not durable yet.
+/// A closed log that is not yet durable.
 #[derive(Clone, Debug, Hash)]
 struct Closed {
     file: FileName,
@@ -99,7 +99,7 @@ struct Closed {
 /// The data that becomes durable with the current sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Covers {
-    /// The directory entries of all logs up to this number.
+    /// The directory entries of all logs up to this file number.
     Names(u64),
     Writes(Position),
 }
@@ -108,8 +108,8 @@ enum Covers {
 pub struct Wal {
     active: Appender,
     manifest: u64,
-    /// The number of the newest log whose directory entry is durable. If the directory entry of a log is not durable, a
-    /// crash can lose the log, even if its content has been synced.
+    /// The number of the newest log whose directory entry is durable. Until its directory entry is durable, a log can
+    /// be lost in a crash even if its contents have been synced.
     named: u64,
     closed: Option<Closed>,
     in_flight: Option<Covers>,
@@ -122,8 +122,8 @@ pub struct Wal {
 
 impl Wal {
     /// Starts the first log of a store that is being opened. All writes up to `recovered` are durable in other files.
-    /// The caller has to sync the directory, to make the entries of the log and of other new files durable. The start
-    /// frame becomes durable with the first write.
+    /// The caller must sync the directory to make the entries for the log and other new files durable. The start frame
+    /// becomes durable with the first write.
     pub fn create(
         number: u64,
         manifest: u64,
@@ -146,7 +146,7 @@ impl Wal {
         Ok(wal)
     }
 
-    /// Starts the log with this number.
+    /// Starts a new log with the given file number.
     fn start(&self, number: u64, disk: &mut dyn Disk) -> Result<Appender, DiskError> {
         let mut log = Appender::new(file(number));
         let head =
@@ -159,7 +159,7 @@ impl Wal {
         self.active.file
     }
 
-    /// Returns the size of the active log, including writes that are still in memory, in bytes.
+    /// Returns the size of the active log, including buffered writes, in bytes.
     pub fn len(&self) -> u64 {
         self.active.len + self.group.len
     }
@@ -172,25 +172,24 @@ impl Wal {
         self.durable
     }
 
-    /// Returns the position of the last write that is in a file.
+    /// Returns the position of the last write that has been written to a log file.
     pub fn written(&self) -> Position {
         self.written
     }
 
-    /// Adds a write to the group, and returns the position of the write. A data frame ends once it has reached
-    /// `frame_bytes`.
+    /// Adds a write to the group and returns its position. A data frame is closed once it reaches `frame_bytes`.
     pub fn append(&mut self, record: Record, frame_bytes: usize) -> Position {
         self.group.push(record, frame_bytes);
         self.appended = self.appended.next();
         self.appended
     }
 
-    /// Returns whether the log can be written to, which is not the case during a sync.
+    /// Returns whether the log is writable. It is not writable during a sync.
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_none()
     }
 
-    /// Returns whether the group should be written, which is the case if it is not empty and a sync can start.
+    /// Returns whether the group should be written, that is, whether it is non-empty and a sync can start.
     pub fn is_group_due(&self) -> bool {
         self.is_idle() && self.written < self.appended
     }
@@ -221,12 +220,12 @@ impl Wal {
         Ok(())
     }
 
-    /// Closes the active log and starts the next log. If the disk is full, the active log remains open. After any other
+    /// Closes the active log and starts the next one. If the disk is full, the active log remains open. After any other
     /// error, the log must not be used again.
     pub fn rotate(&mut self, number: u64, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert!(
             self.closed.is_none(),
-            "the log of the previous memtable must be durable before the next rotation"
+            "the previous memtable's log must be durable before the next rotation"
         );
         self.write_group(disk)?;
         let next = self.start(number, disk)?;
@@ -256,8 +255,7 @@ impl Wal {
         holds(bounded, "a closed log is tracked only until it is durable")
     }
 
-    /// Returns the target of the next sync that is needed. Returns `None` if no sync is needed or if a sync is in
-    /// progress.
+    /// Returns the target of the next sync, or `None` if none is needed or one is already in flight.
     pub fn poll_sync(&mut self) -> Option<SyncTarget> {
         assert!(
             self.appended >= self.written && self.written >= self.syncing,
@@ -285,7 +283,10 @@ impl Wal {
         match self.in_flight.take().expect("a sync is in progress") {
             Covers::Names(newest) => self.named = newest,
             Covers::Writes(position) => {
-                assert!(self.durable < position && position <= self.written, "durability must move forward");
+                assert!(
+                    self.durable < position && position <= self.written,
+                    "the durable position must advance"
+                );
                 self.durable = position;
                 if self.closed.as_ref().is_some_and(|closed| closed.last <= position) {
                     self.closed = None;
@@ -353,14 +354,14 @@ mod tests {
         assert!(broken(|wal| wal.closed = Some(Closed { file: file(1), last: Position(3) })));
     }
 
-    /// Several memtables may fill up before a directory sync has finished. A directory sync covers only the entries
-    /// that existed when the sync began.
+    /// Several memtables may fill up before a directory sync completes. A directory sync covers only the entries that
+    /// existed when it started.
     #[test]
     fn no_write_is_durable_before_the_directory_entry_of_its_log() {
         let closed = |number| Some(Closed { file: file(number), last: Position(5) });
         let mut wal = Wal { named: 1, in_flight: None, syncing: Position(3), closed: closed(2), ..sound() };
         assert_eq!(wal.poll_sync(), Some(SyncTarget::Directory));
-        // Log 3 is started before the directory sync ends.
+        // Log 3 is started before the directory sync completes.
         wal.active = Appender::new(file(3));
         wal.synced();
         assert_eq!(wal.poll_sync(), Some(SyncTarget::File(file(2))));
@@ -371,7 +372,7 @@ mod tests {
         assert_eq!(
             wal.poll_sync(),
             Some(SyncTarget::Directory),
-            "the directory entry of log 3 is not durable"
+            "log 3's directory entry is not durable yet"
         );
         wal.synced();
         assert_eq!(wal.poll_sync(), Some(SyncTarget::File(file(3))));

@@ -1,4 +1,4 @@
-// Compares what a browser shows with the JSON of the same run or node. `run` starts this file.
+// Compares what a browser renders with the JSON for the same run or node. The `run` script executes this file.
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -11,14 +11,14 @@ import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const { CHROMIUM, KVSIM, KVNODE, KV_PORT } = process.env;
-// Every wait ends as soon as its condition is true, so a generous limit costs nothing.
+// Every wait returns as soon as its condition is true, so a generous timeout costs nothing.
 const PATIENCE = 90_000;
 const beside = (name) => new URL(name, import.meta.url);
 
 const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--disable-gpu", "--disable-quic"] });
 after(() => browser.close());
 
-// Opens a page and calls `check`. The page must neither report errors nor load anything from elsewhere.
+// Opens a page and calls `check`. The page must not report errors or load external resources.
 async function visit(name, url, check) {
   const page = await browser.newPage(), problems = [];
   page.setDefaultTimeout(PATIENCE);
@@ -35,7 +35,7 @@ async function visit(name, url, check) {
   }
 }
 
-// Returns the texts of the cells in all visible rows.
+// Returns the text of the cells in all visible rows.
 const table = (page, rows, cells = "th, td") => page.locator(rows).evaluateAll((all, cells) =>
   all.filter((row) => row.checkVisibility()).map((row) => [...row.querySelectorAll(cells)].map((cell) => cell.textContent)), cells);
 
@@ -49,7 +49,7 @@ async function eventually(check) {
   }
 }
 
-// Runs a command of `kvsim` on a fixed failure, and calls `check` with the page and the JSON object.
+// Runs a `kvsim` command on a known failure, and calls `check` with the page and the JSON object.
 async function visitFailure(command, code, check) {
   const url = beside(`${command}.html`);
   rmSync(url, { force: true });
@@ -64,7 +64,7 @@ async function visitFailure(command, code, check) {
   });
 }
 
-test("a report marks the failure, and folds the checks that passed", () => visitFailure("run", 1, async (page, json) => {
+test("a report marks the failure and collapses the passing checks", () => visitFailure("run", 1, async (page, json) => {
   const checks = (ok) => json.checks.filter((one) => one.ok === ok).map((one) => [ok ? "ok" : "FAIL", one.name, one.detail]);
   assert.deepEqual(await table(page, "#checks tr"), checks(false));
   await page.click("#checks summary");
@@ -78,7 +78,7 @@ test("a report marks the failure, and folds the checks that passed", () => visit
   assert.ok(Math.abs((mark.x - axis.x) / axis.width - share) < 0.01, "the failure is marked at the wrong time");
 }));
 
-// Reads a diagram as a person does: an arrow belongs to the participants whose names are above its ends.
+// Reads a diagram as a person would: an arrow connects the participants whose names are above its ends.
 function readDiagram(svg) {
   const box = (shape) => shape.getBoundingClientRect(), middle = (shape) => box(shape).x + box(shape).width / 2;
   const names = [...svg.querySelectorAll(":scope > text")];
@@ -107,7 +107,7 @@ async function compareDiagram(svg, rows, needed) {
   });
 }
 
-test("an explanation tells the story, and draws both runs", () => visitFailure("explain", 0, async (page, json) => {
+test("an explanation tells the story and draws both runs", () => visitFailure("explain", 0, async (page, json) => {
   assert.deepEqual(await table(page, "#story li", "span, a"), json.story.map((one) => [one.text, `#${one.event}`]));
   const needed = Object.keys(json.needed.marks).map(Number);
   await compareDiagram(page.locator("#happened svg"), json.rows, needed);
@@ -119,18 +119,18 @@ test("an explanation tells the story, and draws both runs", () => visitFailure("
   await compareDiagram(page.locator("#nearest svg"), json.nearest.rows, []);
 }));
 
-// The page refreshes itself only once a second, so this comparison may have to be repeated.
+// The page refreshes only once a second, so this comparison may need to be retried.
 async function compareStatus(page, url, up) {
   const { cluster, ring, ready, clients } = await (await fetch(`${url}status`, { signal: AbortSignal.timeout(PATIENCE) })).json();
   assert.equal(cluster.members.filter((member) => member.state === "up").length, up);
   assert.deepEqual(await table(page, "header", "h1, strong"), [[`kvnode ${cluster.node}`, ready ? "ready" : "not ready"]]);
-  assert.match(await page.textContent("#facts"), new RegExp(`^${up} of 3 nodes up · ${cluster.hints} writes .* clients: ${clients} `));
+  assert.match(await page.textContent("#facts"), new RegExp(`^${up} of 3 nodes up · ${cluster.hints} hints .* clients: ${clients} `));
   const members = cluster.members.map((one) => [one.node, one.address, one.zone, one.state, String(one.slots)]);
   assert.deepEqual((await table(page, "#nodes tr")).map((row) => row.slice(0, 5)), members);
   assert.deepEqual(await page.locator("#ring path").allTextContents(), ring);
 }
 
-test("the status page follows a cluster in which a node is killed", async (context) => {
+test("the status page updates when a node is killed", async (context) => {
   const words = ["dev", "--nodes", "3", ...(KV_PORT ? ["--base-port", KV_PORT] : [])];
   const cluster = spawn(KVNODE, words), ended = once(cluster, "exit");
   context.after(() => (cluster.kill(), ended));

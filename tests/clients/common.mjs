@@ -1,4 +1,4 @@
-// Code shared by the checks: the server's address, and functions that report the results.
+// Code shared by the checks: the server's address, and helpers for reporting results.
 import { isDeepStrictEqual, inspect } from "node:util";
 
 export const host = process.env.KV_HOST ?? "127.0.0.1";
@@ -9,8 +9,8 @@ let failures = 0;
 export function report(name, good, text = "") {
   if (!good) failures += 1;
   console.log(`${good ? "ok  " : "FAIL"} ${name}${text ? ": " + text : ""}`);
-  // A node is killed between the first two steps. The outcome of a request that reaches this node as it dies is
-  // unknown. The remaining steps therefore begin a moment later. They must succeed even though a node is down.
+  // A node is killed between the first two steps. A request that reaches it as it dies has an unknown outcome, so the
+  // remaining steps start after a short delay. They must succeed even though a node is down.
   if (process.env.KV_KILL_EARLY) {
     process.kill(Number(process.env.KV_KILL_EARLY), "SIGKILL");
     delete process.env.KV_KILL_EARLY;
@@ -18,7 +18,7 @@ export function report(name, good, text = "") {
   }
 }
 
-// Runs one step. The step fails if it throws an error, takes more than `limit` ms or returns a wrong answer.
+// Runs one step, which fails if it throws, takes more than `limit` ms or returns the wrong result.
 export async function check(name, step, want, limit = 4000) {
   let timer;
   const late = new Promise((_, no) => { timer = setTimeout(() => no(new Error(`no answer in ${limit} ms`)), limit); });
@@ -32,8 +32,8 @@ export async function check(name, step, want, limit = 4000) {
   clearTimeout(timer);
 }
 
-// Runs a step that lists keys. It can take a second for a listing to include keys that only
-// stand-ins have, so the step is repeated until its answer is right, for up to three seconds.
+// Runs a step that lists keys. Keys held only by stand-ins can take a second to appear in a listing, so the step is
+// retried for up to three seconds until it returns the expected result.
 export function listed(name, step, want) {
   const end = Date.now() + 3000;
   return check(name, async () => {

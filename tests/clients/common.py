@@ -1,4 +1,4 @@
-"""Code shared by the checks: the server's address, and functions that report the results."""
+"""Code shared by the checks: the server's address, and helpers for reporting results."""
 import os
 import signal
 import sys
@@ -14,9 +14,9 @@ failures = []
 
 
 def check(name, run, want=None, slow=3.0):
-    """Runs one step. The step fails if it raises an exception, takes too long or returns a wrong answer.
+    """Runs one step, which fails if it raises an exception, takes too long or returns the wrong result.
 
-    `want` is the expected answer, or a function that checks the answer.
+    `want` is the expected result, or a predicate that checks it.
     """
     start = time.monotonic()
     try:
@@ -48,7 +48,7 @@ def listed(name, run, want, slow=6.0):
 
 
 def refused(name, run, slow=2.0):
-    """Runs a step that the server must refuse at once, with an error that states the reason."""
+    """Runs a step that the server must reject immediately with an explanatory error."""
     start = time.monotonic()
     try:
         got = run()
@@ -65,8 +65,8 @@ def report(name, good, text="", seconds=0.0, slow=3.0):
     if not good:
         failures.append(name)
     print(f"{'ok  ' if good else 'FAIL'} {name}{': ' + text if text else ''}", flush=True)
-    # A node is killed between the first two steps. The outcome of a request that reaches this node as it dies is
-    # unknown. The remaining steps therefore begin a moment later. They must succeed even though a node is down.
+    # A node is killed between the first two steps. A request that reaches it as it dies has an unknown outcome, so the
+    # remaining steps start after a short delay. They must succeed even though a node is down.
     if pid := os.environ.pop("KV_KILL_EARLY", None):
         os.kill(int(pid), signal.SIGKILL)
         time.sleep(0.2)

@@ -3,11 +3,11 @@
 
     tests/clients/compare.py [--write]
 
-Every command has to behave as the table of commands (`KV.HELP`) says. If the table says that a command works as in
-Redis, both servers must give the same replies to all lines with this command. If the table says that the command
+Every command must behave as described in the command table (`KV.HELP`). If the table says a command works as in
+Redis, both servers must give the same replies to all lines that use it. If the table says that the command
 differs, at least one of these lines must get different replies. The manual page src/manual/redis_differences.md lists
 the lines with different replies. `--write` writes this page; without `--write`, the page is only checked. The script
-needs Python 3, `redis-server` and a built `kvnode`.
+requires Python 3, `redis-server` and a built `kvnode`.
 """
 import collections
 import os
@@ -53,7 +53,7 @@ class Client:
         items = lambda count: [self.reply() for _ in range(count)]
         if kind in b"$=":
             text = None if rest == b"-1" else self.file.read(int(rest) + 2)[:-2]
-            return text[4:] if kind == b"=" else text  # clients remove the format, such as "txt:"
+            return text[4:] if kind == b"=" else text  # clients strip the format prefix, such as "txt:"
         if kind == b"*":
             return None if rest == b"-1" else items(int(rest))
         if kind == b"~":
@@ -79,7 +79,7 @@ def free_port():
 
 
 class Servers:
-    """Redis, Redis in cluster mode, and a node."""
+    """The servers under test: standalone Redis, Redis in cluster mode, and a node."""
 
     def __init__(self):
         self.ports = {name: free_port() for name in ("redis", "cluster", "node")}
@@ -180,7 +180,7 @@ def is_same(one, other, remark):
 
 
 def shown(reply):
-    """Describes a reply in the notation of redis-cli, on one line."""
+    """Formats a reply in redis-cli notation, on one line."""
     match reply:
         case None:
             return "(nil)"
@@ -207,7 +207,7 @@ def short(text):
 
 
 def run(servers, protocol):
-    """Runs all lines with one version of the protocol, and returns each line with both replies."""
+    """Runs all lines with one protocol version, and returns each line with both replies."""
     results = []
     for block in lines():
         names = ("cluster" if block[0].kind == "cluster" else "redis", "node")
@@ -222,7 +222,7 @@ def run(servers, protocol):
 
 
 def standing(node, name):
-    """Returns what the table of commands says about a command, and the explanation."""
+    """Returns a command's status in the command table, and the explanation."""
     reply = node.call("KV.HELP", name)
     if isinstance(reply, Error):
         return "unknown", reply.text
@@ -239,7 +239,7 @@ def standing(node, name):
 
 
 def differences(results):
-    """Returns the lines with different replies, grouped by command."""
+    """Returns the command lines whose replies differ, grouped by command."""
     different, is_queued = {}, False
     for line, theirs, ours in results:
         # Commands in a transaction count as part of MULTI.
@@ -247,13 +247,13 @@ def differences(results):
         is_queued = theirs == Status("QUEUED") or line.text == "MULTI" and theirs == Status("OK")
         if not is_same(theirs, ours, line.remark):
             replies = (shown(normal(theirs, line.remark)), shown(normal(ours, line.remark)))
-            # A line that differs with both ordinary and strong keys, or in both protocols, is listed once.
+            # A line whose replies differ for both ordinary and strong keys, or in both protocols, is listed only once.
             different.setdefault(name, {}).setdefault(line.text.replace("strong:", ""), (line.text, *replies))
     return different
 
 
 def judge(servers, results, different):
-    """Checks the results against the table of commands, and returns the mistakes."""
+    """Checks the results against the command table, and returns the discrepancies."""
     node, redis = Client(servers.ports["node"]), Client(servers.ports["redis"])
     mistakes = []
     for name, rows in different.items():
@@ -266,15 +266,15 @@ def judge(servers, results, different):
         kind = standing(node, name.split("|")[0])[0]
         arity = redis.call("COMMAND", "INFO", name)[0][1] if kind != "own" else 0
         if kind == "unknown":
-            mistakes.append(f"Redis has {name}; here, it is neither supported nor refused")
+            mistakes.append(f"{name} exists in Redis, but is neither supported nor refused")
         elif kind == "refused" or "|" in name and name not in tried:
             reply = node.call(*name.split("|"), *["x"] * (abs(arity) - 1 - name.count("|")))
             if not isinstance(reply, Error) or not reply.text.startswith("UNSUPPORTED "):
                 mistakes.append(f"{name} is neither in compare.txt nor refused: the reply is {shown(reply)}")
         elif kind != "own" and name not in tried:
-            mistakes.append(f"compare.txt has no line with {name}")
+            mistakes.append(f"compare.txt does not cover {name}")
         elif kind == "differs" and "|" not in name and name not in different:
-            mistakes.append(f"{name} is said to differ, but all its lines get the same replies")
+            mistakes.append(f"{name} is documented as differing, but all its lines get the same replies")
     return mistakes
 
 
@@ -312,7 +312,7 @@ def main():
         PAGE.write_text(text)
     elif not PAGE.exists() or PAGE.read_text() != text:
         mistakes.append(f"{PAGE.relative_to(ROOT)} is out of date: run tests/clients/compare.py --write")
-    print("\n".join(mistakes) or "Every command behaves as the table of commands says.")
+    print("\n".join(mistakes) or "Every command behaves as documented in the command table.")
     sys.exit(bool(mistakes))
 
 

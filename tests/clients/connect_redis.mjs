@@ -1,7 +1,6 @@
-// Checks connect-redis, which stores the sessions of express-session through node-redis.
-// Two pairs of versions are checked: connect-redis 9 with node-redis 5, and connect-redis 8
-// with node-redis 4, which parses the cursor of SCAN as a number. (connect-redis 8 with
-// node-redis 5 does not work even with Redis: `length`, `ids`, `all` and `clear` fail.)
+// Checks connect-redis, which stores express-session's sessions through node-redis. Two version combinations are
+// checked: connect-redis 9 with node-redis 5, and connect-redis 8 with node-redis 4, which parses the SCAN cursor as a
+// number. (connect-redis 8 with node-redis 5 does not work even with Redis: `length`, `ids`, `all` and `clear` fail.)
 import * as store9 from "connect-redis";
 import * as store8 from "connect-redis-8";
 import * as redis5 from "redis";
@@ -24,7 +23,7 @@ for (const [n, pair, { RedisStore }, { createClient }] of [
   await check(`${pair}: node-redis hash`, async () => { await client.hSet(`${run}:${n}h`, { a: 1, b: "x" }); return { ...(await client.hGetAll(`${run}:${n}h`)) }; }, { a: "1", b: "x" });
   await check(`${pair}: set`, () => call("set", "s1", session("ann")), () => true);
   await check(`${pair}: get`, async () => (await call("get", "s1"))?.user, "ann");
-  await check(`${pair}: get of a missing session`, () => call("get", "none"), (got) => got == null);
+  await check(`${pair}: get on a missing session`, () => call("get", "none"), (got) => got == null);
   await check(`${pair}: ttl`, () => client.ttl(`cr:${run}:${n}:s1`), (t) => t > 55 && t <= 60);
   await check(`${pair}: touch`, async () => {
     const s = session("ann");
@@ -39,6 +38,6 @@ for (const [n, pair, { RedisStore }, { createClient }] of [
   await check(`${pair}: destroy`, async () => { await call("destroy", "s1"); return call("get", "s1"); }, (got) => got == null);
   await listed(`${pair}: length after destroy`, () => call("length"), 1299);
   await listed(`${pair}: clear`, async () => { await call("clear"); return call("length"); }, 0);
-  await check(`${pair}: clear leaves other keys`, () => client.get(`${run}:${n}a`), "3");
+  await check(`${pair}: clear keeps other keys`, () => client.get(`${run}:${n}a`), "3");
 }
 finish();

@@ -1,4 +1,4 @@
-"""Django's own Redis cache backend, configured as in its documentation."""
+"""Django's built-in Redis cache backend, configured as in its documentation."""
 import time
 from django.conf import settings
 from common import RUN, URL, check, finish, refused
@@ -10,7 +10,7 @@ from django.core.cache import cache  # this import needs the settings
 
 check("set", lambda: cache.set("a", {"x": 1}, 30), None)
 check("get", lambda: cache.get("a"), {"x": 1})
-check("get of a missing key", lambda: cache.get("none", "default"), "default")
+check("get on a missing key", lambda: cache.get("none", "default"), "default")
 check("set without a timeout", lambda: (cache.set("b", 1, None), cache.get("b"))[1], 1)
 check("set with timeout 0 removes the key", lambda: (cache.set("b", 1, 0), cache.get("b"))[1], None)
 check("touch", lambda: (cache.touch("a", 60), cache.touch("none", 60)), (True, False))
@@ -27,7 +27,7 @@ def incr_none():
         return "ValueError"
 
 
-check("incr of a missing key raises a ValueError", incr_none, "ValueError")
+check("incr on a missing key raises ValueError", incr_none, "ValueError")
 check("set_many", lambda: cache.set_many({"m1": 1, "m2": "two"}, 30), [])
 check("get_many", lambda: cache.get_many(["m1", "m2", "none"]), {"m1": 1, "m2": "two"})
 check("ttl after set_many", lambda: cache._cache.get_client().ttl(cache.make_key("m1")), lambda t: 25 <= t <= 30)

@@ -27,7 +27,7 @@ def add(a, b):
 with app.app_context():
     check("set", lambda: cache.set("a", {"x": [1, 2]}), True)
     check("get", lambda: cache.get("a"), {"x": [1, 2]})
-    check("get of a missing key", lambda: cache.get("none"), None)
+    check("get on a missing key", lambda: cache.get("none"), None)
     check("has", lambda: (bool(cache.has("a")), bool(cache.has("none"))), (True, False))
     refused("add, which needs SETNX", lambda: cache.add("new", 2))
     check("set_many", lambda: cache.set_many({"m1": 1, "m2": "two"}), lambda got: bool(got))

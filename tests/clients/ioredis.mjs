@@ -1,4 +1,4 @@
-// The plain client of ioredis, used as in its README.
+// The standalone ioredis client, used as in its README.
 import { Redis } from "ioredis";
 import { check, finish, host, listed, port, run } from "./common.mjs";
 
@@ -25,6 +25,6 @@ await check("autopipelining", async () => {
   const auto = new Redis({ host, port, enableAutoPipelining: true });
   return Promise.all([auto.get(k("x")), auto.get(k("y"))]);
 }, ["1", "2"]);
-await check("set NX is refused with the reason", () => redis.set(k("nx"), 1, "NX").catch((e) => e.message), (m) => String(m).startsWith("UNSUPPORTED"));
-await check("eval is refused with the reason", () => redis.eval("return 1", 0).catch((e) => e.message), (m) => String(m).startsWith("UNSUPPORTED"));
+await check("set NX is rejected with an explanatory error", () => redis.set(k("nx"), 1, "NX").catch((e) => e.message), (m) => String(m).startsWith("UNSUPPORTED"));
+await check("eval is rejected with an explanatory error", () => redis.eval("return 1", 0).catch((e) => e.message), (m) => String(m).startsWith("UNSUPPORTED"));
 finish();

@@ -1,5 +1,5 @@
-// The cluster client of ioredis, used as in its README. If KV_KILL_PID is set, the check kills the
-// process with this ID, which is one of the nodes. The client must then recover by itself.
+// The ioredis cluster client, used as in its README. If KV_KILL_PID is set, the check kills the node with that process
+// ID. The client must then recover automatically.
 import { Cluster } from "ioredis";
 import { check, finish, host, port, report, run } from "./common.mjs";
 
@@ -12,8 +12,8 @@ await check("set", async () => new Set(await Promise.all(all.map((i) => cluster.
 await check("get", () => Promise.all(all.map((i) => cluster.get(k(i)))), all.map(String));
 await check("incr", async () => [await cluster.incr(k("n")), await cluster.incr(k("n"))], [1, 2]);
 await check("nodes", () => cluster.nodes("master").length, (n) => n >= 3);
-await check("pipeline of one slot", () => cluster.pipeline().set("{" + k("t") + "}a", "1").get("{" + k("t") + "}a").exec(), [[null, "OK"], [null, "1"]]);
-await check("multi of one slot", () => cluster.multi().set("{" + k("t") + "}b", "1").get("{" + k("t") + "}b").exec(), [[null, "OK"], [null, "1"]]);
+await check("single-slot pipeline", () => cluster.pipeline().set("{" + k("t") + "}a", "1").get("{" + k("t") + "}a").exec(), [[null, "OK"], [null, "1"]]);
+await check("single-slot multi", () => cluster.multi().set("{" + k("t") + "}b", "1").get("{" + k("t") + "}b").exec(), [[null, "OK"], [null, "1"]]);
 await check("scaleReads slave", async () => {
   const reader = new Cluster([{ host, port }], { scaleReads: "slave" });
   return Promise.all(all.map((i) => reader.get(k(i))));
@@ -35,6 +35,6 @@ if (process.env.KV_KILL_PID) {
     slowest = Math.max(slowest, Date.now() - before);
   }
   console.log(`     ${count} pairs in 5 s, ${wrong} wrong, slowest ${slowest} ms, last error after ${last} ms, errors`, errors);
-  report("continues after a node is killed", !Object.keys(errors).length && !wrong && slowest < 3000);
+  report("keeps working after a node is killed", !Object.keys(errors).length && !wrong && slowest < 3000);
 }
 finish();

@@ -1,4 +1,4 @@
-// Checks that ioredis can use TLS, and that it verifies the certificate of the node.
+// Checks that ioredis can use TLS, and that it verifies the node's certificate.
 import { readFileSync } from "node:fs";
 import { Redis } from "ioredis";
 import { check, finish, host, run } from "./common.mjs";
@@ -9,9 +9,9 @@ const value = "v".repeat(100_000); // many times longer than a TLS record
 const connect = (tls) => new Redis({ host, port, password: "kvpass", maxRetriesPerRequest: 0, tls });
 
 const client = connect({ ca: readFileSync("ca.crt") });
-await check("a long value", async () => [await client.set(k, value), await client.get(k)], ["OK", value]);
+await check("a large value round-trips", async () => [await client.set(k, value), await client.get(k)], ["OK", value]);
 const gets = () => Promise.all(Array.from({ length: 100 }, () => client.get(k)));
-await check("many long replies", gets, (all) => all.length === 100 && all.every((reply) => reply === value));
+await check("many large replies", gets, (all) => all.length === 100 && all.every((reply) => reply === value));
 const error = new Promise((resolve) => connect({}).on("error", (error) => resolve(error.code)));
-await check("an unknown authority", () => error, "UNABLE_TO_VERIFY_LEAF_SIGNATURE");
+await check("an unknown CA is rejected", () => error, "UNABLE_TO_VERIFY_LEAF_SIGNATURE");
 finish();

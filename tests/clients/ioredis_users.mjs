@@ -1,4 +1,4 @@
-// Checks how ioredis logs in with a password, and what each user may do.
+// Checks password authentication and per-user permissions with ioredis.
 import { Redis } from "ioredis";
 import { check, finish, host, run } from "./common.mjs";
 

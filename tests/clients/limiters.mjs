@@ -1,5 +1,5 @@
-// rate-limiter-flexible, which needs keys that begin with `strong:`, and BullMQ, which does not work at all because it
-// needs scripts with several keys.
+// Checks rate-limiter-flexible, which requires keys that start with `strong:`, and BullMQ, which does not work at all
+// because it relies on multi-key scripts.
 import { Redis } from "ioredis";
 import { Queue } from "bullmq";
 import { RateLimiterRedis } from "rate-limiter-flexible";
@@ -11,7 +11,7 @@ await new Promise((ready) => storeClient.once("ready", ready));
 
 const consume = (limiter) => limiter.consume(run, 2).then((state) => state.consumedPoints, (why) => why.message ?? why.consumedPoints);
 const options = { storeClient, points: 6, duration: 5 };
-await check("RateLimiterRedis is refused with the reason", () => consume(new RateLimiterRedis(options)), isRefused);
+await check("RateLimiterRedis is rejected with an explanatory error", () => consume(new RateLimiterRedis(options)), isRefused);
 const strong = new RateLimiterRedis({ ...options, keyPrefix: "strong:limit" });
 await check("RateLimiterRedis works with a strong prefix", async () => {
   const points = [];
@@ -21,5 +21,5 @@ await check("RateLimiterRedis works with a strong prefix", async () => {
 
 const queue = new Queue("Paint", { connection: { host, port } });
 queue.on("error", () => {});
-await check("BullMQ is refused with the reason", () => queue.add("cars", { color: "blue" }).catch((error) => error.message), isRefused);
+await check("BullMQ is rejected with an explanatory error", () => queue.add("cars", { color: "blue" }).catch((error) => error.message), isRefused);
 finish();

@@ -1,4 +1,4 @@
-"""Locks, rate limiters and transactions, which need strong consistency. The server must refuse each of them at once."""
+"""Locks, rate limiters and transactions, which need strong consistency. The server must reject each one immediately."""
 import time
 import redis
 import redis_lock
@@ -8,7 +8,7 @@ from common import HOST, PORT, RUN, URL, finish, refused
 r = redis.Redis(host=HOST, port=PORT)
 
 refused("redis-py Lock, blocking", lambda: r.lock(f"l1:{RUN}", timeout=5).acquire())
-refused("redis-py Lock, not blocking", lambda: r.lock(f"l2:{RUN}").acquire(blocking=False))
+refused("redis-py Lock, non-blocking", lambda: r.lock(f"l2:{RUN}").acquire(blocking=False))
 
 
 def with_lock():
@@ -18,7 +18,7 @@ def with_lock():
 
 refused("redis-py Lock, with", with_lock)
 refused("python-redis-lock", lambda: redis_lock.Lock(r, f"l4:{RUN}", expire=5).acquire(timeout=5))
-refused("python-redis-lock, not blocking", lambda: redis_lock.Lock(r, f"l5:{RUN}").acquire(blocking=False))
+refused("python-redis-lock, non-blocking", lambda: redis_lock.Lock(r, f"l5:{RUN}").acquire(blocking=False))
 
 
 def limit(strategy):

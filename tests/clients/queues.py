@@ -1,4 +1,4 @@
-"""Celery and RQ, which keep their jobs in lists. The server must report at once that it does not support lists."""
+"""Celery and RQ, which keep their jobs in lists. The server must immediately report that it does not support lists."""
 from celery import Celery
 from redis import Redis
 from rq import Queue

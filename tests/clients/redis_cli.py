@@ -1,4 +1,4 @@
-"""The command-line tools of Redis: `redis-cli --pipe`, `--scan`, `--bigkeys` and `--stat`, and `redis-benchmark`."""
+"""The Redis command-line tools: `redis-cli --pipe`, `--scan`, `--bigkeys` and `--stat`, and `redis-benchmark`."""
 import os
 import re
 import shutil
@@ -8,7 +8,7 @@ from common import HOST, PORT, RUN, check, finish, listed
 
 for program in ("redis-cli", "redis-benchmark"):
     if not shutil.which(program):
-        sys.exit(f"{program} is missing. Install the package redis-tools (`apt-get install redis-tools`).")
+        sys.exit(f"{program} is missing. Install the redis-tools package (`apt-get install redis-tools`).")
 
 
 def tool(program, *words, given=None):
@@ -24,7 +24,7 @@ big = f"cli:{RUN}:big"
 lines = "".join(f'SET {key} "a \\x76alue"\r\n' for key in keys)
 sent = "errors: 0, replies: 300"
 check("--pipe", lambda: tool("redis-cli", "--pipe", given=lines), lambda out: sent in out, slow=60)
-check("the values are without quotes", lambda: tool("redis-cli", "GET", keys[0]), "a value\n")
+check("quoted values are unescaped", lambda: tool("redis-cli", "GET", keys[0]), "a value\n")
 listed("--scan", lambda: sorted(tool("redis-cli", "--scan", "--pattern", f"cli:{RUN}:*").split()), keys, slow=60)
 tool("redis-cli", "-x", "SET", big, given="x" * 120_000)
 found = f"Biggest string found '\"{big}\"' has 120000 bytes"
@@ -33,8 +33,8 @@ tool("redis-cli", "DEL", big)
 
 
 def stat():
-    """Returns what `redis-cli --stat` prints in its first two lines of numbers, by column."""
-    # The tool runs forever, and flushes its output after each line only if it writes to a terminal.
+    """Returns the first two data rows printed by `redis-cli --stat`, as lists of fields."""
+    # The tool runs forever, and line-buffers its output only when writing to a terminal.
     ours, theirs = os.openpty()
     with subprocess.Popen(["redis-cli", "-h", HOST, "-p", str(PORT), "--stat"], stdout=theirs) as process:
         with os.fdopen(ours) as lines:
@@ -45,7 +45,7 @@ def stat():
 
 
 def is_plausible(rows):
-    """Returns whether all columns are there: keys, memory, clients, blocked clients, requests (+new), connections."""
+    """Returns whether all columns are present: keys, memory, clients, blocked clients, requests (+new), connections."""
     (_, memory, clients, blocked, requests, _, connections), (*_, later, new, _) = rows
     counts = [int(number) for number in (clients, blocked, requests, connections)]
     return re.fullmatch(r"[\d.]+M", memory) and counts[0] > 0 and counts[1] == 0 and int(later) > counts[2] > 300 \

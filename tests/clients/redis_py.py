@@ -1,4 +1,4 @@
-"""The plain client, the pipelines and the asyncio client of redis-py, used as in its README."""
+"""redis-py's standalone client, pipelines and asyncio client, used as in its README."""
 import asyncio
 import redis
 import redis.asyncio as aredis
@@ -10,17 +10,17 @@ k = lambda name: f"py:{RUN}:{name}"
 check("ping", r.ping, True)
 check("set", lambda: r.set(k("foo"), "bar"), True)
 check("get", lambda: r.get(k("foo")), "bar")
-check("get of a missing key", lambda: r.get(k("none")), None)
+check("get on a missing key", lambda: r.get(k("none")), None)
 check("set with ex", lambda: r.set(k("ex"), "v", ex=100), True)
 check("ttl", lambda: r.ttl(k("ex")), lambda t: 95 <= t <= 100)
 check("expire", lambda: r.expire(k("foo"), 50), True)
 check("persist", lambda: r.persist(k("foo")), True)
 check("ttl after persist", lambda: r.ttl(k("foo")), -1)
-check("ttl of a missing key", lambda: r.ttl(k("none")), -2)
+check("ttl on a missing key", lambda: r.ttl(k("none")), -2)
 check("setex", lambda: r.setex(k("short"), 1, "v"), True)
 check("expires", lambda: (__import__("time").sleep(1.3), r.get(k("short")))[1], None)
 check("incr", lambda: [r.incr(k("n")), r.incrby(k("n"), 5), r.decr(k("n"))], [1, 6, 5])
-check("get of a counter", lambda: r.get(k("n")), "5")
+check("get on a counter", lambda: r.get(k("n")), "5")
 check("set then incr", lambda: (r.set(k("m"), 10), r.incr(k("m")), r.get(k("m")))[1:], (11, "11"))
 check("incr then set then incr", lambda: (r.set(k("n"), 1), r.incr(k("n")))[1], 2)
 check("incrbyfloat", lambda: r.incrbyfloat(k("f"), 1.5), 1.5)
@@ -30,7 +30,7 @@ check("mget", lambda: r.mget(k("a"), k("none"), k("b")), ["1", None, "2"])
 check("exists", lambda: r.exists(k("a"), k("b"), k("none")), 2)
 check("delete", lambda: r.delete(k("a"), k("b"), k("none")), 2)
 check("hset mapping", lambda: r.hset(k("user"), mapping={"name": "John", "age": 29}), 2)
-check("hset of an existing field", lambda: r.hset(k("user"), "age", 30), 0)
+check("hset on an existing field", lambda: r.hset(k("user"), "age", 30), 0)
 check("hgetall", lambda: r.hgetall(k("user")), {"name": "John", "age": "30"})
 check("hget, hexists, hlen", lambda: (r.hget(k("user"), "name"), r.hexists(k("user"), "x"), r.hlen(k("user"))), ("John", False, 2))
 check("hincrby", lambda: r.hincrby(k("user"), "visits", 2), 2)
@@ -40,7 +40,7 @@ check("smembers", lambda: r.smembers(k("s")), {"x", "y", "z"})
 check("srem, sismember, scard", lambda: (r.srem(k("s"), "x"), r.sismember(k("s"), "x"), r.scard(k("s"))), (1, 0, 2))
 check("type", lambda: [r.type(k(n)) for n in ("foo", "user", "s", "none")], ["string", "hash", "set", "none"])
 listed("scan_iter", lambda: sorted(r.scan_iter(k("*"))), lambda got: got == sorted(set(got)) and k("foo") in got and k("user") in got)
-listed("scan_iter of a type", lambda: list(r.scan_iter(k("*"), _type="hash")), [k("user")])
+listed("scan_iter by type", lambda: list(r.scan_iter(k("*"), _type="hash")), [k("user")])
 listed("keys", lambda: r.keys(k("us*")), [k("user")])
 check("info", lambda: r.info()["redis_version"], lambda v: bool(v))
 check("client_list", r.client_list, lambda got: len(got) >= 1)
@@ -56,7 +56,7 @@ def wrong_type():
         return str(error).split()[0]
 
 
-check("incr of a hash fails with WRONGTYPE", wrong_type, "WRONGTYPE")
+check("incr on a hash fails with WRONGTYPE", wrong_type, "WRONGTYPE")
 
 
 def pipe(**options):

@@ -1,4 +1,4 @@
-"""The RedisCluster client of redis-py, used as in its documentation.
+"""redis-py's RedisCluster client, used as in its documentation.
 
 If KV_KILL_PID is set, the check kills the process with this ID, which is one of the nodes.
 The client must then recover by itself.
@@ -19,7 +19,7 @@ check("get", lambda: [rc.get(k(i)) for i in range(N)], [str(i) for i in range(N)
 check("incr", lambda: [rc.incr(k("n")) for _ in range(5)], [1, 2, 3, 4, 5])
 check("mset_nonatomic", lambda: bool(rc.mset_nonatomic({k("a"): "1", k("b"): "2"})), True)
 check("mget_nonatomic", lambda: rc.mget_nonatomic(k("a"), k("b")), ["1", "2"])
-check("delete of many keys", lambda: rc.delete(k("a"), k("b")), 2)
+check("multi-key delete", lambda: rc.delete(k("a"), k("b")), 2)
 
 
 def pipe():
@@ -33,8 +33,8 @@ check("pipeline", pipe, [str(i) for i in range(20)])
 want = sorted([k(i) for i in range(N)] + [k("n")])
 listed("scan_iter returns every key", lambda: sorted(set(rc.scan_iter(k("*")))), want)
 listed("scan_iter returns each key once", lambda: len(list(rc.scan_iter(k("*")))), N + 1)
-listed("keys of all primaries", lambda: len(set(rc.keys(k("*"), target_nodes=RedisCluster.PRIMARIES))), N + 1)
-check("ping of all nodes", lambda: rc.ping(target_nodes=RedisCluster.ALL_NODES), True)
+listed("keys on all primaries", lambda: len(set(rc.keys(k("*"), target_nodes=RedisCluster.PRIMARIES))), N + 1)
+check("ping all nodes", lambda: rc.ping(target_nodes=RedisCluster.ALL_NODES), True)
 check("reads from replicas", lambda: RedisCluster(host=HOST, port=PORT, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN,
                                                   decode_responses=True).get(k(1)), "1")
 
@@ -55,6 +55,6 @@ if os.environ.get("KV_KILL_PID"):
             last = time.monotonic() - start
         slowest = max(slowest, time.monotonic() - before)
     print(f"     {count} pairs in 5 s, {wrong} wrong, slowest {slowest:.2f} s, last error after {last:.1f} s, errors {errors}")
-    report("continues after a node is killed", not errors and not wrong and slowest < 3, "" if not errors else f"{sum(errors.values())} errors")
-    listed("scan_iter after the kill", lambda: len(set(rc.scan_iter(k("*")))), N + 1, slow=5)
+    report("keeps working after a node is killed", not errors and not wrong and slowest < 3, "" if not errors else f"{sum(errors.values())} errors")
+    listed("scan_iter after a node is killed", lambda: len(set(rc.scan_iter(k("*")))), N + 1, slow=5)
 finish()

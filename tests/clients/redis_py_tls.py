@@ -1,4 +1,4 @@
-"""Checks that redis-py can use TLS, and that it verifies the certificate of the node."""
+"""Checks that redis-py can use TLS, and that it verifies the node's certificate."""
 import os
 import redis
 from common import HOST, RUN, check, finish
@@ -22,12 +22,12 @@ def stranger():
 for protocol in (2, 3):
     name = f"RESP{protocol}: "
     client = connect(ssl_ca_certs="ca.crt", protocol=protocol)
-    check(name + "a long value", lambda: (client.set(k, value), client.get(k)), (True, value))
+    check(name + "a large value round-trips", lambda: (client.set(k, value), client.get(k)), (True, value))
     pipe = client.pipeline(transaction=False)
     for _ in range(100):
         pipe.get(k)
-    check(name + "a pipeline with long replies", pipe.execute, [value] * 100)
+    check(name + "large pipelined replies arrive intact", pipe.execute, [value] * 100)
 url = f"rediss://:kvpass@{HOST}:{PORT}/0?ssl_ca_certs=ca.crt"
 check("from_url", lambda: redis.from_url(url).get(k), value)
-check("an unknown authority", stranger, lambda text: "CERTIFICATE_VERIFY_FAILED" in str(text), slow=30)
+check("an unknown CA is rejected", stranger, lambda text: "CERTIFICATE_VERIFY_FAILED" in str(text), slow=30)
 finish()

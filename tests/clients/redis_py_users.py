@@ -1,4 +1,4 @@
-"""Checks how redis-py logs in with a password, and what each user may do."""
+"""Checks password authentication and per-user permissions with redis-py."""
 import os
 import redis
 from common import HOST, RUN, check, finish
@@ -21,8 +21,8 @@ for protocol in (2, 3):
     check(name + "acl_whoami", admin.acl_whoami, "default")
     check(name + "acl_users", admin.acl_users, ["default", "reader"])
     reader = redis.Redis(host=HOST, port=PORT, username="reader", password="reads", protocol=protocol, decode_responses=True)
-    check(name + "a user reads", lambda: reader.get(k), "v")
-    check(name + "acl_whoami of the user", reader.acl_whoami, "reader")
+    check(name + "a reader can read", lambda: reader.get(k), "v")
+    check(name + "acl_whoami returns the user", reader.acl_whoami, "reader")
 
     def write():
         try:
@@ -31,8 +31,8 @@ for protocol in (2, 3):
             return "denied"
 
     check(name + "a reader cannot write", write, "denied")
-    # The library retries a failed login several times, with increasing pauses.
-    check(name + "no password", lambda: error(protocol=protocol), "AuthenticationError", slow=30)
+    # The library retries a failed login several times with backoff.
+    check(name + "a password is required", lambda: error(protocol=protocol), "AuthenticationError", slow=30)
     check(name + "wrong password", lambda: error(protocol=protocol, password="no"), "AuthenticationError", slow=30)
 check("from_url", lambda: redis.from_url(f"redis://reader:reads@{HOST}:{PORT}/0").get(k), b"v")
 finish()

@@ -1,5 +1,5 @@
-// Two clients change a shopping cart at the same moment. The application finds both values and merges
-// them. Then a client reads its own writes through other nodes.
+// Two clients update a shopping cart concurrently. The application reads both values and merges them. Then a client
+// reads its own writes through other nodes.
 import { Redis } from "ioredis";
 import { check, finish, host, port, run } from "./common.mjs";
 
@@ -7,8 +7,7 @@ const nodes = [0, 1, 2].map((number) => new Redis(port + number, host));
 const [phone, laptop] = nodes;
 const cart = `cart:${run}`;
 
-// Replaces the values that the context covers, and returns the context of the new value. An empty context
-// covers no value.
+// Replaces the values covered by the context and returns the new value's context. An empty context covers nothing.
 async function write(client, value, context = "") {
   return (await client.call("KV.PUT", cart, value, "CONTEXT", context, "CONSISTENCY", "quorum"))[0];
 }
@@ -33,8 +32,8 @@ await check("GET returns one of them", () => phone.get(cart), (value) => both.in
 await merge();
 await check("the merged value replaces both", async () => (await read(phone)).values, ["bread,eggs,milk"]);
 
-// Writes and reads wait for only one replica (`W one`, `R one`), but the context makes each read wait until
-// it finds the client's own write.
+// Writes and reads wait for only one replica (`W one`, `R one`), but the context makes each read wait until it sees the
+// client's own write.
 await check("a client reads its own writes through any node", async () => {
   let { context } = await read(phone);
   const seen = [];

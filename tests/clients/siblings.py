@@ -1,4 +1,4 @@
-"""Two clients change a shopping cart at the same moment. The application finds both values and merges them. Then a
+"""Two clients update a shopping cart concurrently. The application reads both values and merges them. Then a
 client reads its own writes through other nodes.
 """
 import redis

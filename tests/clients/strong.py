@@ -1,4 +1,4 @@
-"""Locks, conditions and scripts on keys that begin with `strong:`. The libraries are configured as in their
+"""Locks, conditions and scripts on keys that start with `strong:`. The libraries are configured as in their
 documentation, except for the prefix.
 """
 import threading
@@ -17,7 +17,7 @@ check("setnx", lambda: (r.setnx(f"strong:z:{RUN}", 1), r.setnx(f"strong:z:{RUN}"
 
 
 def transaction():
-    """Two clients read and write the same key. The transaction of the slower client fails, and redis-py retries it."""
+    """Two clients read and write the same key. The slower client's transaction fails, and redis-py retries it."""
     key, tries = f"strong:t:{RUN}", []
 
     def add(pipe):
@@ -32,7 +32,7 @@ def transaction():
 
 
 def at_once():
-    """Each transaction is a single change, so no increment is lost."""
+    """Each transaction is applied atomically, so no increment is lost."""
     def work():
         client = redis.Redis(host=HOST, port=PORT)
         for _ in range(30):
@@ -49,15 +49,15 @@ def at_once():
     return int(r.get(f"strong:i:{RUN}")), all(replies == [True, 6] for replies in seen)
 
 
-check("WATCH notices a change by another client", transaction, ([True, b"11"], [0, 10]))
-check("MULTI is a single change to one strong key", at_once, (180, True))
+check("WATCH detects a change by another client", transaction, ([True, b"11"], [0, 10]))
+check("MULTI on a single strong key is atomic", at_once, (180, True))
 def with_lock():
     with r.lock(job, timeout=5, blocking_timeout=5):
         return r.lock(job, timeout=5).acquire(blocking=False)
 
 
-check("redis-py Lock excludes another holder", with_lock, False)
-check("redis-py Lock can be acquired after its release", lambda: r.lock(job, timeout=5).acquire(blocking=False), True)
+check("redis-py Lock is mutually exclusive", with_lock, False)
+check("redis-py Lock can be reacquired after release", lambda: r.lock(job, timeout=5).acquire(blocking=False), True)
 check("redis-py Lock expires", lambda: (r.pexpire(job, 300), r.lock(job, blocking_timeout=3).acquire())[1], True)
 
 
@@ -73,7 +73,7 @@ def another():
         return "not owned"
 
 
-check("redis-py Lock is extended, and only its owner releases it", another, "not owned")
+check("redis-py Lock can be extended; only its owner can release it", another, "not owned")
 held = []
 
 
@@ -103,7 +103,7 @@ refused("script with two keys", lambda: r.eval("return 1", 2, "strong:a", "stron
 
 revision = int(r.execute_command("KV.CAS", f"strong:r:{RUN}", 0, "first"))
 check("KV.CAS", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "second"), lambda new: new > revision)
-check("KV.CAS with an old revision", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "third"), None)
+check("KV.CAS with a stale revision", lambda: r.execute_command("KV.CAS", f"strong:r:{RUN}", revision, "third"), None)
 
 settings.configure(CACHES={"default": {
     "BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL, "KEY_PREFIX": f"strong:{RUN}"}})
@@ -111,5 +111,5 @@ from django.core.cache import cache  # this import needs the settings
 
 check("Django add", lambda: (cache.add("a", 1, 30), cache.add("a", 2, 30), cache.get("a")), (True, False, 1))
 check("Django get_or_set", lambda: (cache.get_or_set("b", 5), cache.get_or_set("b", 6)), (5, 5))
-check("Django add after its timeout", lambda: (cache.add("c", 1, 1), time.sleep(1.3), cache.add("c", 2))[2], True)
+check("Django add after expiry", lambda: (cache.add("c", 1, 1), time.sleep(1.3), cache.add("c", 2))[2], True)
 finish()

@@ -1,5 +1,5 @@
-//! Tests for the contract that `src/disk.rs` defines. The tests without crashes run on both the simulated and the real
-//! disk. The tests with crashes run only on the simulated disk.
+//! Tests for the contract defined in `src/disk.rs`. Crash tests run only on the simulated disk; the rest run on both
+//! the simulated and the real disk.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, DiskError, FileKind, FileName, SyncTarget, read_all};
@@ -23,7 +23,7 @@ fn appends_are_read_back_at_once(mut maker: impl Maker) {
     assert_eq!(disk.len(LOG), Ok(11));
     assert_eq!(content(&mut disk, LOG), b"hello world");
     let mut buffer = [0; 4];
-    assert_eq!(disk.read_at(LOG, 9, &mut buffer), Ok(2), "a read is short only at the end of the file");
+    assert_eq!(disk.read_at(LOG, 9, &mut buffer), Ok(2), "short reads occur only at the end of the file");
     assert_eq!(&buffer[..2], b"ld");
     assert_eq!(disk.read_at(LOG, 11, &mut buffer), Ok(0));
     assert_eq!(disk.read_at(LOG, 99, &mut buffer), Ok(0));
@@ -62,10 +62,10 @@ fn files_can_be_published_and_removed(mut maker: impl Maker) {
     assert_eq!(disk.list(), Ok(vec![CURRENT]));
     assert_eq!(content(&mut disk, CURRENT), b"new");
     assert_eq!(disk.append(CURRENT, b"er"), Ok(3), "the file must keep its length under its new name");
-    assert_eq!(disk.append(TEMP, b"x"), Ok(0), "the old name is free");
+    assert_eq!(disk.append(TEMP, b"x"), Ok(0), "the old name can be reused");
     assert_eq!(disk.remove(TEMP), Ok(()));
     assert_eq!(disk.list(), Ok(vec![CURRENT]));
-    assert_eq!(disk.append(TEMP, b"yz"), Ok(0), "a removed file is gone");
+    assert_eq!(disk.append(TEMP, b"yz"), Ok(0), "a removed file must not keep its contents");
     assert_eq!(content(&mut disk, TEMP), b"yz");
 }
 
@@ -146,7 +146,7 @@ fn a_crash_loses_unsynced_data_and_directory_entries() {
     let mut after = crash(&disk, Unsynced::Lost, 0);
     assert_eq!(after.list(), Ok(vec![LOG]));
     assert_eq!(content(&mut after, LOG), b"synced");
-    assert_eq!(content(&mut disk, LOG), b"synced unsynced", "the original must not crash");
+    assert_eq!(content(&mut disk, LOG), b"synced unsynced", "the original disk must be intact");
 }
 
 #[test]
@@ -199,12 +199,12 @@ fn a_sync_covers_the_bytes_that_existed_when_it_started() {
     assert_eq!(
         content(&mut crash(&crashed, Unsynced::Lost, 0), LOG),
         b"",
-        "a mark from before a crash is ignored"
+        "a sync started before a crash must be ignored"
     );
 }
 
 #[test]
-fn a_sync_that_ends_late_does_not_undo_a_newer_sync() {
+fn a_sync_that_completes_late_does_not_undo_a_newer_sync() {
     let mut disk = SimDisk::new();
     disk.append(LOG, b"one").expect("the disk works");
     disk.sync(SyncTarget::Directory).expect("the disk works");
@@ -222,7 +222,7 @@ fn after_a_failed_sync_later_syncs_report_success_but_write_nothing() {
     disk.append(LOG, b"one").expect("the disk works");
     disk.sync(SyncTarget::Directory).expect("the disk works");
     disk.fail_next_sync(SyncTarget::File(LOG));
-    assert_eq!(disk.sync(SyncTarget::Directory), Ok(()), "another target does not fail");
+    assert_eq!(disk.sync(SyncTarget::Directory), Ok(()), "other targets are unaffected");
     assert_eq!(disk.sync(SyncTarget::File(LOG)), Err(DiskError::Io));
     assert_eq!(disk.sync(SyncTarget::File(LOG)), Ok(()));
     assert_eq!(content(&mut disk, LOG), b"one");

@@ -1,4 +1,5 @@
-//! Tests with a crash at every disk operation of a workload, and with a second crash during the recovery that follows.
+//! Tests that inject a crash at every disk operation of a workload, and a second crash during the recovery that
+//! follows.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind};
@@ -8,7 +9,7 @@ use kvsim::storage::OpenError;
 use crate::driver::{Store, small};
 use crate::history::History;
 
-/// Runs the workload until the disk fails. Returns false if the disk did not fail.
+/// Runs the workload until the disk fails. Returns false if it never does.
 fn run(store: &mut Store<SimDisk>, history: &mut History) -> bool {
     for n in 0..190u32 {
         let key = format!("key-{:02}", n.wrapping_mul(7919) % 30);
@@ -29,8 +30,8 @@ fn run(store: &mut Store<SimDisk>, history: &mut History) -> bool {
     store.engine.close(&mut store.disk).is_err()
 }
 
-/// Returns the disk and the history after a crash at the `n`-th disk operation of the workload, or `None` if the
-/// workload has fewer operations.
+/// Returns the disk and history after a crash at the `n`-th disk operation of the workload, or `None` if the workload
+/// has fewer operations.
 fn crashed_at(n: u64, unsynced: Unsynced) -> Option<(SimDisk, History)> {
     let mut disk = SimDisk::new();
     let mut history = History::default();
@@ -54,7 +55,7 @@ fn crash_everywhere(unsynced: Unsynced) {
     while let Some((disk, mut history)) = crashed_at(operations, unsynced) {
         let mut store = Store::must_open(small(), disk);
         history.recovered(&mut store);
-        // A second crash must not destroy anything that the store serves now. Afterwards, the store must accept writes
+        // A second crash must not destroy anything the store is now serving. Afterwards, the store must accept writes
         // again.
         let mut disk = store.disk;
         disk.crash(unsynced, &mut Stream::new(operations, "test.crash", 1));
@@ -64,25 +65,25 @@ fn crash_everywhere(unsynced: Unsynced) {
         history.check(&mut store);
         operations += 1;
     }
-    assert!(operations > 200, "only {operations} operations: the workload does too little");
+    assert!(operations > 200, "only {operations} operations: the workload is too small");
 }
 
-/// Files are created, published and removed, and the power fails before the directory is synced. All these changes to
-/// the directory are lost. LevelDB (issues 195, 189) lost whole stores this way, because old files were removed after a
-/// rename that was not durable.
+/// Files are created, published and removed, and the power fails before the directory is synced, so all these changes
+/// are lost. LevelDB (issues 195, 189) lost entire stores this way, because old files were removed after a rename that
+/// was not durable.
 #[test]
 fn pitfall_7_losing_unsynced_directory_entries_loses_no_synced_data() {
     crash_everywhere(Unsynced::Lost);
 }
 
 /// The power fails during a write, so any combination of the written sectors may be on disk. The torn write was never
-/// acknowledged, and recovery cuts it off. Everything that was synced before that write remains intact.
+/// acknowledged, and recovery truncates it. Everything synced before that write remains intact.
 #[test]
-fn pitfall_1_a_torn_tail_is_cut_off_and_synced_data_stays() {
+fn pitfall_1_a_torn_tail_is_truncated_and_synced_data_survives() {
     crash_everywhere(Unsynced::Torn);
 }
 
-/// After a crash, the power fails again while the store recovers.
+/// After a crash, the power fails again while the store is recovering.
 #[test]
 fn pitfall_15_a_crash_at_any_point_of_recovery_loses_no_synced_data() {
     for unsynced in [Unsynced::Lost, Unsynced::Torn] {
@@ -107,8 +108,8 @@ fn pitfall_15_a_crash_at_any_point_of_recovery_loses_no_synced_data() {
     }
 }
 
-/// A restarted process reads from the page cache. If the machine crashes during the recovery, some of the data that the
-/// process has read may be lost.
+/// A restarted process reads from the page cache. If the machine crashes during recovery, some of the data it has read
+/// may be lost.
 #[test]
 fn a_crash_during_recovery_loses_only_unsynced_writes() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -149,9 +150,9 @@ fn a_log_that_follows_a_gap_is_discarded() {
     for n in 0..7 {
         assert!(history.put(&mut store, &format!("key-{n}"), value()));
     }
-    assert_eq!(history.writes.len(), 8, "all writes are accepted");
-    // This call writes the group to the old log, starts a new log, and requests a sync of the old log. The test never
-    // runs this sync.
+    assert_eq!(history.writes.len(), 8, "all writes must be accepted");
+    // This call writes the group to the old log, starts a new log, and requests a sync of the old log, which the test
+    // never runs.
     assert!(store.engine.poll_sync(&mut store.disk).expect("the disk works").is_some());
     assert_eq!(store.files(FileKind::Wal), 2);
     let mut cut = 0;
@@ -191,9 +192,9 @@ fn a_crash_leaves_orphans_that_the_next_open_removes() {
         assert_eq!(again.recovery.removed_orphans, 0, "the first open left unreferenced files");
         assert!(
             files == tables + 4,
-            "only current, a manifest, a log and the reserve may exist besides the tables"
+            "only `current`, a manifest, a log and the reserve may exist besides the tables"
         );
     }
-    assert!(orphans > tables_left && tables_left > 0, "{tables_left} tables of {orphans} files");
+    assert!(orphans > tables_left && tables_left > 0, "{tables_left} of {orphans} orphans are tables");
     assert!(several_logs > 0 && torn_edits > 0, "{several_logs} and {torn_edits}");
 }

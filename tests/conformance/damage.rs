@@ -44,7 +44,7 @@ fn entries(model: &Model, suspect: &kvsim::storage::Suspect) -> Vec<(Bytes, Byte
     found.map(|(key, value)| (Bytes::from(key.as_str()), Bytes::from(value.as_str()))).collect()
 }
 
-/// Repairs the store as a node would, until no table is suspect.
+/// Repairs the store as a node would, until no suspect tables remain.
 fn repair_all(store: &mut Store<SimDisk>, history: &History) {
     let model = history.after(history.writes.len());
     for _ in 0..100 {
@@ -56,11 +56,11 @@ fn repair_all(store: &mut Store<SimDisk>, history: &History) {
         }
         store.pump().expect("the disk works");
     }
-    panic!("still suspect after the repair: {:?}", store.engine.suspects(&mut store.disk));
+    panic!("suspect tables remain after repair: {:?}", store.engine.suspects(&mut store.disk));
 }
 
-/// A loose cable or a controller reset can cause a temporary read error. If the engine gave up on a block after a
-/// single error, the node would fetch data from other replicas although its own copy is intact.
+/// A loose cable or a controller reset can cause a transient read error. If the engine gave up on a block after a
+/// single error, the node would fetch data from other replicas even though its own copy was intact.
 #[test]
 fn a_failed_read_is_retried_once() {
     let (mut store, history) = filled();
@@ -74,10 +74,10 @@ fn a_failed_read_is_retried_once() {
     }
 }
 
-/// While a controller is being reset, all reads fail, so intact blocks are reported as damaged. Replacing these blocks
-/// with data from other replicas could lose writes that only this node has.
+/// During a controller reset, all reads fail, so intact blocks are reported as damaged. Replacing these blocks with
+/// data from other replicas could lose writes that only this node has.
 #[test]
-fn temporary_read_errors_are_not_permanent_damage() {
+fn transient_read_errors_are_not_treated_as_permanent_damage() {
     let (store, history) = filled();
     let mut passed = 0;
     for table in tables(&mut Store::must_open(small(), store.disk.clone())) {
@@ -97,10 +97,10 @@ fn temporary_read_errors_are_not_permanent_damage() {
     assert!(passed > 2, "{passed}");
 }
 
-/// An unreadable block may contain data that no other replica has. If the block can be read again before the repair
-/// ends, the repair must not replace the table.
+/// An unreadable block may contain data that no other replica has. If the block becomes readable again before the
+/// repair completes, the repair must not replace the table.
 #[test]
-fn a_repair_is_dropped_if_the_block_becomes_readable_again() {
+fn a_repair_is_abandoned_if_the_block_becomes_readable_again() {
     let (mut store, history) = filled();
     let table = tables(&mut store)[0];
     store.disk.fail_reads(table, 3, None);
@@ -116,8 +116,8 @@ fn a_repair_is_dropped_if_the_block_becomes_readable_again() {
     assert_eq!(history.check_damaged(&mut store), 0);
 }
 
-/// One sector of a table is unreadable. Reads of keys in the block that contains this sector fail instead of reporting
-/// "not found". All other keys are readable, and the engine reports the damaged range.
+/// One sector of a table is unreadable. Reads of keys in the affected block fail instead of reporting "not found". All
+/// other keys are readable, and the engine reports the damaged range.
 #[test]
 fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
     let (store, history) = filled();
@@ -141,7 +141,7 @@ fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
             }
         }
         // A scan around the damage returns all keys that are not suspect. For suspect keys, it returns nothing, not
-        // even old values from older tables.
+        // even stale values from older tables.
         let around =
             store.engine.scan_around(b"", b"\xff", usize::MAX, &mut store.disk).expect("the disk works");
         let known = model.iter().filter(|(key, _)| !suspects.iter().any(|s| s.contains(key.as_bytes())));
@@ -173,9 +173,9 @@ fn a_scrub_finds_damage_in_unread_data() {
 
 /// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other
 /// replicas have no entries to send for these keys. If a repair wrote only the entries that the replicas send, the
-/// deleted keys would come back.
+/// deleted keys would reappear.
 #[test]
-fn pitfall_14_a_repair_does_not_bring_deleted_keys_back() {
+fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
     let mut history = History::default();
     let mut disk = SimDisk::new();
     let config = kvsim::storage::Config { level0_tables: 50, ..small() };
@@ -187,7 +187,7 @@ fn pitfall_14_a_repair_does_not_bring_deleted_keys_back() {
         store.pump().expect("the disk works");
         disk = store.disk;
     }
-    // Whenever a store is opened, it writes the data from its log to a table.
+    // Opening a store flushes its log to a table.
     let mut store = Store::must_open(config, disk);
     let deletes = *tables(&mut store).last().expect("there are tables");
     assert!(store.disk.flip_bit(deletes, 100));
@@ -196,9 +196,9 @@ fn pitfall_14_a_repair_does_not_bring_deleted_keys_back() {
     history.check(&mut store);
 }
 
-/// Whichever block is damaged, the store is complete again after the repair.
+/// Whichever block is damaged, the repair fully restores the store.
 #[test]
-fn a_repaired_store_equals_its_replicas() {
+fn a_repaired_store_matches_the_other_replicas() {
     let (mut store, history) = filled();
     let files = tables(&mut store);
     let mut rng = Stream::new(2, "test.flip", 0);
@@ -206,7 +206,7 @@ fn a_repaired_store_equals_its_replicas() {
     let places = files.iter().flat_map(|file| (0..12).map(move |block| (*file, 400 + block * 150 * 8)));
     for (round, (file, bit)) in places.enumerate() {
         let mut disk = store.disk.clone();
-        // In every third round, another randomly chosen bit is flipped as well.
+        // Every third round flips an additional random bit.
         let other = *rng.pick(&files).expect("there are tables");
         let other_bit = rng.below(disk.len(other).expect("it exists") * 8);
         if !disk.flip_bit(file, bit) || (round % 3 == 0 && !disk.flip_bit(other, other_bit)) {
@@ -225,10 +225,10 @@ fn a_repaired_store_equals_its_replicas() {
     assert!(repaired > 20, "{repaired}");
 }
 
-/// In each round, the power fails at a different operation of a repair. Afterwards, the store has either the damaged
-/// table or the repaired table.
+/// In each round, the power fails at a different point in a repair. Afterwards, the store has either the damaged table
+/// or the repaired one.
 #[test]
-fn a_crash_during_a_repair_leaves_the_damaged_or_the_repaired_table() {
+fn a_crash_during_a_repair_leaves_either_the_damaged_or_the_repaired_table() {
     let (mut store, history) = filled();
     let table = *tables(&mut store).last().expect("there are tables");
     assert!(store.disk.flip_bit(table, 100));
@@ -257,7 +257,7 @@ fn a_crash_during_a_repair_leaves_the_damaged_or_the_repaired_table() {
     assert!(still > 3 && healed > 0, "{still} {healed}");
 }
 
-/// The repair of a table in level 0 ends while a frozen memtable is waiting to be flushed. Both the repair and the
+/// The repair of a level 0 table completes while a frozen memtable is waiting to be flushed. Both the repair and the
 /// flush end with a manifest edit for level 0. If the engine mistook one edit for the other, it would lose the frozen
 /// memtable and never run a compaction again.
 #[test]
@@ -269,7 +269,7 @@ fn a_repair_in_level_0_is_not_mistaken_for_a_flush() {
         assert!(history.put(&mut store, &format!("key-{n:02}"), Some("old".to_string())));
     }
     store.pump().expect("the disk works");
-    // Whenever a store is opened, it writes the data from its log to a table.
+    // Opening a store flushes its log to a table.
     let mut store = Store::must_open(config, store.disk);
     let table = tables(&mut store)[0];
     assert!(store.disk.flip_bit(table, 100));
@@ -296,9 +296,9 @@ fn a_repair_in_level_0_is_not_mistaken_for_a_flush() {
 }
 
 /// A read finds damage, and the node restarts before the damage is repaired. If the engine forgot the damage, the node
-/// would not request the data from the other replicas until a read or a compaction encountered the damage again.
+/// would not request the data from the other replicas until a read or a compaction hit it again.
 #[test]
-fn a_restart_does_not_forget_damage() {
+fn known_damage_is_remembered_across_restarts() {
     let (store, history) = filled();
     for table in tables(&mut Store::must_open(small(), store.disk.clone())) {
         let mut store = Store::must_open(small(), store.disk.clone());
@@ -307,8 +307,8 @@ fn a_restart_does_not_forget_damage() {
         let suspects = store.engine.suspects(&mut store.disk);
         assert!(!suspects.is_empty());
         store.sync().expect("the disk works");
-        // At the first restart, the store reads the manifest edit that records the damage, and writes a snapshot of the
-        // manifest. At the second restart, it reads that snapshot.
+        // On the first restart, the store reads the manifest edit that records the damage and writes a manifest
+        // snapshot. On the second, it reads that snapshot.
         for seed in 0..2 {
             store.disk.crash(Unsynced::Torn, &mut Stream::new(seed, "test.crash", 0));
             store = Store::must_open(small(), store.disk);
@@ -321,8 +321,8 @@ fn a_restart_does_not_forget_damage() {
     }
 }
 
-/// An operator or fsck has removed or truncated a table. Only the keys of that table are lost. The store still serves
-/// all other keys, and the other replicas still have the lost keys.
+/// An operator or fsck has removed or truncated a table. Only that table's keys are lost. The store still serves all
+/// other keys, and the other replicas still have the lost keys.
 #[test]
 fn a_missing_or_truncated_table_affects_only_its_own_keys() {
     let (store, history) = filled();
@@ -343,7 +343,7 @@ fn a_missing_or_truncated_table_affects_only_its_own_keys() {
         assert!(history.check_damaged(&mut store) > 0);
         let model = history.after(history.writes.len());
         for key in &known {
-            assert_eq!(store.get(key).as_ref(), model.get(key), "{key} is not in the lost table");
+            assert_eq!(store.get(key).as_ref(), model.get(key), "{key} must survive the loss of the table");
         }
         repair_all(&mut store, &history);
         history.check(&mut store);

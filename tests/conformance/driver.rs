@@ -8,7 +8,7 @@ use kvsim::real::host::disk::RealDisk;
 use kvsim::sim::world::disk::SimDisk;
 use kvsim::storage::{Config, Engine, Job, JobId, OpenError, Poisoned, Recovery};
 
-/// Returns a configuration with sizes so small that a few dozen writes cause flushes and compactions.
+/// Returns a configuration small enough that a few dozen writes trigger flushes and compactions.
 pub fn small() -> Config {
     Config {
         memtable_bytes: 1500,
@@ -22,7 +22,7 @@ pub fn small() -> Config {
     }
 }
 
-/// A source of disks of one kind. `make` returns a new, empty disk. `reopen` returns an existing disk as the next
+/// A factory for one kind of disk. `make` returns a new, empty disk. `reopen` returns an existing disk as the next
 /// process would see it.
 pub trait Maker {
     type Disk: Disk;
@@ -44,7 +44,7 @@ impl Maker for Simulated {
     }
 }
 
-/// A temporary directory for a real disk. The directory is removed when this value is dropped.
+/// A temporary directory for a real disk, removed on drop.
 pub struct Real {
     pub path: PathBuf,
 }
@@ -67,8 +67,8 @@ impl Maker for Real {
 
     fn reopen(&mut self, disk: RealDisk) -> RealDisk {
         drop(disk);
-        // The directory may still be locked: if another test is starting a process (`mount`), the child process keeps
-        // all files of its parent open between fork and exec, including the lock file of this directory.
+        // The directory may still be locked: if another test is starting a process (`mount`), the child process holds
+        // all its parent's open files between fork and exec, including this directory's lock file.
         for _ in 0..200 {
             match RealDisk::open(&self.path) {
                 Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy => {
@@ -102,7 +102,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Opens a store that must be intact.
+    /// Opens a store that is expected to be intact, and panics on failure.
     pub fn must_open(config: Config, disk: D) -> Store<D> {
         Store::open(config, disk).unwrap_or_else(|(error, _)| panic!("{error}"))
     }
@@ -119,11 +119,11 @@ impl<D: Disk> Store<D> {
 
     pub fn all(&mut self) -> Vec<(String, String)> {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("valid UTF-8");
-        let found = self.engine.scan(b"", b"\xff", usize::MAX, &mut self.disk).expect("the scan works");
+        let found = self.engine.scan(b"", b"\xff", usize::MAX, &mut self.disk).expect("the scan succeeds");
         found.iter().map(|(key, value)| (text(key), text(value))).collect()
     }
 
-    /// Runs syncs and jobs until none is pending.
+    /// Runs syncs and jobs until none are pending.
     pub fn pump(&mut self) -> Result<(), Poisoned> {
         loop {
             if let Some(request) = self.engine.poll_sync(&mut self.disk)? {

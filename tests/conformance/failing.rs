@@ -1,6 +1,6 @@
 //! Tests with real files on a failing disk. In each round, a different operation fails with EIO or ENOSPC. A wrapper
-//! around the real disk makes the chosen operations fail, and a failed append writes only half of its data. Two further
-//! tests mount small file systems of their own. They are skipped if the process is not allowed to mount file systems.
+//! around the real disk injects the failures, and a failed append writes only half of its data. Two additional tests
+//! mount their own small file systems, and are skipped if the process lacks permission to do so.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,11 +31,11 @@ struct Failure {
     error: DiskError,
 }
 
-/// A disk on which chosen operations fail. A failed append leaves half of its bytes in the file.
+/// A disk on which selected operations fail. A failed append leaves half of its bytes in the file.
 struct Failing {
     disk: RealDisk,
     failure: Option<Failure>,
-    /// The number of operations that have failed.
+    /// The number of failed operations.
     failed: u32,
     /// The targets of all syncs that did not fail, in order.
     synced: Vec<SyncTarget>,
@@ -104,13 +104,13 @@ impl Disk for Failing {
     }
 }
 
-/// Returns a configuration that causes many operations with few files. More files would make the tests slow, because a
-/// real disk syncs slowly.
+/// Returns a configuration that produces many operations on few files. More files would slow the tests down, because
+/// syncs are slow on a real disk.
 fn config() -> Config {
     Config { memtable_bytes: 400, ..small() }
 }
 
-/// Makes 60 writes, and runs all pending syncs and jobs after every fourth write. Returns false if the engine was
+/// Performs 60 writes, running all pending syncs and jobs after every fourth write. Returns false if the engine was
 /// poisoned.
 fn write(store: &mut Store<Failing>, history: &mut History) -> bool {
     for n in 0..60u32 {
@@ -126,8 +126,8 @@ fn write(store: &mut Store<Failing>, history: &mut History) -> bool {
     works
 }
 
-/// Writes to a new store while operations fail as `failure` describes. Returns the store, its history, and whether the
-/// engine still accepts writes. Returns `None` if no operation failed.
+/// Writes to a new store while injecting `failure`. Returns the store, its history, and whether the engine still
+/// accepts writes. Returns `None` if no operation failed.
 fn fail_at(real: &mut Real, failure: Failure) -> Option<(Store<Failing>, History, bool)> {
     let mut store = Store::must_open(config(), Failing::new(real.make()));
     let mut history = History::default();
@@ -143,8 +143,8 @@ fn restart(real: &mut Real, store: Store<Failing>) -> Store<Failing> {
     Store::must_open(config(), Failing::new(disk))
 }
 
-/// In each round, a different append or sync fails with EIO. After such an error, the engine accepts no more writes.
-/// When the store is opened again, it recovers a prefix of the writes that includes every durable write.
+/// In each round, a different append or sync fails with EIO. After such an error, the engine stops accepting writes.
+/// When the store is reopened, it recovers a prefix of the writes that includes every durable write.
 #[test]
 fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() {
     for what in [What::Append, What::Sync] {
@@ -166,7 +166,7 @@ fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() 
     }
 }
 
-/// fsync fails, the process ends, and the next process reads the writes from the page cache, where the kernel has
+/// fsync fails, the process exits, and the next process reads the writes from the page cache, where the kernel has
 /// marked them clean. Before the new process serves these writes, it copies them to a new file and syncs that file. It
 /// never syncs the old log again.
 #[test]
@@ -194,10 +194,10 @@ fn pitfall_4_after_a_failed_sync_recovery_copies_the_tail_before_serving_it() {
 }
 
 /// In each round, the disk fills up at a different append. One to five appends then fail with ENOSPC, and each leaves
-/// half a frame in the file. The engine rejects writes until there is space again, continues to serve reads, and loses
-/// nothing.
+/// half a frame in the file. The engine rejects writes until space is available again, continues to serve reads, and
+/// loses nothing.
 #[test]
-fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_on_its_own() {
+fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_automatically() {
     let mut refused = 0;
     for after in 0.. {
         let mut real = Real::new();
@@ -206,7 +206,7 @@ fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_on_its_own()
         assert!(works, "a full disk must not poison the engine ({after})");
         refused += usize::from(history.writes.len() < 60);
         history.check(&mut store);
-        // Space is available again. The engine notices this while it rejects the next few writes.
+        // Space is available again. The engine detects this while rejecting the next few writes.
         let before = history.writes.len();
         for n in 0..10 {
             assert!(history.put(&mut store, &format!("resumed-{n}"), Some("value".to_string())));
@@ -221,8 +221,8 @@ fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_on_its_own()
 }
 
 /// In each round, a different sync fails with ENOSPC, as can happen on file systems with delayed allocation. A table
-/// that cannot be synced is written again. After a failed sync of the log, the manifest or the directory, the content
-/// of the disk is unknown, so the engine is poisoned.
+/// that cannot be synced is rewritten. After a failed sync of the log, the manifest or the directory, the disk's
+/// contents are unknown, so the engine is poisoned.
 #[test]
 fn pitfall_6_a_sync_on_a_full_disk_poisons_the_engine_only_if_data_may_be_lost() {
     let (mut went_on, mut stopped) = (0, 0);
@@ -248,8 +248,8 @@ fn pitfall_6_a_sync_on_a_full_disk_poisons_the_engine_only_if_data_may_be_lost()
     assert!(went_on > 2 && stopped > 5, "{went_on} {stopped}");
 }
 
-/// After one read error, the engine reads the block again. After a second error, the keys of the block are unknown, and
-/// the engine remembers the damage even after a restart. All other keys remain readable.
+/// The engine retries after the first read error. After a second error, the block's keys are unknown, and the engine
+/// remembers the damage across restarts. All other keys remain readable.
 #[test]
 fn pitfall_13_an_unreadable_block_of_a_real_file_affects_only_its_own_keys() {
     let (mut reread, mut unknown) = (0, 0);
@@ -292,7 +292,7 @@ fn pitfall_13_an_unreadable_block_of_a_real_file_affects_only_its_own_keys() {
     assert!(reread > 3 && unknown > 3, "{reread} {unknown}");
 }
 
-/// A backup reads everything once, and must not slow down the clients' next reads.
+/// A backup reads everything once, and must not slow down subsequent client reads.
 #[test]
 fn a_full_scan_does_not_evict_blocks_in_use() {
     let mut real = Real::new();
@@ -302,7 +302,7 @@ fn a_full_scan_does_not_evict_blocks_in_use() {
         store.put(&format!("key-{n:03}"), Some(&format!("{n:040}")));
         store.pump().expect("the disk works");
     }
-    // Returns the number of reads that `work` causes. `failure` only counts these reads, and none of them fails.
+    // Returns the number of reads that `work` performs. `failure` is used only to count the reads; none of them fails.
     let reads = |store: &mut Store<Failing>, work: &dyn Fn(&mut Store<Failing>)| {
         let (after, error) = (1_000_000, DiskError::Io);
         store.disk.failure = Some(Failure { what: What::Read, after, times: 0, error });
@@ -318,10 +318,10 @@ fn a_full_scan_does_not_evict_blocks_in_use() {
     assert_eq!(reads(&mut store, &hot), 0);
     let scanned = reads(&mut store, &|store| assert_eq!(store.all().len(), 800));
     assert!(scanned > 100, "the scan read only {scanned} blocks: the store must be larger than the cache");
-    assert_eq!(reads(&mut store, &hot), 0, "the scan evicted the blocks");
+    assert_eq!(reads(&mut store, &hot), 0, "the scan evicted the hot blocks");
 }
 
-/// An in-memory file system that is unmounted when this value is dropped.
+/// An in-memory file system that is unmounted on drop.
 struct Tmpfs(PathBuf);
 
 impl Tmpfs {
@@ -349,10 +349,10 @@ fn run(command: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(text) }
 }
 
-/// `RealDisk` closes removed files on a separate thread. The space of a file is freed only after the file has been
-/// closed. If a write finds the disk full, `RealDisk` waits for that thread and then repeats the write.
+/// `RealDisk` closes removed files on a separate thread, and their space is not freed until then. If a write finds the
+/// disk full, `RealDisk` waits for that thread and retries.
 #[test]
-fn the_space_of_a_removed_file_is_available_at_once() {
+fn space_from_a_removed_file_is_available_immediately() {
     let mut real = Real::new();
     let Ok(tmpfs) = Tmpfs::mount(&real.path, 64 << 10) else {
         return println!("skipped: cannot mount a tmpfs");
@@ -366,14 +366,14 @@ fn the_space_of_a_removed_file_is_available_at_once() {
     }
     let file = FileName::new(FileKind::Table, 20);
     disk.append(file, &large).expect("there is space");
-    assert_eq!(disk.append(file, &large), Err(DiskError::Full), "it waits only for removed files");
+    assert_eq!(disk.append(file, &large), Err(DiskError::Full), "there is no more space to reclaim");
     drop(disk);
     drop(tmpfs);
 }
 
-/// This test fills a real file system, so it does not need the wrapper that simulates failures.
+/// This test fills a real file system, so it does not need the fault injection wrapper.
 #[test]
-fn pitfall_6_a_store_on_a_full_file_system_rejects_writes_and_resumes_when_it_grows() {
+fn pitfall_6_a_store_on_a_full_file_system_rejects_writes_and_resumes_after_a_resize() {
     let mut real = Real::new();
     let tmpfs = match Tmpfs::mount(&real.path, 1024) {
         Ok(tmpfs) => tmpfs,
@@ -387,7 +387,7 @@ fn pitfall_6_a_store_on_a_full_file_system_rejects_writes_and_resumes_when_it_gr
     let fill = |store: &mut Store<RealDisk>, history: &mut History, writes: usize| {
         let before = history.writes.len();
         for n in 0..writes {
-            // The value consists of random digits, which compression cannot shorten much.
+            // The value consists of random digits, which compress poorly.
             let mut rng = Stream::new(n as u64, "test.value", before as u64);
             let value = (0..40).map(|_| format!("{:016x}", rng.next())).collect();
             assert!(history.put(store, &format!("key-{n}"), Some(value)));
@@ -397,14 +397,14 @@ fn pitfall_6_a_store_on_a_full_file_system_rejects_writes_and_resumes_when_it_gr
         history.writes.len() - before
     };
     let taken = fill(&mut store, &mut history, 2500);
-    assert!(taken < 2500, "the disk was not full");
+    assert!(taken < 2500, "the disk never filled up");
     history.check(&mut store);
     // The process restarts while the disk is full.
     let mut store = Store::must_open(config, real.reopen(store.disk));
     history.recovered(&mut store);
     tmpfs.resize(8192).expect("the file system can be resized");
     let resumed = fill(&mut store, &mut history, 200);
-    assert!(resumed > 150, "only {resumed} of 200 writes were accepted after there was space again");
+    assert!(resumed > 150, "only {resumed} of 200 writes were accepted after space was freed");
     history.check(&mut store);
     drop(store);
     drop(tmpfs);

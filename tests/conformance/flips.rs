@@ -1,5 +1,5 @@
-//! Tests with flipped bits in stored files. Each flip is detected or provably harmless, and no synced write is ever
-//! lost silently.
+//! Bit-flip tests for stored files. Every flip is either detected or provably harmless, and no synced write is ever
+//! silently lost.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName, SyncTarget};
@@ -9,12 +9,12 @@ use kvsim::storage::OpenError;
 use crate::driver::{Store, small};
 use crate::history::History;
 
-/// The state in which the store was left before the flip.
+/// The state of the store before the flip.
 #[derive(Clone, Copy, PartialEq)]
 enum Left {
     Crashed,
     Closed,
-    /// The store was opened once more, so its manifest is a snapshot without further edits.
+    /// The store was reopened, so its manifest is a snapshot with no subsequent edits.
     Reopened,
 }
 
@@ -27,7 +27,7 @@ fn filled(left: Left) -> (SimDisk, History) {
         assert!(history.put(&mut store, &format!("key-{:02}", n * 7 % 40), Some(format!("value-{n}"))));
         store.pump().expect("the disk works");
     }
-    // From here on, no jobs run and no memtable is flushed, so several logs stay live.
+    // From here on, no jobs run and no memtables are flushed, so several logs stay live.
     for n in 0..25u32 {
         let value = (n % 3 != 0).then(|| format!("late-{n}"));
         assert!(history.put(&mut store, &format!("key-{:02}", n * 11 % 40), value));
@@ -59,7 +59,7 @@ struct Tally {
     harmless: usize,
 }
 
-/// Flips one bit, and then checks that the store serves no wrong data.
+/// Flips one bit, then checks that the store never returns incorrect data.
 fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut Tally) {
     tally.flips += 1;
     let mut disk = disk.clone();
@@ -69,15 +69,15 @@ fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut
         Ok(store) => store,
         Err((OpenError::Disk(error), _)) => panic!("{file} bit {bit}: {error}"),
         Err((_, mut disk)) => {
-            assert_eq!(disk.list(), before, "{file} bit {bit}: a failed open changed the store");
+            assert_eq!(disk.list(), before, "{file} bit {bit}: a failed open modified the store");
             tally.refused += 1;
             return;
         }
     };
     let mut history = history.clone();
     if store.engine.appended().0 as usize != history.writes.len() {
-        // A flip in the last synced frame looks like a torn write, so the store has cut the frame off. It must have
-        // reported this when it was opened.
+        // A flip in the last synced frame looks like a torn write, so recovery discards the frame, but must report that
+        // it did.
         assert!(
             store.recovery.torn_bytes > 0 && !store.recovery.clean,
             "{file} bit {bit}: data was lost silently"
@@ -92,7 +92,7 @@ fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut
     } else {
         tally.harmless += 1;
     }
-    // Compactions that encounter the damage must neither hide it nor stop the store.
+    // Compactions that hit the corruption must neither mask it nor stop the store.
     for n in 0..40u32 {
         assert!(history.put(&mut store, &format!("key-{:02}", n * 3 % 40), Some(format!("new-{n}"))));
         store.pump().expect("damage on disk must not poison the engine");
@@ -117,16 +117,16 @@ fn flip_sample(left: Left, kind: FileKind, count: u64) -> Tally {
         return tally;
     }
     for _ in 0..count {
-        let file = *rng.pick(&files).expect("there are such files");
+        let file = *rng.pick(&files).expect("files of this kind exist");
         let bits = disk.len(file).expect("the disk works") * 8;
         flip(&disk, &history, file, rng.below(bits), &mut tally);
     }
     tally
 }
 
-/// Bits flip in the lengths, sequence numbers and types in a log. In fjall, the checksum covers the items but not the
-/// start marker. As a result, a flipped sequence number goes unnoticed, and a flipped type byte cuts off half of the
-/// log. In this engine, the checksum covers every bit.
+/// Flips bits in a log's length, sequence number and type fields. In fjall, the checksum covers the items but not the
+/// start marker, so a flipped sequence number goes undetected and a flipped type byte truncates half the log. This
+/// engine's checksum covers every bit.
 #[test]
 fn pitfall_3_a_flip_in_the_log_of_a_closed_store_is_detected_or_harmless() {
     let tally = flip_sample(Left::Closed, FileKind::Wal, 150);
@@ -152,17 +152,17 @@ fn a_flip_in_the_manifest_is_detected() {
 }
 
 #[test]
-fn a_flip_in_a_snapshot_is_detected() {
+fn a_flip_in_a_manifest_snapshot_is_detected() {
     let tally = flip_sample(Left::Reopened, FileKind::Manifest, 100);
     assert_eq!(tally.refused, tally.flips, "{tally:?}");
 }
 
 #[test]
-fn a_flip_in_an_earlier_edit_is_reported() {
+fn a_flip_in_an_earlier_manifest_edit_is_reported() {
     let (mut disk, _) = filled(Left::Crashed);
     let manifest =
         disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Manifest);
-    let manifest = manifest.expect("it exists");
+    let manifest = manifest.expect("the manifest exists");
     let bits = disk.len(manifest).expect("the disk works") * 8;
     for bit in (0..bits / 2).step_by(101) {
         let mut disk = disk.clone();
@@ -172,10 +172,10 @@ fn a_flip_in_an_earlier_edit_is_reported() {
     }
 }
 
-/// Bits flip in `current`, the file that names the newest manifest. fjall stores a checksum in its own `current` file
-/// but never checks it.
+/// Flips bits in `current`, the file that points to the latest manifest. fjall stores a checksum in its own `current`
+/// file but never verifies it.
 #[test]
-fn pitfall_10_a_flip_in_current_is_detected() {
+fn pitfall_10_a_flip_in_the_current_file_is_detected() {
     let tally = flip_sample(Left::Crashed, FileKind::Current, 60);
     assert_eq!(tally.refused, tally.flips, "{tally:?}");
 }
@@ -187,15 +187,15 @@ fn a_flip_in_a_table_affects_only_the_keys_it_hits() {
     assert!(tally.unread * 4 > tally.flips * 3, "{tally:?}");
 }
 
-/// One bit flips in the middle of a log of synced writes. RocksDB opened such a log without an error and dropped
-/// everything after the flip: 3,200 of 6,400 acknowledged records. In this engine, a frame after the damage records
-/// that the damaged data had been synced, so the damage cannot be a torn tail. The store refuses to open, reports the
-/// position of the damage and discards nothing.
+/// Flips one bit in the middle of a log of synced writes. RocksDB opened such a log without error and dropped
+/// everything after the flip: 3,200 of 6,400 acknowledged records. In this engine, a later frame records that the
+/// corrupt data had been synced, which rules out a torn tail. The store refuses to open, reports where the corruption
+/// is, and discards nothing.
 #[test]
-fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_cut_off_and_counted() {
+fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_truncated_and_counted() {
     let mut store = Store::must_open(small(), SimDisk::new());
     let log = store.disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Wal);
-    let log = log.expect("it exists");
+    let log = log.expect("the log exists");
     let mut starts = Vec::new();
     for key in ["a", "b", "c"] {
         starts.push(store.disk.len(log).expect("the disk works"));
@@ -219,7 +219,7 @@ fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_cut_off_and_
 }
 
 #[test]
-fn the_loss_of_a_file_is_detected() {
+fn a_missing_file_is_detected() {
     let (mut disk, history) = filled(Left::Crashed);
     for file in disk.list().expect("the disk works") {
         let mut disk = disk.clone();
@@ -233,12 +233,12 @@ fn the_loss_of_a_file_is_detected() {
                     continue;
                 }
                 if file.kind == FileKind::Table {
-                    // Only the table's own keys are lost, and the engine reports them.
+                    // Only the keys in that table are lost, and the engine reports the loss.
                     assert!(store.engine.is_suspect(file.number));
                     assert!(history.check_damaged(&mut store) > 0);
                     continue;
                 }
-                // The loss of the newest log cannot be detected, because no other file refers to that log.
+                // A missing newest log is undetectable, because no other file references it.
                 assert_eq!(file.kind, FileKind::Wal);
                 assert!(store.engine.appended().0 > 150);
                 let mut history = history.clone();

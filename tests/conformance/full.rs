@@ -1,6 +1,6 @@
-//! Tests for a full disk. The disk may fill up at any byte of a write to the log, a table or the manifest, or during
-//! recovery. The engine then rejects writes but still serves reads. It is not poisoned, and accepts writes again as
-//! soon as there is space.
+//! Disk-full tests. The disk can fill up at any byte of a log, table or manifest write, or during recovery. The engine
+//! then rejects writes but keeps serving reads. It is not poisoned, and resumes accepting writes once space is
+//! available.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
@@ -25,28 +25,27 @@ fn try_write(store: &mut Store<SimDisk>, history: &mut History, range: std::ops:
     history.observe(store);
 }
 
-/// Makes 20 writes, and checks that some of them are accepted. Each rejected write restores part of the reserve.
+/// Attempts 20 writes, and checks that some of them are accepted. Each rejected write restores part of the reserve.
 fn resume(store: &mut Store<SimDisk>, history: &mut History) {
     let before = history.writes.len();
     for _ in 0..20 {
         assert!(history.put(store, "resumed", Some("yes".to_string())));
         store.pump().expect("the disk works");
     }
-    assert!(history.writes.len() > before, "writes did not resume although there is space");
+    assert!(history.writes.len() > before, "writes did not resume after space was freed");
 }
 
 fn is_full(store: &mut Store<SimDisk>) -> bool {
-    // The value is large, because a small value might still fit on an almost full disk.
+    // Use a large value, since a small one might still fit on a nearly full disk.
     let put = store.engine.put(b"probe", Some(&[7; 3000]), &mut store.disk);
     assert!(matches!(put, Ok(_) | Err(WriteError::Full)), "{put:?}");
     put.is_err()
 }
 
-/// In each round, the disk fills up at a different byte, and the append that does not fit leaves part of its data in
-/// the file. In this situation, fjall and RocksDB accept no more writes until a restart, even when there is space
-/// again.
+/// Each round fills the disk at a different byte, so the failing append leaves a partial write in the file. In this
+/// situation, fjall and RocksDB reject all writes until restarted, even after space has been freed.
 #[test]
-fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_on_its_own() {
+fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_automatically() {
     let mut hit = 0;
     for step in 0..220 {
         let mut store = Store::must_open(small(), SimDisk::new());
@@ -59,7 +58,7 @@ fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_on_its_own() {
         let refused = history.writes.len() < 150;
         hit += usize::from(refused);
 
-        // The power fails while the disk is full. The store must open again with all its data.
+        // Power is lost while the disk is full. The store must reopen with all its data.
         let mut disk = store.disk.clone();
         disk.crash(Unsynced::Torn, &mut Stream::new(step, "test.crash", 0));
         let mut restarted = Store::must_open(small(), disk);
@@ -79,7 +78,7 @@ fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_on_its_own() {
     assert!(hit > 80, "only {hit} disks filled up");
 }
 
-/// A node that crashed with a full disk must be able to start and to serve its data.
+/// A node that crashed with a full disk must be able to restart and serve its data.
 #[test]
 fn recovery_on_a_full_disk_uses_the_reserve() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -103,11 +102,10 @@ fn recovery_on_a_full_disk_uses_the_reserve() {
     assert_eq!(store.disk.len(FileName::new(FileKind::Reserve, 0)), Ok(small().reserve_bytes));
 }
 
-/// The disk fills up during a sync, so the writes that arrive in the meantime are accepted before the engine notices
-/// that there is no space left. These writes use the space of the reserve and become durable. Later writes are
-/// rejected.
+/// The disk fills up during a sync, so writes arriving in the meantime are accepted before the engine notices that it
+/// is out of space. Those writes use the reserved space and become durable. Later writes are rejected.
 #[test]
-fn a_group_that_finds_the_disk_full_uses_the_reserve() {
+fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     let mut store = Store::must_open(small(), SimDisk::new());
     let mut history = History::default();
     assert!(history.put(&mut store, "first", Some("1".to_string())));
@@ -116,7 +114,7 @@ fn a_group_that_finds_the_disk_full_uses_the_reserve() {
     for n in 0..8 {
         assert!(history.put(&mut store, &format!("key-{n}"), Some(format!("value-{n}"))));
     }
-    assert_eq!(history.writes.len(), 9, "all writes are accepted");
+    assert_eq!(history.writes.len(), 9, "all writes must be accepted");
     assert_eq!(store.engine.written().0, 1);
     let result = store.disk.sync(sync.target);
     store.engine.synced(sync.ticket, result, &mut store.disk).expect("the disk works");
@@ -129,10 +127,10 @@ fn a_group_that_finds_the_disk_full_uses_the_reserve() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
-/// A group of writes that did not fit on the disk is not in any file, so no sync of the log may cover it. If a sync
-/// covered the group, its writes would be acknowledged without being on disk.
+/// A group of writes that did not fit on the disk is not in any file yet, so no log sync may cover it. Otherwise, its
+/// writes would be acknowledged without being on disk.
 #[test]
-fn a_sync_does_not_cover_a_group_that_waits_for_space() {
+fn a_sync_does_not_cover_a_write_group_that_is_waiting_for_space() {
     let config = kvsim::storage::Config { reserve_bytes: 0, ..small() };
     let mut store = Store::must_open(config, SimDisk::new());
     for _ in 0..120 {
@@ -167,9 +165,8 @@ fn a_sync_does_not_cover_a_group_that_waits_for_space() {
     assert_eq!(store.engine.durable(), late);
 }
 
-/// Without a reserve, the store stays consistent, but everything that needs space has to wait. This includes the group
-/// of accepted writes that did not fit on the disk. The store accepts no further writes until it has written this
-/// group.
+/// Without a reserve, the store stays consistent, but anything that needs space has to wait, including the group of
+/// accepted writes that did not fit on the disk. The store rejects new writes until that group has been written.
 #[test]
 fn a_store_without_a_reserve_also_rejects_writes_and_resumes() {
     let config = kvsim::storage::Config { reserve_bytes: 0, ..small() };
@@ -190,14 +187,14 @@ fn a_store_without_a_reserve_also_rejects_writes_and_resumes() {
     store.disk.set_capacity(None);
     store.pump().expect("the disk works");
     history.observe(&store);
-    assert_eq!(history.durable, history.writes.len(), "the write must become durable without another write");
+    assert_eq!(history.durable, history.writes.len(), "the waiting write must become durable automatically");
     resume(&mut store, &mut history);
     write(&mut store, &mut history, 60..120);
     history.check(&mut store);
 }
 
-/// After every start, the reserve has the configured size, even if the configuration has changed or a crash has removed
-/// part of the reserve.
+/// Startup always restores the reserve to its configured size, even if the configuration has changed or part of the
+/// reserve was lost in a crash.
 #[test]
 fn the_reserve_has_its_configured_size() {
     let reserve = FileName::new(FileKind::Reserve, 0);

@@ -1,5 +1,5 @@
-//! The history of writes to a store, and the rule for recovery: a recovered store contains the result of a prefix of
-//! the writes. This prefix includes every durable write.
+//! A store's write history, and the recovery invariant: a recovered store reflects a prefix of the writes, and that
+//! prefix includes every durable write.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub type Model = BTreeMap<String, String>;
 
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// All writes that were not rejected, in order. The last write may have failed halfway.
+    /// All writes that were not rejected, in order. The last write may have failed partway through.
     pub writes: Vec<(String, Option<String>)>,
     /// The number of writes that the engine has reported as durable.
     pub durable: usize,
@@ -54,7 +54,7 @@ impl History {
         model
     }
 
-    /// Checks a store that was just opened, and removes from the history the writes that the store did not recover.
+    /// Checks a newly opened store, and removes any unrecovered writes from the history.
     pub fn recovered<D: Disk>(&mut self, store: &mut Store<D>) {
         let recovered = store.engine.appended().0 as usize;
         assert!(
@@ -64,7 +64,7 @@ impl History {
         );
         assert!(
             recovered <= self.writes.len(),
-            "{recovered} writes were recovered, but only {} were made",
+            "{recovered} writes were recovered, but only {} were issued",
             self.writes.len()
         );
         self.writes.truncate(recovered);

@@ -1,5 +1,5 @@
-//! Tests for `kvnode data`, which reads the data directory of a stopped node and changes nothing. The files may be
-//! damaged.
+//! Tests for `kvnode data`, which inspects a stopped node's data directory without modifying it. The files may be
+//! corrupt.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind};
@@ -19,7 +19,7 @@ fn fill<D: Disk>(store: &mut Store<D>) {
 }
 
 #[test]
-fn an_inspection_finds_every_flip_and_changes_nothing() {
+fn an_inspection_detects_every_bit_flip_and_modifies_nothing() {
     let mut store = Store::must_open(small(), SimDisk::new());
     fill(&mut store);
     let mut disk = store.disk;
@@ -29,7 +29,7 @@ fn an_inspection_finds_every_flip_and_changes_nothing() {
     let tables: u64 = found.tables.iter().map(|table| table.bytes).sum();
     let framed = |kind| matches!(kind, FileKind::Wal | FileKind::Manifest | FileKind::Current);
     let frames: u64 = found.files.iter().filter(|(file, _)| framed(file.kind)).map(|(_, len)| len).sum();
-    assert_eq!(found.verified_bytes, tables + frames, "all bytes except those of the reserve");
+    assert_eq!(found.verified_bytes, tables + frames, "everything except the reserve must be verified");
 
     let mut rng = Stream::new(3, "test.flip", 0);
     let mut torn = 0;
@@ -44,8 +44,8 @@ fn an_inspection_finds_every_flip_and_changes_nothing() {
             let is_torn = found.recovery.is_some_and(|recovery| recovery.torn_bytes > 0);
             torn += usize::from(is_torn);
             assert!(is_torn || !found.findings.is_empty(), "{file}");
-            // If the last edit of the manifest is unreadable, the earlier edits still refer to files that no longer
-            // exist. The findings then name these missing files instead of the manifest.
+            // If the last manifest edit is unreadable, the earlier edits still refer to files that no longer exist. The
+            // findings then point to the missing files rather than the manifest.
             let is_named = found.findings.iter().any(|finding| finding.file == *file);
             assert!(is_torn || is_named || file.kind == FileKind::Manifest, "{:?}", found.findings);
         }
@@ -61,12 +61,11 @@ fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     let busy = data::look(&real.path, true, false).expect_err("the node is running");
     assert_eq!(busy.kind(), std::io::ErrorKind::ResourceBusy);
     drop(store);
-    // After a crash, the log may be followed by zeros.
-    let files =
-        std::fs::read_dir(&real.path).expect("it exists").map(|entry| entry.expect("it exists").path());
+    // After a crash, the log may have trailing zeros.
+    let files = std::fs::read_dir(&real.path).expect("readable").map(|entry| entry.expect("readable").path());
     let is_log = |path: &std::path::PathBuf| path.display().to_string().contains("wal-");
     let log = files.filter(is_log).max().expect("a log");
-    let content = std::fs::read(&log).expect("it exists");
+    let content = std::fs::read(&log).expect("the log exists");
     std::fs::write(&log, [&content[..], &[0; 5000]].concat()).expect("the disk works");
     let report = data::look(&real.path, true, false).expect("the files are readable");
     assert_eq!(std::fs::read(&log).expect("it exists").len(), content.len() + 5000, "nothing changes");
@@ -77,7 +76,7 @@ fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     let table = json["tables"][0]["file"].as_str().expect("a table").to_string();
 
     let path = real.path.join(&table);
-    let mut bytes = std::fs::read(&path).expect("it exists");
+    let mut bytes = std::fs::read(&path).expect("the file exists");
     bytes[20] ^= 1;
     std::fs::write(&path, bytes).expect("the disk works");
     let report = data::look(&real.path, true, false).expect("damage does not stop the inspection");

@@ -1,5 +1,5 @@
-//! Tests for the disk contract and the storage engine. Some tests run on both the simulated and the real disk. Tests
-//! with crashes, torn writes and flipped bits run on the simulated disk, and compare the result with a model.
+//! Tests for the disk contract and the storage engine. Some tests run on both the simulated and the real disk. Crash,
+//! torn-write and bit-flip tests run on the simulated disk and check the result against a model.
 
 mod contract;
 mod crash;

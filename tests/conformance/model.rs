@@ -1,4 +1,4 @@
-//! Tests with random operations, crashes and restarts. The results are compared with a model.
+//! Model-based tests with random operations, crashes and restarts.
 
 use std::collections::VecDeque;
 
@@ -19,14 +19,14 @@ enum Op {
     Scan(u8, u8, u8),
     /// Starts all requested syncs.
     BeginSyncs,
-    /// Completes the oldest sync in progress.
+    /// Completes the oldest in-flight sync.
     EndSync,
-    /// Starts all available jobs.
+    /// Starts all pending jobs.
     StartJobs,
-    /// Runs one slice of each job, with the given budget in bytes.
+    /// Runs one slice of each job, with the given byte budget.
     StepJobs(u16),
     Crash(bool, u64),
-    /// Restarts the process. The page cache survives, but writes that were only in the memory of the process are lost.
+    /// Restarts the process. The page cache survives, but writes that were only in process memory are lost.
     Restart,
     Close,
 }
@@ -151,8 +151,8 @@ impl World {
     }
 }
 
-/// Returns the number of test cases. By default, all cases together contain about ten thousand operations. In the
-/// nightly run, they contain millions.
+/// Returns the number of test cases. The cases total about ten thousand operations by default, and millions in the
+/// nightly run.
 fn cases() -> u32 {
     let asked = std::env::var("KVSIM_MODEL_CASES").ok();
     asked.map_or(96, |cases| cases.parse().expect("KVSIM_MODEL_CASES must be a number"))
@@ -188,7 +188,7 @@ fn a_clone_behaves_exactly_like_its_original() {
     let hash = |store: &Store<SimDisk>| (state_hash(&store.engine), state_hash(&store.disk));
     let before = hash(&store);
     drive(&mut clone, &mut clone_history, 123..300);
-    assert_eq!(hash(&store), before, "the clone must not change the original");
+    assert_eq!(hash(&store), before, "changes to the clone must not affect the original");
     drive(&mut store, &mut history, 123..300);
     assert_eq!(hash(&store), hash(&clone));
 }

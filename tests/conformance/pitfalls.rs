@@ -1,10 +1,10 @@
-//! Tests for storage-engine pitfalls that the other files in this directory do not cover. Each pitfall is a defect
-//! through which production engines have lost data. The name of each test contains the number of its pitfall. This
-//! table shows which files contain the tests for each pitfall:
+//! Tests for the storage-engine pitfalls not covered elsewhere in this directory. Each pitfall is a defect that has
+//! caused data loss in production engines, and its number appears in the test name. The table shows where each pitfall
+//! is tested:
 //!
 //! | Pitfall | Tests in |
 //! |---|---|
-//! | 1: a torn tail of the log | `crash.rs` |
+//! | 1: a torn log tail | `crash.rs` |
 //! | 2: damage to synced writes | `flips.rs` |
 //! | 3: flipped bits in the log | `flips.rs` |
 //! | 4: a failed sync | `scenario.rs`, `failing.rs` |
@@ -12,12 +12,12 @@
 //! | 6: a full disk | `full.rs`, `failing.rs` |
 //! | 7: unsynced directory entries | `crash.rs` |
 //! | 8: files removed too early | this file |
-//! | 9: logs that become durable in the wrong order | `scenario.rs` |
+//! | 9: logs that become durable out of order | `scenario.rs` |
 //! | 10: flipped bits in the manifest or in `current` | `flips.rs` |
 //! | 11: misdirected and lost writes | this file |
-//! | 12: stale bytes of a removed log | this file |
+//! | 12: stale bytes from a removed log | this file |
 //! | 13: a damaged table | `damage.rs`, `failing.rs` |
-//! | 14: a repair that brings deleted keys back | `damage.rs`, `tests/node/damage.rs` |
+//! | 14: a repair that resurrects deleted keys | `damage.rs`, `tests/node/damage.rs` |
 //! | 15: a crash during recovery | `crash.rs` |
 
 use kvsim::disk::{Disk, DiskError, FileKind, FileName, SyncTarget, read_all};
@@ -31,9 +31,9 @@ fn files(disk: &mut SimDisk, kind: FileKind) -> Vec<FileName> {
     disk.list().expect("the disk works").into_iter().filter(|file| file.kind == kind).collect()
 }
 
-/// An append fails and leaves half a frame in the log. If the engine then appended more frames, the next recovery would
-/// mistake the partial frame for a torn tail, and cut off the acknowledged writes in the later frames (fjall issue
-/// 308). So nothing may follow a failed append.
+/// A failed append leaves half a frame in the log. If the engine kept appending, the next recovery would mistake the
+/// partial frame for a torn tail and truncate the acknowledged writes after it (fjall issue 308). Nothing may therefore
+/// be written after a failed append.
 #[test]
 fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -42,11 +42,11 @@ fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     store.pump().expect("the disk works");
     history.observe(&store);
     store.disk.fail_after(Some(0));
-    assert!(history.put(&mut store, "failed", Some("2".to_string())), "a write in memory cannot fail");
+    assert!(history.put(&mut store, "failed", Some("2".to_string())), "an in-memory write cannot fail");
     let engine = &mut store.engine;
     let poisoned = engine.poll_sync(&mut store.disk).expect_err("the group is written before its sync");
     assert!(matches!(poisoned.operation, Operation::Append(file) if file.kind == FileKind::Wal));
-    // The device works again, but the engine stays poisoned.
+    // The device has recovered, but the engine stays poisoned.
     let mut disk = store.disk;
     disk.fail_after(None);
     assert_eq!(engine.put(b"after", Some(b"3"), &mut disk), Err(WriteError::Poisoned));
@@ -59,7 +59,7 @@ fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
-/// The engine must keep the inputs of a compaction until the manifest edit that replaces them is synced. If it removed
+/// The engine must keep a compaction's input files until the manifest edit that replaces them is synced. If it removed
 /// them earlier, a power failure could leave an old manifest that refers to missing tables (LevelDB issue 195).
 #[test]
 fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
@@ -76,14 +76,17 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
                 let removed = before.iter().filter(|file| !after.contains(file)).count();
                 let is_manifest =
                     matches!(request.target, SyncTarget::File(f) if f.kind == FileKind::Manifest);
-                assert!(removed == 0 || is_manifest, "removed after the sync of {:?}", request.target);
+                assert!(removed == 0 || is_manifest, "file removed after syncing {:?}", request.target);
                 removals += removed;
             } else if let Some((id, job)) = store.engine.poll_job() {
                 let before = store.disk.list().expect("the disk works");
                 let result = job.run(&mut store.disk, 500);
                 store.engine.job_done(id, result, &mut store.disk).expect("the disk works");
                 let after = store.disk.list().expect("the disk works");
-                assert!(before.iter().all(|file| after.contains(file)), "removed before the edit was synced");
+                assert!(
+                    before.iter().all(|file| after.contains(file)),
+                    "file removed before the edit synced"
+                );
             } else {
                 break;
             }
@@ -92,11 +95,11 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
     assert!(removals > 20, "{removals}");
 }
 
-/// The device writes a block to the wrong location, or not at all. A later read then finds another, intact block at the
-/// expected location. A checksum inside that block would be valid, and would prove nothing. In this engine, the parent
-/// block contains the checksum, which also covers the file number and the offset.
+/// The device writes a block to the wrong location, or not at all, so a later read finds a different but intact block
+/// there. A checksum stored inside that block would still match, and would prove nothing. This engine stores the
+/// checksum in the parent block, and it also covers the file number and offset.
 #[test]
-fn pitfall_11_a_misdirected_or_lost_write_is_damage() {
+fn pitfall_11_a_misdirected_or_lost_write_is_detected_as_damage() {
     let mut store = Store::must_open(small(), SimDisk::new());
     let mut history = History::default();
     for n in 0..900u32 {
@@ -110,15 +113,15 @@ fn pitfall_11_a_misdirected_or_lost_write_is_damage() {
     for pair in tables.windows(2) {
         for offset in [0u64, 512] {
             let mut disk = store.disk.clone();
-            // This block belongs at the same offset in another file.
-            let other = read_all(&mut disk, pair[1], 1 << 20).expect("it exists");
+            // Simulate a misdirected write, using a block that belongs at the same offset in another file.
+            let other = read_all(&mut disk, pair[1], 1 << 20).expect("the file exists");
             let Some(block) = other.get(offset as usize..).map(|rest| &rest[..rest.len().min(512)]) else {
                 continue;
             };
             disk.misdirect(pair[0], offset, block);
             let mut store = Store::must_open(small(), disk);
             lost += usize::from(history.check_damaged(&mut store) > 0);
-            // Here, the disk loses a write, so the old content (zeros) is still there.
+            // Here, the disk drops a write, so the old contents (zeros) remain.
             let mut disk = store.disk;
             disk.misdirect(pair[1], offset, &[0; 512]);
             history.check_damaged(&mut Store::must_open(small(), disk));
@@ -127,24 +130,24 @@ fn pitfall_11_a_misdirected_or_lost_write_is_damage() {
     assert!(lost > 2, "{lost}");
 }
 
-/// A new log reuses the disk space of a removed log. After a crash, intact frames of the removed log may follow the end
-/// of the new log. If the checksum did not cover the file number, recovery would replay these old frames.
+/// A new log reuses the disk space of a deleted one. After a crash, intact frames from the old log may appear past the
+/// end of the new log. If the checksum did not cover the file number, recovery would replay these stale frames.
 #[test]
-fn pitfall_12_stale_bytes_of_another_log_are_not_replayed() {
+fn pitfall_12_stale_bytes_from_another_log_are_not_replayed() {
     let mut store = Store::must_open(small(), SimDisk::new());
     for n in 0..5 {
         store.put(&format!("old-{n}"), Some("old"));
     }
     store.pump().expect("the disk works");
     let log = files(&mut store.disk, FileKind::Wal)[0];
-    let stale = read_all(&mut store.disk, log, 1 << 20).expect("it exists");
+    let stale = read_all(&mut store.disk, log, 1 << 20).expect("the file exists");
     let mut store = Store::must_open(small(), store.disk);
     for n in 0..5 {
         store.put(&format!("old-{n}"), None);
     }
     store.pump().expect("the disk works");
     let log = files(&mut store.disk, FileKind::Wal)[0];
-    let len = store.disk.len(log).expect("it exists") as usize;
+    let len = store.disk.len(log).expect("the file exists") as usize;
     assert!(len < stale.len(), "the stale frames must extend beyond the new log");
     store.disk.append(log, &stale[len..]).expect("the disk works");
     let mut store = Store::must_open(small(), store.disk);
@@ -152,10 +155,10 @@ fn pitfall_12_stale_bytes_of_another_log_are_not_replayed() {
     assert_eq!(store.all(), []);
 }
 
-/// The loss of a log goes unnoticed if no remaining file refers to that log. The manifest records the oldest live log,
-/// so the loss of that log is detected.
+/// A missing log goes unnoticed unless some remaining file references it. The manifest records the oldest live log, so
+/// losing that one is detected.
 #[test]
-fn the_loss_of_a_log_that_the_manifest_names_is_detected() {
+fn the_loss_of_a_log_referenced_by_the_manifest_is_detected() {
     let mut store = Store::must_open(small(), SimDisk::new());
     store.put("key", Some("value"));
     store.pump().expect("the disk works");

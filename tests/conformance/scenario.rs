@@ -1,4 +1,4 @@
-//! Longer tests of the storage engine. Some of them run on both the simulated and the real disk.
+//! Longer storage-engine tests, some of which run on both the simulated and the real disk.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use kvsim::storage::{Config, KEY_MAX, Position, VALUE_MAX, WriteError};
 
 use crate::driver::{Maker, Real, Simulated, Store, small};
 
-/// Makes 400 writes to 60 keys, and runs all pending syncs and jobs after each write. A quarter of the writes are
-/// deletes. Returns the expected content.
+/// Performs 400 writes to 60 keys, and runs all pending syncs and jobs after each write. A quarter of the writes are
+/// deletes. Returns the expected contents.
 fn fill<D: Disk>(store: &mut Store<D>) -> BTreeMap<String, String> {
     let mut model = BTreeMap::new();
     for n in 0..400u32 {
@@ -151,7 +151,7 @@ fn crash(mut disk: SimDisk) -> SimDisk {
 }
 
 #[test]
-fn deleted_keys_free_their_space() {
+fn space_used_by_deleted_keys_is_reclaimed() {
     let mut store = new_store();
     for n in 0..600 {
         store.put(&format!("key-{:03}", n % 300), (n < 300).then_some("value"));
@@ -162,12 +162,12 @@ fn deleted_keys_free_their_space() {
         store.pump().expect("the disk works");
     }
     let bytes = table_bytes(&mut store);
-    assert!(bytes < 1500, "{bytes} bytes of tables for one key");
+    assert!(bytes < 1500, "{bytes} bytes of table data for one key");
     assert_eq!(store.all(), [("last".to_string(), "99".to_string())]);
 }
 
 #[test]
-fn each_sync_covers_all_writes_gathered_during_the_previous_one() {
+fn each_sync_covers_all_writes_buffered_during_the_previous_one() {
     let mut store = new_store();
     assert_eq!(store.engine.poll_sync(&mut store.disk).expect("the disk works"), None, "nothing to sync");
     store.put("a", Some("1"));
@@ -194,14 +194,14 @@ fn each_sync_covers_all_writes_gathered_during_the_previous_one() {
     assert_eq!(store.engine.poll_sync(&mut store.disk).expect("the disk works"), None);
 }
 
-/// All writes in a group share one frame, which has a single header and checksum. The frame is written with a single
-/// append. During a sync, nothing is written to the log.
+/// All writes in a group share one frame, with a single header and checksum, written in a single append. Nothing is
+/// written to the log while a sync is in progress.
 #[test]
-fn writes_gather_in_a_group_until_a_sync_can_start() {
+fn writes_accumulate_in_a_group_until_a_sync_can_start() {
     let mut store = new_store();
     let log = store.disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Wal);
-    let log = log.expect("it exists");
-    let before = store.disk.len(log).expect("it exists");
+    let log = log.expect("the file exists");
+    let before = store.disk.len(log).expect("the file exists");
     store.disk.take_cost();
     for n in 0..10 {
         store.put(&format!("{n}"), Some("value"));
@@ -211,7 +211,7 @@ fn writes_gather_in_a_group_until_a_sync_can_start() {
     assert_eq!(store.engine.written(), Position(10));
     assert_eq!(store.disk.take_cost().appends, 1);
     let bytes = 56 + 10 * ("n".len() + "value".len() + 6) as u64;
-    assert_eq!(store.disk.len(log), Ok(before + bytes.next_multiple_of(8)), "one header for all writes");
+    assert_eq!(store.disk.len(log), Ok(before + bytes.next_multiple_of(8)), "all writes must share a header");
 
     store.put("meanwhile", Some("value"));
     assert_eq!(store.engine.poll_sync(&mut store.disk), Ok(None));
@@ -222,7 +222,7 @@ fn writes_gather_in_a_group_until_a_sync_can_start() {
     assert_eq!(store.engine.written(), Position(12));
 }
 
-/// Large frames would need a lot of memory during recovery.
+/// Large frames would use a lot of memory during recovery.
 #[test]
 fn a_large_group_is_written_as_several_frames() {
     let mut store = Store::must_open(Config::default(), SimDisk::new());
@@ -233,13 +233,13 @@ fn a_large_group_is_written_as_several_frames() {
     store.put("large", Some(&"v".repeat(size)));
     store.disk.take_cost();
     store.sync().expect("the disk works");
-    // A frame of 64 KiB holds 655 writes of 100 bytes. The large write joins the last frame.
+    // A 64 KiB frame holds 655 writes of 100 bytes each. The large write goes into the last frame.
     assert_eq!(store.disk.take_cost().appends, 5);
     let mut store = Store::must_open(Config::default(), store.disk);
     assert_eq!((store.all().len(), store.recovery.replayed), (3001, 3001));
 }
 
-/// If the power failed when the new log was durable but the old log was not, there would be a gap in the sequence of
+/// A power failure after the new log became durable but before the old one did would leave a gap in the sequence of
 /// writes (LevelDB issue 193).
 #[test]
 fn pitfall_9_the_old_log_is_durable_before_the_new_one() {
@@ -261,7 +261,7 @@ fn pitfall_9_the_old_log_is_durable_before_the_new_one() {
         durable.push(store.engine.durable());
     }
     let new = store.disk.list().expect("the disk works").into_iter().rfind(|file| file.kind == FileKind::Wal);
-    let file = |file: Option<_>| SyncTarget::File(file.expect("it exists"));
+    let file = |file: Option<_>| SyncTarget::File(file.expect("the file exists"));
     assert_eq!(targets, [file(old), SyncTarget::Directory, file(new)]);
     assert_eq!(durable, [0, 100, 100, 101].map(Position));
 }
@@ -274,7 +274,7 @@ fn table_bytes(store: &mut Store<SimDisk>) -> u64 {
 }
 
 #[test]
-fn several_levels_need_little_more_space_than_the_live_data() {
+fn space_amplification_stays_low_with_several_levels() {
     let mut store = new_store();
     let mut model = BTreeMap::new();
     for n in 0..6000u32 {
@@ -296,14 +296,14 @@ fn several_levels_need_little_more_space_than_the_live_data() {
 }
 
 #[test]
-fn the_delay_grows_with_the_backlog() {
+fn the_write_delay_grows_with_the_backlog() {
     let mut store = new_store();
     let mut delays = vec![store.engine.delay()];
     while store.engine.put(b"key", Some(&[0; 50]), &mut store.disk) != Err(WriteError::Overloaded) {
         delays.push(store.engine.delay());
     }
     assert!(delays.is_sorted());
-    assert_eq!(delays[delays.len() * 2 / 5].as_nanos(), 0, "a memtable that is not full is not a backlog");
+    assert_eq!(delays[delays.len() * 2 / 5].as_nanos(), 0, "a partly filled memtable is not a backlog");
     assert!(delays.last().expect("a delay").as_nanos() > 900_000, "{delays:?}");
     store.pump().expect("the disk works");
     assert_eq!(store.engine.delay().as_nanos(), 0);
@@ -326,8 +326,8 @@ fn writes_are_rejected_when_the_flush_is_too_far_behind() {
     store.put("now", Some("the write is accepted"));
 }
 
-/// fsync fails once, and succeeds the next time without writing anything, because the kernel has marked the pages clean
-/// (Rebello et al. 2020). An engine that simply called fsync again would acknowledge writes that are not on disk.
+/// fsync fails once, then succeeds without writing anything because the kernel has marked the pages clean (Rebello et
+/// al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
 #[test]
 fn pitfall_4_no_write_is_accepted_after_a_failed_sync() {
     let mut store = new_store();
@@ -367,7 +367,7 @@ fn a_store_without_its_current_file_does_not_open() {
     store.pump().expect("the disk works");
     let current =
         store.disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Current);
-    store.disk.remove(current.expect("it exists")).expect("the disk works");
+    store.disk.remove(current.expect("the file exists")).expect("the disk works");
     let (error, mut disk) = Store::open(small(), store.disk).err().expect("the missing file is detected");
     assert!(error.to_string().contains("current-0000000000 is damaged"), "{error}");
     assert!(disk.list().expect("the disk works").iter().any(|file| file.kind == FileKind::Wal));
@@ -391,5 +391,5 @@ fn results_of_unknown_jobs_are_ignored() {
     let other = kvsim::storage::JobId(u64::MAX);
     assert_eq!(store.engine.job_done(other, failed.clone(), &mut store.disk), Ok(()));
     let poisoned = store.engine.job_done(kvsim::storage::JobId(1), failed, &mut store.disk);
-    assert_eq!(poisoned.expect_err("a flush whose output cannot be written").why, DiskError::Full);
+    assert_eq!(poisoned.expect_err("the flush cannot write its output").why, DiskError::Full);
 }

@@ -1,5 +1,5 @@
-//! The fuzzer. libFuzzer passes generated inputs to one of the targets, and looks for inputs that reach new code.
-//! `tests/fuzz/run` builds and starts the fuzzer.
+//! The fuzzer. libFuzzer feeds generated inputs to one of the targets, searching for inputs that increase coverage.
+//! `tests/fuzz/run` builds and runs it.
 
 #![no_main]
 
@@ -17,7 +17,7 @@ use libfuzzer_sys::fuzz_target;
 
 static TARGET: LazyLock<String> = LazyLock::new(|| {
     let name = std::env::var("TARGET").expect("the environment variable TARGET must name a target");
-    // libFuzzer reads the directory with the initial inputs only after this code has run, so they can be written here.
+    // libFuzzer does not read the corpus directory until this code has run, so the seed inputs can be written here.
     if let Ok(folder) = std::env::var("SEEDS") {
         for (number, seed) in targets::seeds(&name).into_iter().enumerate() {
             std::fs::write(format!("{folder}/seed-{number}"), seed).expect("the directory is writable");

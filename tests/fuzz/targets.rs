@@ -36,11 +36,11 @@ pub fn run(name: &str, data: &[u8]) {
         "files" => files(data),
         "scenarios" => scenarios(data),
         "configurations" => configurations(data),
-        _ => panic!("there is no target {name}; the targets are {}", NAMES.join(", ")),
+        _ => panic!("unknown target {name}; valid targets are {}", NAMES.join(", ")),
     }
 }
 
-/// Returns the initial inputs for the fuzzer.
+/// Returns the fuzzer's seed corpus.
 pub fn seeds(name: &str) -> Vec<Vec<u8>> {
     match name {
         "frames" => frames_of_a_cluster(),
@@ -56,7 +56,7 @@ pub fn seeds(name: &str) -> Vec<Vec<u8>> {
     }
 }
 
-/// A node whose peers do not exist: everything that it sends is lost.
+/// A node whose peers do not exist: everything it sends is lost.
 #[derive(Clone)]
 struct Lone {
     node: Node,
@@ -65,13 +65,13 @@ struct Lone {
 }
 
 thread_local! {
-    /// A member of a cluster of three, with some data. Each input gets its own copy.
+    /// A member of a three-node cluster, with some data. Each input gets its own copy.
     static MEMBER: Lone = {
         let mut table = Table::new(3);
         for key in ["a", "b", "!!c"] {
             table.put(1, key, "value").expect("the cluster works");
         }
-        let (node, disk) = (table.nodes.remove(&1).expect("it runs"), table.disks.remove(&1).expect("it runs"));
+        let (node, disk) = (table.nodes.remove(&1).expect("n1 is up"), table.disks.remove(&1).expect("n1 is up"));
         Lone { node, disk, now: table.now }
     };
     /// A store with two tables, a manifest and a log.
@@ -117,8 +117,8 @@ impl Lone {
     }
 }
 
-/// The input consists of frames without headers. Each frame is preceded by its length (two bytes) and a byte that
-/// selects the sender. If the length is 0, time passes instead, and the third byte determines how much.
+/// The input is a sequence of headerless frames, each preceded by a two-byte length and a byte that selects the sender.
+/// A length of 0 advances time instead, by an amount that the third byte determines.
 fn frames(mut data: &[u8]) {
     let mut member = MEMBER.with(Clone::clone);
     while let Some((&[low, high, from], rest)) = data.split_first_chunk() {
@@ -135,7 +135,7 @@ fn frames(mut data: &[u8]) {
                 layout,
                 version: wire::VERSION,
             };
-            // A connection checks each message in the same way.
+            // A real connection validates each message the same way.
             let (cluster, mut buffer) = (ClusterId::of_name(CLUSTER), Vec::new());
             wire::encode(cluster, sender, &message, &mut buffer);
             if let Ok((from, message)) = wire::decode(cluster, &buffer) {
@@ -145,7 +145,7 @@ fn frames(mut data: &[u8]) {
     }
 }
 
-/// Returns the frames that the first node of a small cluster receives, in groups.
+/// Returns the frames that the first node of a small cluster receives, grouped into batches.
 fn frames_of_a_cluster() -> Vec<Vec<u8>> {
     let mut table = Table::new(3);
     for n in 0..20 {
@@ -174,7 +174,7 @@ const COMMANDS: [&str; 6] = [
     "MULTI\r\nEXEC\r\nWATCH a\r\nCLIENT LIST\r\nCONFIG GET *\r\nHELLO 3 AUTH a b\r\n",
 ];
 
-/// The input consists of the bytes that a client sends.
+/// Treats the input as the byte stream sent by a client.
 fn commands(mut data: &[u8]) {
     let mut member = MEMBER.with(Clone::clone);
     let user = Users::default().newcomer();
@@ -196,7 +196,7 @@ fn commands(mut data: &[u8]) {
     member.wait(Duration::from_secs(3));
 }
 
-/// The input is a context token, or the content of one.
+/// Treats the input as a context token, or as a token's contents.
 fn tokens(data: &[u8]) {
     let (cluster, key) = (ClusterId::of_name(CLUSTER), &b"a"[..]);
     let _ = context::open(cluster, key, data);
@@ -214,9 +214,9 @@ fn tokens(data: &[u8]) {
     member.wait(Duration::from_secs(3));
 }
 
-/// The input describes changes to the files of a store. Each change consists of a file, an offset (two bytes), a
-/// length, and the new bytes. Nearly every change invalidates a checksum, so this target mainly tests recovery from
-/// damage.
+/// The input describes modifications to a store's files. Each consists of a file, a two-byte offset, a length and the
+/// new bytes. Nearly every modification invalidates a checksum, so this target mainly exercises recovery from
+/// corruption.
 fn files(mut data: &[u8]) {
     let mut disk = STORE.with(Clone::clone);
     let names = disk.list().expect("the disk works");
@@ -263,7 +263,7 @@ fn scenarios(data: &[u8]) {
 
 fn configurations(data: &[u8]) {
     let Ok(text) = str::from_utf8(data) else { return };
-    // A configuration may name files, which the fuzzer must not open.
+    // A configuration may reference files, which the fuzzer must not open.
     if !text.contains("file:") && !text.contains("tls") {
         let _ = config::read(text, &Overrides::default());
     }

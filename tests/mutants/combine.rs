@@ -1,14 +1,13 @@
-//! Combines the planted bugs in one copy of the repository, in which an environment variable selects the active bug.
-//! The whole catalogue therefore needs a single build instead of one build for each patch.
+//! Combines the planted bugs into one copy of the repository, where an environment variable selects the active bug. The
+//! whole catalogue then needs a single build instead of one per patch.
 //!
-//!     combine-mutants TREE [NAME...]      writes the combined tree, and lists the number and the name of each bug
+//!     combine-mutants TREE [NAME...]      writes the combined tree and lists each bug's number and name
 //!
-//! In the combined tree, a function that is changed by one or more patches contains its original body and the changed
-//! body from each of these patches. A patch that changes anything other than function bodies gets the number 0 and has
-//! to be built separately.
+//! In the combined tree, each patched function contains its original body plus one variant for each patch that modifies
+//! it. A patch that changes anything other than function bodies is assigned the number 0 and must be built separately.
 //!
 //! Each changed body also sets a mark at its first changed line. If `KVSIM_MARKS` is set, the combined program prints
-//! the number of each event during which a marked line runs.
+//! the index of each event during which a marked line runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,7 +19,8 @@ use syn::visit::{self, Visit};
 
 mod switch;
 
-/// The statement in which a world processes an event, its file, and the statement that also reports marks.
+/// The statement in which a world processes an event, the file containing it, and a replacement that also reports
+/// marks.
 const STEP: [&str; 3] = [
     "self.happen(event);",
     "src/sim/world.rs",
@@ -37,8 +37,8 @@ struct Functions {
 struct Finder(Vec<Range<usize>>);
 
 impl Finder {
-    /// Adds the body of a function. Skips `const` functions, because they cannot check which bug is active. Also skips
-    /// functions that return `impl Trait`, because the original body and the changed body would return different types.
+    /// Adds a function body. Skips `const` functions, which cannot check which bug is active, and functions that return
+    /// `impl Trait`, whose original and patched bodies would return different types.
     fn add(&mut self, signature: &syn::Signature, body: &syn::Block) {
         struct HasImpl(bool);
         impl<'ast> Visit<'ast> for HasImpl {
@@ -84,7 +84,7 @@ fn functions(text: &str) -> Option<Functions> {
     Some(Functions { bodies: finder.0, around })
 }
 
-/// Finds the innermost place for a mark that is set when the code at the byte `at` runs.
+/// Finds the innermost position at which to insert a mark so that it is set when the code at byte offset `at` runs.
 struct Marker {
     at: usize,
     /// The expression that the mark precedes, or an empty range at the beginning of a statement.
@@ -114,7 +114,7 @@ impl<'ast> Visit<'ast> for Marker {
     }
 }
 
-/// Returns the function body `new` with a mark where it first differs from `old`.
+/// Returns the function body `new` with a mark inserted where it first differs from `old`.
 fn marked(old: &str, new: &str) -> String {
     let same = old.bytes().zip(new.bytes()).take_while(|(was, is)| was == is).count();
     let at = same + new.bytes().skip(same).take_while(u8::is_ascii_whitespace).count();
@@ -125,7 +125,7 @@ fn marked(old: &str, new: &str) -> String {
     [&new[..start], &mark, &new[end..]].concat()
 }
 
-/// Returns the hunks of a patch: the file, the old text and the new text of each hunk.
+/// Returns the file, old text and new text of each hunk in a patch.
 fn hunks(patch: &str) -> Vec<(String, String, String)> {
     let (mut hunks, mut file): (Vec<(String, String, String)>, _) = (Vec::new(), String::new());
     for line in patch.lines().skip_while(|line| !line.starts_with("--- a/")) {
@@ -150,8 +150,8 @@ fn hunks(patch: &str) -> Vec<(String, String, String)> {
     hunks
 }
 
-/// Returns the functions that a patch changes: for each function, its file, its index in that file, and its new body.
-/// Returns `None` if the patch changes anything outside function bodies.
+/// Returns the file, the index within that file, and the new body of each function that a patch changes. Returns `None`
+/// if the patch changes anything outside function bodies.
 fn changes(root: &Path, patch: &str) -> Option<Vec<(String, usize, String)>> {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
     for (file, old, new) in hunks(patch) {
@@ -185,7 +185,7 @@ fn main() {
     let mut bodies: BTreeMap<String, BTreeMap<usize, Vec<(usize, String)>>> = BTreeMap::new();
     for (at, name) in names.iter().enumerate() {
         let patch = fs::read_to_string(root.join(format!("tests/mutants/{name}.patch")));
-        let changes = changes(root, &patch.expect("a patch with this name"));
+        let changes = changes(root, &patch.expect("the named patch exists"));
         println!("{}\t{name}", if changes.is_some() { at + 1 } else { 0 });
         for (file, function, body) in changes.into_iter().flatten() {
             bodies.entry(file).or_default().entry(function).or_default().push((at + 1, body));

@@ -1,5 +1,5 @@
-//! Checks the catalogue of planted bugs: every patch must state what it breaks and what detects the bug (scenarios or a
-//! test), and must still apply to the code. `just mutants` checks that the bugs are in fact detected.
+//! Validates the catalogue of planted bugs: every patch must state what it breaks and what detects it (scenarios or a
+//! test), and must still apply to the code. `just mutants` checks that the bugs are actually detected.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,11 @@ fn root() -> &'static Path {
 }
 
 fn patches() -> Vec<(PathBuf, String)> {
-    let folder = fs::read_dir(root().join("tests/mutants")).expect("the patch directory");
-    let files = folder.map(|entry| entry.expect("a readable directory").path());
+    let entries = |folder| fs::read_dir(root().join(folder)).expect("the patch directory");
+    let files = ["tests/mutants", "tests/mutants/compound"]
+        .into_iter()
+        .flat_map(entries)
+        .map(|entry| entry.expect("a readable directory").path());
     let mut patches: Vec<PathBuf> =
         files.filter(|file| file.extension().is_some_and(|ext| ext == "patch")).collect();
     patches.sort();
@@ -27,7 +30,7 @@ fn field<'a>(text: &'a str, name: &str) -> &'a str {
     text.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default().trim()
 }
 
-/// Returns whether any file below `folder` contains `text`.
+/// Returns whether any file under `folder` contains `text`.
 fn contains(folder: &Path, text: &str) -> bool {
     fs::read_dir(folder).expect("a directory").any(|entry| {
         let path = entry.expect("a readable directory").path();
@@ -38,7 +41,7 @@ fn contains(folder: &Path, text: &str) -> bool {
     })
 }
 
-/// Returns the file of each hunk of a patch, and the text that the hunk expects there.
+/// Returns the target file and the expected text of each hunk in a patch.
 fn hunks(text: &str) -> Vec<(String, String)> {
     let mut hunks: Vec<(String, String)> = Vec::new();
     let mut file = String::new();
@@ -61,9 +64,10 @@ fn hunks(text: &str) -> Vec<(String, String)> {
 fn every_patch_states_what_it_breaks_and_what_detects_it() {
     let patches = patches();
     for area in AREAS {
-        assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "no mutant in the area {area}");
+        assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "no mutants in area {area}");
     }
     for (file, text) in &patches {
+        let is_left_to_worlds = file.parent().is_some_and(|folder| folder.ends_with("compound"));
         let file = file.display();
         assert!(
             !text.starts_with("---") && !text.starts_with("Area:"),
@@ -73,17 +77,17 @@ fn every_patch_states_what_it_breaks_and_what_detects_it() {
         if let Some((tests, name)) = field(text, "Test:").split_once(' ') {
             let folder = if tests == "lib" { "src".into() } else { format!("tests/{tests}") };
             let function = format!("fn {}(", name.rsplit("::").next().unwrap_or(name));
-            assert!(contains(&root().join(folder), &function), "{file}: there is no test {name}");
+            assert!(contains(&root().join(folder), &function), "{file}: test {name} does not exist");
             continue;
         }
-        for name in field(text, "Scenarios:").split(' ') {
+        for name in field(text, "Scenarios:").split(' ').filter(|_| !is_left_to_worlds) {
             let scenario = root().join(format!("scenarios/{name}.toml"));
             assert!(scenario.is_file(), "{file}: {} does not exist", scenario.display());
         }
     }
 }
 
-/// The `patch` program relies on the line counts in the header of a hunk.
+/// The `patch` program relies on the line counts in each hunk header.
 #[test]
 fn every_hunk_header_states_the_correct_lengths() {
     for (file, text) in patches() {
@@ -103,7 +107,7 @@ fn every_hunk_header_states_the_correct_lengths() {
 }
 
 #[test]
-fn every_patch_applies_at_exactly_one_place() {
+fn every_patch_applies_in_exactly_one_place() {
     for (file, text) in patches() {
         let hunks = hunks(&text);
         assert!(!hunks.is_empty(), "{}: the patch changes nothing", file.display());

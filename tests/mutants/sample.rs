@@ -1,17 +1,17 @@
-//! Samples small changes to the core, and writes a copy of the repository that contains all of them. An environment
-//! variable selects the active change. Fifty changes therefore need only one build.
+//! Samples small mutations of the core and generates a copy of the repository that contains all of them. An environment
+//! variable selects the active one, so fifty mutations need only one build.
 //!
 //! The planted bugs in this directory were written by people who know the code. A random sample shows how many other
-//! bugs the tests find. `tests/mutants/sampled` runs this program, and then runs the tests with each change.
+//! bugs the tests catch. `tests/mutants/sampled` runs this program, then runs the tests against each mutation.
 //!
-//! Every rule replaces an expression with another expression of the same type, so the result compiles:
+//! Every rule replaces an expression with another of the same type, so the result compiles:
 //!
 //! | rule | change |
 //! |---|---|
 //! | comparison | `<` becomes `<=`, `==` becomes `!=`, and so on |
 //! | logic | `&&` becomes `\|\|`, and vice versa |
-//! | condition | an `if` tests the opposite of a call, a field or a variable |
-//! | number | a whole number decreases by one, and 0 becomes 1 |
+//! | condition | an `if` condition that is a call, field or variable is negated |
+//! | number | an integer is decremented, except that 0 becomes 1 |
 //! | extreme | `min` becomes `max`, and vice versa |
 //! | omission | a call or an assignment is omitted |
 
@@ -27,15 +27,15 @@ use syn::{BinOp, Expr, Lit, Stmt};
 
 mod switch;
 
-/// The directories of the core.
+/// The directories that make up the core.
 const CORE: [&str; 8] = ["base", "causal", "ring", "storage", "quorum", "member", "repair", "node"];
-/// A place in a file that a rule can change.
+/// A source location that a rule can mutate.
 struct Site {
     rule: &'static str,
-    /// The range of bytes that the change replaces.
+    /// The byte range to replace.
     range: Range<usize>,
     before: String,
-    /// The new text, which is empty for an omission.
+    /// The replacement text (empty for an omission).
     after: String,
 }
 
@@ -81,7 +81,7 @@ fn has_let(expression: &Expr) -> bool {
     }
 }
 
-/// Skips constants, patterns and types. These are fixed at compile time, so they cannot depend on which change is
+/// Skips constants, patterns and types. These are fixed at compile time, so they cannot depend on which mutation is
 /// active.
 impl<'ast> Visit<'ast> for Finder<'_> {
     fn visit_item_const(&mut self, _: &'ast syn::ItemConst) {}
@@ -177,8 +177,8 @@ fn sites(text: &str) -> Vec<Site> {
     finder.sites
 }
 
-/// Returns the text of a file in which each sampled site contains both its original code and its change. No site may
-/// contain another site.
+/// Returns a file's text, rewritten so that each sampled site contains both the original and the mutated code. Sites
+/// must not be nested.
 fn mutated(text: &str, sample: &[(u32, &Site)]) -> String {
     let mut sample = sample.to_vec();
     sample.sort_by_key(|(_, site)| site.range.start);
@@ -210,7 +210,7 @@ fn main() {
     };
     let mut all: Vec<(&String, Site)> = Vec::new();
     for name in files.iter().filter(is_core) {
-        let text = fs::read_to_string(root.join(name)).expect("a readable file");
+        let text = fs::read_to_string(root.join(name)).expect("the file is readable");
         all.extend(sites(&text).into_iter().map(|site| (name, site)));
     }
     let mut order: Vec<usize> = (0..all.len()).collect();
@@ -230,12 +230,12 @@ fn main() {
 
     switch::copy(root, tree, &files, |name| {
         let sites = sample.iter().find(|(file, _)| file.as_str() == name)?.1;
-        Some(mutated(&fs::read_to_string(root.join(name)).expect("a readable file"), sites))
+        Some(mutated(&fs::read_to_string(root.join(name)).expect("the file is readable"), sites))
     });
-    eprintln!("{taken} of {} possible changes", all.len());
+    eprintln!("{taken} of {} possible mutations", all.len());
     let mut lines: Vec<(u32, String)> = Vec::new();
     for (name, sites) in &sample {
-        let text = fs::read_to_string(root.join(name)).expect("a readable file");
+        let text = fs::read_to_string(root.join(name)).expect("the file is readable");
         for (number, Site { rule, range, before, after }) in sites {
             let line = text[..range.start].lines().count().max(1);
             let flat = |text: &str| text.split_whitespace().collect::<Vec<&str>>().join(" ");

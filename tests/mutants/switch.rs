@@ -1,11 +1,11 @@
-//! Code shared by the programs in this directory. It copies the repository. In the copy, an environment variable
+//! Code shared by the programs in this directory. It creates a copy of the repository in which an environment variable
 //! selects the active change, so that many changes need only one build.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The source of the module that tells the changed code which change is active.
+/// The source code of the module that selects the active mutation.
 const SWITCH: &str = "//! The active change.
 
 use std::sync::LazyLock;
@@ -41,7 +41,7 @@ pub fn files(root: &Path) -> Vec<String> {
     names.lines().map(String::from).collect()
 }
 
-/// Copies the repository to `tree`. `change` returns the new text of a file, or `None` if the file stays unchanged.
+/// Copies the repository to `tree`. `change` returns the new text of a file, or `None` to leave the file unchanged.
 pub fn copy(root: &Path, tree: &Path, files: &[String], change: impl Fn(&str) -> Option<String>) {
     for name in files {
         let mut text =
@@ -54,7 +54,7 @@ pub fn copy(root: &Path, tree: &Path, files: &[String], change: impl Fn(&str) ->
     write(&tree.join("src/base/mutant.rs"), SWITCH.as_bytes());
 }
 
-/// Writes a file only if its content changes, so that the next build recompiles as little as possible.
+/// Writes a file only if its contents have changed, so that the next build recompiles as little as possible.
 fn write(path: &Path, text: &[u8]) {
     if fs::read(path).is_ok_and(|old| old == text) {
         return;

@@ -1,4 +1,4 @@
-//! Tests for node startup: the checks of the data directory, and restarts with an intact, empty or full disk.
+//! Tests for node startup: data directory checks, and restarts with an intact, empty or full disk.
 
 use kvsim::base::id::{Address, ClusterId, Generation, NodeId};
 use kvsim::base::time::Duration;
@@ -32,40 +32,40 @@ fn a_restarted_node_keeps_its_layout_its_data_and_its_actor() {
     assert_eq!((before.series(), after.series()), (1, 2));
 }
 
-/// A node that loses its disk also loses its generation. Its new dots must still differ from its old ones. If they did
-/// not, replicas would mistake a new write for one that they already have.
+/// A node that loses its disk also loses its generation, but its new dots must still differ from its old ones.
+/// Otherwise, replicas would mistake a new write for one they already have.
 #[test]
 fn a_node_that_lost_its_disk_never_reuses_a_dot() {
     let mut table = Table::new(3);
     let Some(Outcome::Written { dot: before, .. }) = table.put(1, "key", "value") else { panic!() };
     let config = table.crash(1);
     table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(12));
     let Some(Outcome::Written { dot: after, .. }) = table.put(1, "other", "value") else { panic!() };
     assert_ne!(before.actor, after.actor);
-    assert_eq!(table.get(2, "key").0, ["value"], "the other replicas still have it");
+    assert_eq!(table.get(2, "key").0, ["value"], "the other replicas still have the key");
 }
 
-/// After losing its disk, a node receives its own old writes from the other replicas. It must not continue the
-/// numbering of these writes. If it did, the replicas would mistake its next write for one that they already have.
+/// After losing its disk, a node receives its own old writes from the other replicas. It must not resume their
+/// numbering, or the replicas would mistake its next write for one they already have.
 #[test]
-fn a_node_that_learns_its_own_old_writes_from_others_never_reuses_a_dot() {
+fn a_node_that_recovers_its_old_writes_from_peers_never_reuses_a_dot() {
     let mut table = Table::new(3);
     let Some(Outcome::Written { dot: before, .. }) = table.put(1, "key", "old") else { panic!() };
     let config = table.crash(1);
     table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(12));
-    assert!(table.peek(1, "key").clock().covers(before), "it did not receive its old write");
+    assert!(table.peek(1, "key").clock().covers(before), "n1 did not receive its old write");
     let Some(Outcome::Written { dot: after, .. }) = table.put(1, "key", "new") else { panic!() };
     assert_ne!(before.actor, after.actor);
     assert!((1..=3).all(|node| table.get(node, "key").0 == ["new"]));
 }
 
-/// Peers refuse a message if its generation is lower than the highest generation that they have seen from its sender. A
-/// node with a new disk starts with the first generation, and a node with an old copy of its disk starts with an
-/// outdated generation. In both cases, the node learns from its peers which generation to continue from.
+/// Peers reject a message whose generation is lower than the highest they have seen from its sender. A node with a new
+/// disk starts at the first generation, and a node restored from an old copy of its disk starts at a stale one. In both
+/// cases, the node learns from its peers which generation to resume from.
 #[test]
 fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
     for copy in [false, true] {
@@ -92,15 +92,15 @@ fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
     }
 }
 
-/// A node starts from a copy of its disk that was made just before its previous start. The copy does not record the
-/// previous start, so the new start gets the same number. The node contacts its peers only after it has run for longer
-/// than its previous process did, so its heartbeat does not reveal the missing start either.
+/// A node starts from a copy of its disk taken just before its previous run. The copy has no record of that run, so the
+/// new run gets the same number. The node does not contact its peers until its uptime exceeds the previous run's, so
+/// its heartbeat does not reveal the missing run either.
 #[test]
-fn a_node_started_from_an_old_copy_learns_of_its_missing_start() {
+fn a_node_started_from_an_old_disk_copy_detects_its_missing_incarnation() {
     let mut table = Table::new(3);
     let copy = table.disks[&1].clone();
     let config = table.crash(1);
-    table.boot(config.clone()).expect("the start that will be lost");
+    table.boot(config.clone()).expect("the doomed incarnation starts");
     table.advance(Duration::from_secs(5));
     let lost = table.nodes[&1].look().status().generation;
     table.crash(1);
@@ -118,7 +118,7 @@ fn a_node_started_from_an_old_copy_learns_of_its_missing_start() {
 }
 
 #[test]
-fn the_data_of_another_cluster_or_node_is_refused_and_left_unchanged() {
+fn data_from_another_cluster_or_node_is_rejected_and_left_unchanged() {
     let mut table = Table::new(3);
     let mine = table.crash(1);
     let before = table.disks[&1].clone();
@@ -136,7 +136,7 @@ fn the_data_of_another_cluster_or_node_is_refused_and_left_unchanged() {
             files(&mut before.clone())
         );
     }
-    table.boot(mine).expect("its own node still opens it");
+    table.boot(mine).expect("the owner can still open the data");
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_node_with_a_damaged_or_missing_identity_refuses_to_start() {
 }
 
 #[test]
-fn a_frame_from_a_stale_generation_is_refused() {
+fn a_frame_from_a_stale_generation_is_rejected() {
     let mut table = Table::new(3);
     let old = table.nodes[&1].sender();
     let config = table.crash(1);
@@ -171,8 +171,8 @@ fn a_frame_from_a_stale_generation_is_refused() {
     assert_eq!(table.count(Fact::StaleFrame), before + 1);
 }
 
-/// A second process was started with a copy of a node's data directory, so two processes have the same identity. The
-/// older process halts.
+/// A second process is started from a copy of a node's data directory, so two processes share an identity. The older
+/// one halts.
 #[test]
 fn a_node_halts_when_a_newer_process_uses_its_identity() {
     let mut table = Table::new(3);
@@ -181,9 +181,9 @@ fn a_node_halts_when_a_newer_process_uses_its_identity() {
     assert_eq!(table.halts[&1], Halt::Superseded);
 }
 
-/// The founder of a cluster has lost its disk. It learns that a layout exists, but cannot fetch that layout for a
-/// while. If the founder created a new first layout from the members that are up, it would assign keys to nodes where
-/// no other node would look for them.
+/// A cluster's founder has lost its disk. It learns that a layout exists but is temporarily unable to fetch it. If it
+/// created a new initial layout from the live members, it would place keys on nodes where no other node would look for
+/// them.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let mut table = Table::new(3);
@@ -191,19 +191,19 @@ fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let config = table.crash(1);
     table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
     table.cut.extend([(1, 2), (1, 3)]);
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(10));
-    assert_eq!(table.nodes[&1].look().status().members.len(), 3, "it has heard of all members");
+    assert_eq!(table.nodes[&1].look().status().members.len(), 3, "n1 has discovered all members");
     assert_eq!(table.nodes[&1].look().status().layout, 0);
     assert_eq!(table.count(Fact::ClusterFounded), 1);
     table.heal();
     table.advance(Duration::from_secs(10));
-    assert_eq!(table.nodes[&1].look().status().layout, 2, "the next layout records its new disk");
+    assert_eq!(table.nodes[&1].look().status().layout, 2, "the next layout records the new disk");
     assert_eq!(table.count(Fact::ClusterFounded), 1);
 }
 
-/// A node with a full disk refuses writes, reports the reason, and otherwise works as before. It accepts writes again
-/// once space is available. (In this test, the node is the only replica, so no other node can accept the writes.)
+/// A node with a full disk rejects writes with an explanatory error, but otherwise works normally. It resumes accepting
+/// writes once space is available. (Here the node is the only replica, so no other node can take the writes.)
 #[test]
 fn a_node_with_a_full_disk_serves_reads_and_refuses_writes_until_there_is_space() {
     let mut table = Table::with(1, |config| config.n = 1);
@@ -211,11 +211,11 @@ fn a_node_with_a_full_disk_serves_reads_and_refuses_writes_until_there_is_space(
     let config = table.crash(1);
     let used = table.disks[&1].used();
     table.disks.get_mut(&1).expect("a disk").set_capacity(Some(used));
-    table.boot(config).expect("it starts by using its reserve file");
+    table.boot(config).expect("the node starts using its reserve file");
     assert!(table.count(Fact::StartedFull) > 0);
     table.advance(Duration::from_secs(2));
     let refused = Some(Outcome::Rejected(Rejection::DiskFull));
-    // The writes first use up the part of the reserve that is left after startup.
+    // The writes first consume whatever is left of the reserve after startup.
     let filled = (0..200).any(|n| table.put(1, "filler", &"x".repeat(10_000 - n)) == refused);
     assert!(filled, "no write was refused");
     assert_eq!(table.put(1, "key", &"y".repeat(10_000)), refused);
@@ -228,15 +228,15 @@ fn a_node_with_a_full_disk_serves_reads_and_refuses_writes_until_there_is_space(
     assert!(table.count(Fact::ReserveReleased) > 0 && table.count(Fact::ReserveRestored) > 0);
 }
 
-/// The disk of one replica is full. The other replicas have space, so one of them coordinates each write, and the
-/// client notices nothing.
+/// One replica's disk is full. The other replicas have space, so one of them coordinates each write and the client is
+/// unaffected.
 #[test]
 fn a_node_with_a_full_disk_forwards_writes_to_another_replica() {
     let mut table = Table::new(3);
     let config = table.crash(1);
     let used = table.disks[&1].used();
     table.disks.get_mut(&1).expect("a disk").set_capacity(Some(used));
-    table.boot(config).expect("it starts by using its reserve file");
+    table.boot(config).expect("the node starts using its reserve file");
     table.advance(Duration::from_secs(2));
     let mut by_others = 0;
     for n in 0..200 {
@@ -246,7 +246,7 @@ fn a_node_with_a_full_disk_forwards_writes_to_another_replica() {
     }
     assert!(by_others > 0 && table.count(Fact::DiskFull) > 0);
     assert_eq!(table.count(Fact::WritePassedOn), by_others);
-    // When all disks are full, the client learns why its write is refused.
+    // When all disks are full, the reply explains why the write was rejected.
     for node in [2, 3] {
         let disk = table.disks.get_mut(&node).expect("a disk");
         disk.set_capacity(Some(disk.used()));
@@ -255,8 +255,8 @@ fn a_node_with_a_full_disk_forwards_writes_to_another_replica() {
     assert!((0..200).any(|n| table.put(1, "filler", &"x".repeat(10_000 - n)) == refused));
 }
 
-/// Gossip does not list members that are down, and peers refuse messages from an outdated generation. A restarted node
-/// that was declared down must nevertheless learn the highest generation that its peers have seen from it.
+/// Gossip omits members that are down, and peers reject messages from a stale generation. A restarted node that was
+/// declared down must still be able to learn the highest generation its peers have seen from it.
 #[test]
 fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
     for old_copy in [false, true] {
@@ -284,8 +284,8 @@ fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
     }
 }
 
-/// A seed node moves to another address. Its old address no longer belongs to a known member, so other nodes continue
-/// to contact that address as a seed.
+/// A seed node moves to a different address. Its old address no longer belongs to a known member, so other nodes keep
+/// contacting it as a seed.
 #[test]
 fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     let mut table = Table::new(3);
@@ -294,19 +294,19 @@ fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     table.disks.insert(9, table.disks[&2].clone());
     table.boot(moved).expect("it starts");
     table.advance(Duration::from_secs(5));
-    // A new node at the old address knows no other node, and only node 1 can reach it.
+    // A new node at the old address has no known peers, and only node 1 can reach it.
     table.cut.extend([(3, 2), (9, 2)]);
     table.disks.insert(2, SimDisk::new());
     let own = config(2, 3);
     table.boot(Config { node: Some(NodeId(7)), seeds: vec![own.address.clone()], ..own }).expect("it starts");
     table.advance(Duration::from_secs(5));
-    assert!(table.nodes[&1].look().knows(NodeId(7)), "its old address is no longer contacted");
+    assert!(table.nodes[&1].look().knows(NodeId(7)), "the old address is no longer contacted");
 }
 
-/// While the disk is full, the pauses between attempts to flush or compact get longer. Immediate retries would write
-/// and discard the same bytes over and over.
+/// While the disk is full, flushes and compactions are retried with increasing backoff. Retrying immediately would
+/// repeatedly write and discard the same bytes.
 #[test]
-fn a_job_that_finds_the_disk_full_is_retried_at_growing_intervals() {
+fn a_job_that_fails_on_a_full_disk_is_retried_with_backoff() {
     let mut table = Table::with(1, |config| {
         config.n = 1;
         config.storage.memtable_bytes = 40_000;
@@ -323,7 +323,7 @@ fn a_job_that_finds_the_disk_full_is_retried_at_growing_intervals() {
     }
     let pauses = table.count(Fact::JobsPaused);
     assert!(refusals > 500, "{refusals}");
-    // Pauses that double from 100 ms to 6.4 s allow 8 or 9 attempts in 20 s.
+    // Retry delays that double from 100 ms to 6.4 s allow 8 or 9 attempts in 20 s.
     assert!((2..=10).contains(&pauses), "{pauses} attempts");
     table.disks.get_mut(&1).expect("a disk").set_capacity(None);
     let before = table.count(Fact::MemtableFlushed);
@@ -335,8 +335,8 @@ fn a_job_that_finds_the_disk_full_is_retried_at_growing_intervals() {
     assert!(matches!(table.put(1, "key", "again"), Some(Outcome::Written { .. })));
 }
 
-/// One damaged block must not keep a node from starting. The damage affects only the keys in that block, and the other
-/// replicas still have these keys.
+/// A single corrupt block must not prevent a node from starting. Only the keys in that block are affected, and the
+/// other replicas still have them.
 #[test]
 fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     let mut table = Table::new(3);
@@ -345,7 +345,7 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
         assert!(matches!(put, Some(Outcome::Written { .. })), "{put:?}");
     }
     let config = table.crash(1);
-    table.boot(config).expect("it starts, and writes the recovered data to a table");
+    table.boot(config).expect("the node starts and writes the recovered data to a table");
     let config = table.crash(1);
     let disk = table.disks.get_mut(&1).expect("a disk");
     let found = disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Table);
@@ -367,11 +367,11 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     }
 }
 
-/// The founder loses its disk, and founds a second cluster while it is cut off. The strong prefixes in its
-/// configuration now differ from those in the layout of the first cluster. Keys that are strong in only one of the two
-/// clusters cannot be merged.
+/// The founder loses its disk and, while partitioned, founds a second cluster. Its configured strong prefixes now
+/// differ from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be
+/// merged.
 #[test]
-fn a_cluster_that_gives_way_adopts_the_strong_prefixes_of_the_other_cluster() {
+fn a_cluster_that_yields_to_another_adopts_its_strong_prefixes() {
     let strong = |prefix: &str| StrongPrefixes::new([prefix.into()]);
     let mut table = Table::with(3, |config| config.strong = strong("lock:"));
     assert!(matches!(table.put(2, "lock:a", "old"), Some(Outcome::Written { .. })));
@@ -379,7 +379,7 @@ fn a_cluster_that_gives_way_adopts_the_strong_prefixes_of_the_other_cluster() {
     table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
     table.partition(&[1]);
     (config.founders, config.strong) = (1, strong("cfg:"));
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(4));
     for key in ["a", "strong:a", "lock:a", "cfg:a"] {
         assert!(matches!(table.put(1, key, "new"), Some(Outcome::Written { .. })), "{key}");

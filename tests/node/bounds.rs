@@ -1,5 +1,5 @@
-//! Tests for the limits on values and siblings: the last request within a limit succeeds, and the first request beyond
-//! the limit is refused.
+//! Boundary tests for the value and sibling limits: the last request within a limit succeeds, and the first one over it
+//! is rejected.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::{SIBLINGS_BYTES_MAX, SIBLINGS_MAX, VALUE_MAX};
@@ -10,7 +10,7 @@ use kvsim::node::request::{Outcome, Rejection};
 
 use crate::table::{Table, edit, put_with};
 
-/// Writes a value that replaces no other value, and therefore becomes a sibling.
+/// Writes a value that replaces nothing, and so becomes a sibling.
 fn add(table: &mut Table, value: &str) -> Outcome {
     table.request(1, put_with("key", value, Some(Bytes::default()))).expect("an outcome")
 }
@@ -31,7 +31,7 @@ fn a_key_accepts_no_more_siblings_than_allowed() {
 }
 
 #[test]
-fn siblings_of_the_largest_size_are_accepted_up_to_the_total_limit() {
+fn maximum_size_siblings_are_accepted_up_to_the_total_limit() {
     let mut table = Table::with(3, |config| config.value_max = VALUE_MAX as u32);
     let refused = Outcome::Rejected(Rejection::ValueLength { max: VALUE_MAX as u32 });
     assert_eq!(add(&mut table, &"v".repeat(VALUE_MAX + 1)), refused);
@@ -44,11 +44,11 @@ fn siblings_of_the_largest_size_are_accepted_up_to_the_total_limit() {
     assert_eq!(table.get(2, "key").0.len(), SIBLINGS_BYTES_MAX / VALUE_MAX);
 }
 
-/// Each node applies its own limit to the writes that it coordinates, but stores everything that other nodes accept.
+/// Each node enforces its own limit on the writes it coordinates, but stores anything that other nodes have accepted.
 #[test]
-fn a_node_with_a_lower_limit_stores_larger_values_and_can_shrink_them() {
+fn a_node_with_a_lower_limit_still_stores_larger_values_and_can_shrink_them() {
     let mut table = Table::with(3, |config| {
-        let is_first = config.node.expect("nodes in tests have numbers").0 == 1;
+        let is_first = config.node.expect("test nodes have IDs").0 == 1;
         config.value_max = if is_first { VALUE_MAX as u32 } else { 128 << 10 };
     });
     let value = Bytes::from("v".repeat(120 << 10).as_str());
@@ -67,9 +67,9 @@ fn a_node_with_a_lower_limit_stores_larger_values_and_can_shrink_them() {
     assert!(matches!(table.request(2, more), Some(Outcome::Written { .. })));
 }
 
-/// A replica that was unreachable receives values of the largest size, either as hints or through repair.
+/// A replica that was unreachable receives maximum-size values, either as hints or through repair.
 #[test]
-fn values_of_the_largest_size_reach_a_replica_that_returns() {
+fn maximum_size_values_reach_a_returning_replica() {
     let value = "v".repeat(VALUE_MAX);
     for has_hints in [true, false] {
         let mut table = Table::with(3, |config| {

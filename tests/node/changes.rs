@@ -1,4 +1,4 @@
-//! Tests for the interventions of operators: forced layouts, aborted changes, and clean stops.
+//! Tests for operator interventions: forced layouts, aborted changes, and clean shutdowns.
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
@@ -25,7 +25,7 @@ fn order(table: &mut Table, by: u64, node: u64, order: Order) {
 }
 
 #[test]
-fn a_layout_is_forced_only_without_a_majority_and_only_for_exactly_the_missing_nodes() {
+fn forcing_a_layout_requires_a_lost_majority_and_the_exact_set_of_missing_nodes() {
     let mut table = Table::new(3);
     table.fill(1, "v");
     table.put(1, "strong:k", "v");
@@ -42,8 +42,8 @@ fn a_layout_is_forced_only_without_a_majority_and_only_for_exactly_the_missing_n
     assert_eq!([table.get(3, "k0").0, table.get(3, "strong:k").0], [["v"]; 2]);
 }
 
-/// The operator is wrong: the majority is only cut off, and has removed the other nodes. It returns while the data of
-/// the forced layout is still moving.
+/// The operator is wrong: the majority is merely partitioned away, and has removed the other nodes. It reconnects while
+/// data is still moving to the forced layout.
 #[test]
 fn a_forced_layout_prevails_over_the_later_layouts_of_a_majority_that_returns() {
     let mut table = Table::new(5);
@@ -98,7 +98,7 @@ fn a_join_can_be_aborted_after_the_new_nodes_have_died() {
 }
 
 #[test]
-fn a_removal_can_be_aborted_but_a_former_member_does_not_return_with_its_old_data() {
+fn a_removal_can_be_aborted_but_a_former_member_cannot_rejoin_with_its_old_data() {
     let mut table = Table::new(4);
     table.fill(50, "v");
     table.slow_disks.insert(3);
@@ -134,7 +134,7 @@ fn no_write_is_forwarded_to_a_node_that_is_about_to_stop() {
 }
 
 #[test]
-fn a_spare_deletes_its_data_only_after_it_has_handed_the_data_over() {
+fn a_spare_deletes_its_data_only_after_handing_it_over() {
     for is_given_up in [false, true] {
         let mut table = Table::new(4);
         table.fill(20, "v");
@@ -153,7 +153,7 @@ fn a_spare_deletes_its_data_only_after_it_has_handed_the_data_over() {
 }
 
 #[test]
-fn orders_that_wait_for_a_majority_can_be_withdrawn_and_do_not_outlast_a_forced_layout() {
+fn orders_awaiting_a_majority_can_be_withdrawn_and_do_not_survive_a_forced_layout() {
     let mut table = Table::new(3);
     (1..=2).for_each(|node| drop(table.crash(node)));
     let fewer = Input::Order(Orders { n: Some(1), ..Orders::default() });
@@ -168,9 +168,9 @@ fn orders_that_wait_for_a_majority_can_be_withdrawn_and_do_not_outlast_a_forced_
     assert_eq!(table.nodes[&3].look().placement().map(|placement| placement.layout().n), Some(3));
 }
 
-/// The lost nodes return with empty disks, and found a new cluster before they reach the survivor.
+/// The lost nodes come back with empty disks and form a new cluster before they can reach the survivor.
 #[test]
-fn a_rescued_cluster_of_one_does_not_give_way_to_a_younger_cluster() {
+fn a_rescued_single_node_cluster_does_not_yield_to_a_newer_cluster() {
     let mut table = Table::new(3);
     let lost = [1, 2].map(|node| table.crash(node));
     table.advance(A_WHILE);

@@ -1,5 +1,5 @@
-//! Tests for the cost of an operation in frames, bytes and syncs, compared with the minimum that the protocol needs.
-//! The tests also check the table in the manual (`src/manual/operation_figures.md`).
+//! Measures each operation's cost in frames, bytes and syncs against the minimum that the protocol requires. These
+//! tests also verify the table in the manual (`src/manual/operation_figures.md`).
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::ClusterId;
@@ -24,13 +24,13 @@ struct Cost {
     bytes: usize,
     /// The minimum total size of all frames according to the model, in bytes.
     least: usize,
-    /// The part of the excess over `least` that is in frame headers, in bytes. The rest is in frame bodies.
+    /// How many of the bytes in excess of `least` are in frame headers. The rest are in frame bodies.
     in_headers: usize,
 }
 
 impl Cost {
-    /// Checks that the number of frames, the number of frames with the value, and the number of syncs equal the
-    /// minimums in `least`. Also checks that the manual lists these numbers and the sizes in bytes.
+    /// Checks that the counts of frames, value-carrying frames and syncs equal the minimums in `least`, and that the
+    /// manual lists these counts and the byte sizes.
     fn check(&self, operation: &str, by: &str, least: [usize; 3]) {
         assert_eq!([self.frames, self.values, self.syncs], least, "{operation} by {by}");
         let counts = least.map(|count| format!("{count} | {count}")).join(" | ");
@@ -40,11 +40,11 @@ impl Cost {
         let row =
             format!("| {operation} | {by} | {counts} | {bytes} | {least} | {ratio:.2} | {header} | {body} |");
         println!("{row}");
-        assert!(MANUAL.contains(&row), "the manual's table has no such row:\n{row}");
+        assert!(MANUAL.contains(&row), "row missing from the manual's table:\n{row}");
     }
 }
 
-/// Formats a number with a comma between groups of three digits, as the manual does.
+/// Formats a number with commas as thousands separators, as the manual does.
 fn grouped(number: usize) -> String {
     match number {
         0..1000 => number.to_string(),
@@ -54,9 +54,9 @@ fn grouped(number: usize) -> String {
 
 // --- The model: the minimum size of each frame ---
 
-/// Returns the minimum size of a frame's header. The header must contain a checksum. It must also contain the length of
-/// the frame, because a stream has no frame boundaries. The cluster, the sender and the generation are the same for all
-/// frames of a connection, and could be sent once at its start, so they do not count.
+/// Returns the minimum size of a frame's header. The header must contain a checksum and, because a stream has no frame
+/// boundaries, the frame's length. The cluster, sender and generation are not counted: they are the same for every
+/// frame on a connection, and could be sent once when it opens.
 fn least_framing(body: usize) -> usize {
     number((body + CHECKSUM) as u64) + CHECKSUM
 }
@@ -65,36 +65,35 @@ const CHECKSUM: usize = 8;
 /// The combined size of the message kind and of all fields that have only a few possible values.
 const KIND: usize = 1;
 /// The size of an operation number. Each process starts numbering at a random point in a 48-bit range, so a reply meant
-/// for an earlier process matches no current operation.
+/// for an earlier process does not match any current operation.
 const OPERATION: usize = 6;
-/// The size of a fingerprint. A fingerprint has 128 bits, so that two different states practically never have the same
-/// fingerprint.
+/// The size of a fingerprint: 128 bits, which makes a collision between two different states vanishingly unlikely.
 const DIGEST: usize = 16;
 /// The size of a timestamp in nanoseconds since 1970.
 const STAMP: usize = 8;
-/// The size of the random bits that make dots unique: 14 bits for each life of the node, 16 bits for each key, and 16
-/// bits for each start.
+/// The size of the random bits that make dots unique: 14 bits per node lifetime, 16 bits per key, and 16 bits per
+/// restart.
 const RANDOM: usize = 6;
-/// The size of the options of a write: one byte each for W, PW and DW, one byte for `zones` and `sloppy` together, and
-/// two bytes for the timeout in milliseconds.
+/// The size of a write's options: one byte each for W, PW and DW, one byte for `zones` and `sloppy` together, and two
+/// bytes for the timeout in milliseconds.
 const WISHES: usize = 6;
-/// The size of the counts in the reply to a write: the numbers of acknowledgements, of durable acknowledgements and of
-/// hints (at most seven each), and the number of rounds.
+/// The size of the counts in a write's reply: acknowledgements, durable acknowledgements and hints (at most seven
+/// each), plus the number of rounds.
 const TALLY: usize = 2;
 
-/// Returns the encoded size of a variable-length integer. Each byte contains seven bits of the number, and one bit that
-/// indicates whether more bytes follow.
+/// Returns the encoded size of a variable-length integer. Each byte holds seven bits of the number and a continuation
+/// bit.
 fn number(number: u64) -> usize {
     (64 - number.max(1).leading_zeros()).div_ceil(7) as usize
 }
 
-/// Returns the size of a byte string and its length prefix. (The last field of a frame needs no length prefix.)
+/// Returns the size of a byte string including its length prefix. (The last field of a frame needs no length prefix.)
 fn text(bytes: &[u8]) -> usize {
     number(bytes.len() as u64) + bytes.len()
 }
 
-/// Returns the encoded size of a clock. The encoding consists of the number of entries, and the node, random bits,
-/// series and count of each entry.
+/// Returns the encoded size of a clock: the number of entries, followed by each entry's node, random bits, series and
+/// count.
 fn clock(clock: &Clock) -> usize {
     assert!(clock.cloud().is_empty(), "sequential writes must leave no gaps in the clock");
     let entry = |dot: &Dot| {
@@ -103,8 +102,8 @@ fn clock(clock: &Clock) -> usize {
     number(clock.entries().len() as u64) + clock.entries().iter().map(entry).sum::<usize>()
 }
 
-/// Returns the size of a dot that is encoded relative to a known clock. The encoding consists of the position of the
-/// actor's entry in that clock, and the difference between the counters of the entry and the dot.
+/// Returns the size of a dot encoded relative to a known clock: the index of the actor's entry in that clock, plus the
+/// difference between the entry's counter and the dot's.
 fn dot(clock: &Clock, dot: Dot) -> usize {
     let at =
         clock.entries().iter().position(|entry| entry.actor == dot.actor).expect("a clock covers its dots");
@@ -119,14 +118,14 @@ fn siblings(siblings: &Siblings) -> usize {
 
 /// Returns the clock in a context token. A node that knows the key and the cluster needs nothing else from the token.
 fn token(token: &[u8]) -> Clock {
-    context::open(ClusterId::of_name(CLUSTER), b"key", token).expect("a token for this key")
+    context::open(ClusterId::of_name(CLUSTER), b"key", token).expect("the token is for this key")
 }
 
 fn least_forward(request: &Request) -> usize {
     let (value, context) = match &request.command {
         Command::Put { value, context, .. } => (value.len(), context),
         Command::Delete { context } => (0, context),
-        other => panic!("{other:?} is not forwarded here"),
+        other => panic!("{other:?} is never forwarded in these tests"),
     };
     let context = context.as_ref().map_or(0, |context| clock(&token(context)));
     text(&request.key) + context + WISHES + value
@@ -150,7 +149,7 @@ fn least_body(message: &Message) -> usize {
             }
             other => panic!("{other:?} is not the outcome of a write"),
         },
-        other => panic!("no operation here needs {other:?}"),
+        other => panic!("unexpected message: {other:?}"),
     };
     KIND + OPERATION + rest
 }
@@ -174,7 +173,7 @@ fn carries_the_value(message: &Message) -> bool {
     }
 }
 
-/// Measures the cost of a request to `node` while nothing else happens.
+/// Measures the cost of a request to `node` in an otherwise idle cluster.
 fn cost(table: &mut Table, node: u64, request: Request) -> Cost {
     table.delivered.clear();
     let syncs = table.syncs;
@@ -187,10 +186,7 @@ fn cost(table: &mut Table, node: u64, request: Request) -> Cost {
         wire::encode(ClusterId::of_name(CLUSTER), table.nodes[from].sender(), message, &mut frame);
         let body = least_body(message);
         let framing = least_framing(body);
-        assert!(
-            frame.len() >= wire::HEADER + body,
-            "the minimum exceeds the actual size of the frame: {message:?}"
-        );
+        assert!(frame.len() >= wire::HEADER + body, "the minimum exceeds the actual frame size: {message:?}");
         cost.frames += 1;
         cost.values += usize::from(carries_the_value(message));
         cost.bytes += frame.len();
@@ -202,8 +198,8 @@ fn cost(table: &mut Table, node: u64, request: Request) -> Cost {
     cost
 }
 
-/// Measures an operation on a key whose value is 1,000 bytes long. Returns the cost of a request to a replica, and the
-/// cost of a request to a node that is not a replica.
+/// Measures an operation on a key with a 1,000-byte value. Returns the cost when the request is sent to a replica and
+/// when it is sent to a non-replica.
 fn costs(of: impl Fn(Bytes) -> Request) -> [Cost; 2] {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
@@ -222,8 +218,8 @@ fn the_cost_of_a_read_matches_the_manual() {
     elsewhere.check("get", "another node", [6, 1, 0]);
 }
 
-/// The replica that coordinates the write sends the value to all other replicas, and every replica syncs it. A node
-/// that is not a replica forwards the write to a replica and receives a reply.
+/// The replica that coordinates the write sends the value to all other replicas, and every replica syncs it. A
+/// non-replica forwards the write to a replica and receives a reply.
 #[test]
 fn the_cost_of_a_write_matches_the_manual() {
     let [local, elsewhere] = costs(|_| put("key", &"w".repeat(1000)));

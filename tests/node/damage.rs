@@ -1,4 +1,4 @@
-//! Tests for damage to stored data: what a node does when its disk no longer returns the data that the node has stored.
+//! Tests for data corruption: what a node does when its disk no longer returns what was written to it.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ fn key(number: u64) -> String {
     format!("key{number}")
 }
 
-/// Returns a cluster of three replicas with small blocks and almost no cache, so that reads reach the disk.
+/// Returns a cluster of three replicas with small blocks and almost no cache, so that reads go to disk.
 fn table(memtable_bytes: u64) -> Table {
     table_with(memtable_bytes, |_| {})
 }
@@ -41,14 +41,13 @@ fn table_with(memtable_bytes: u64, tweak: impl Fn(&mut Config)) -> Table {
     table
 }
 
-/// Restarts `node`, which then writes the data from its log to a table.
+/// Restarts `node`, which then flushes its log to a table.
 fn restart(table: &mut Table, node: u64) {
     let config = table.crash(node);
-    table.boot(config).expect("its disk is intact");
+    table.boot(config).expect("the disk is intact");
 }
 
-/// Flips one bit in every `step` bytes in the first half of each table of `node`, and returns the number of flipped
-/// bits.
+/// Flips one bit every `step` bytes in the first half of each of `node`'s tables. Returns the number of bits flipped.
 fn rot(table: &mut Table, node: u64, step: usize) -> usize {
     let disk = table.disks.get_mut(&node).expect("a disk");
     let files: Vec<FileName> = disk.list().expect("the disk works");
@@ -61,7 +60,7 @@ fn rot(table: &mut Table, node: u64, step: usize) -> usize {
     flipped
 }
 
-/// Returns the keys that are unknown to `node` because of damage. Checks that the node has all other keys.
+/// Returns the keys that damage has made unreadable on `node`. Checks that the node has all other keys.
 fn unknown(table: &mut Table, node: u64) -> BTreeSet<String> {
     let disk = table.disks.get_mut(&node).expect("a disk");
     let node = table.nodes.get_mut(&node).expect("it runs");
@@ -81,7 +80,7 @@ fn damaged_tables(table: &Table, node: u64) -> u64 {
 }
 
 /// One replica has damaged tables, and another replica is unreachable. The unreachable replica may have the only intact
-/// copy of a write. So the damaged keys stay unknown until that replica has returned and sent its data.
+/// copy of a write, so the damaged keys stay unknown until that replica comes back and sends its data.
 #[test]
 fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
     let mut table = table(8 << 20);
@@ -103,7 +102,7 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
     for number in 0..KEYS {
         assert_eq!(table.peek(1, &key(number)), table.peek(2, &key(number)), "{}", key(number));
     }
-    // The Merkle trees match the stored data, so comparisons find no more differences.
+    // The Merkle trees match the stored data, so comparisons no longer find differences.
     table.facts.clear();
     table.advance(Duration::from_secs(20));
     assert_eq!(table.count(Fact::ExchangeDiffered), 0);
@@ -112,8 +111,8 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
 }
 
 /// A damaged block may have contained a write that the node coordinated and that no other replica has received yet. A
-/// delayed frame can still deliver that write. If a new write had the same dot, replicas would mistake the two writes
-/// for each other and drop one of them.
+/// delayed frame can still deliver that write. If a new write had the same dot, replicas would treat the two as the
+/// same write and drop one.
 #[test]
 fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     let mut table = table(8 << 20);
@@ -136,10 +135,10 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     assert!(before.len() == 1 && after.len() == 1 && before != after, "{before:?} {after:?}");
 }
 
-/// The other copy of a damaged write may be a hint that the node knows nothing about. If a later write covered the
-/// damaged write, the replicas would discard that hint as outdated.
+/// The other copy of a damaged write may be a hint that the node is unaware of. If a later write covered the damaged
+/// write, the replicas would discard that hint as outdated.
 #[test]
-fn after_the_repair_of_a_table_no_new_write_covers_a_lost_one() {
+fn after_a_table_repair_no_new_write_covers_a_lost_one() {
     let mut table = table_with(8 << 20, |config| config.limits.hints_bytes_max = 0);
     table.advance(Duration::from_secs(3));
     table.partition(&[1]);
@@ -162,11 +161,10 @@ fn after_the_repair_of_a_table_no_new_write_covers_a_lost_one() {
     }
 }
 
-/// Two replicas have the same damage. Writes that only these two replicas had are lost, so neither of them gains
-/// anything by waiting for the other. Both fetch the data of the third replica, and report that they had the same
-/// damage.
+/// Two replicas have identical damage. Writes held only by those two are lost, so neither gains anything by waiting for
+/// the other. Both fetch the third replica's data and report the shared damage.
 #[test]
-fn two_replicas_with_the_same_damage_take_the_data_of_the_third_and_report_it() {
+fn two_replicas_with_the_same_damage_report_it_and_fetch_data_from_the_third() {
     let mut table = table(4096);
     for node in [1, 2] {
         assert!(rot(&mut table, node, 100) > 10);
@@ -181,8 +179,8 @@ fn two_replicas_with_the_same_damage_take_the_data_of_the_third_and_report_it() 
 }
 
 /// A key is intact in an older table, but a newer table is damaged in the range that covers this key. Only two replicas
-/// have that key, and both have this damage. If they did not send each other the keys that they can still read, their
-/// rewritten tables would hide the only copies.
+/// have that key, and both have this damage. Unless they exchanged the keys they can still read, their rewritten tables
+/// would shadow the only copies.
 #[test]
 fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
     for seed in 0..8u64 {
@@ -216,7 +214,7 @@ fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
     }
 }
 
-/// Some keys cannot be read on any replica. Read errors may be temporary, so the keys stay unknown instead of being
+/// Some keys are unreadable on every replica. Read errors may be transient, so the keys stay unknown instead of being
 /// reported as missing.
 #[test]
 fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary() {
@@ -239,7 +237,8 @@ fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary()
     assert!(table.count(Fact::DamagePassed) > 0);
 }
 
-/// A scrub finds damage that no read has found. The damaged keys stay unknown, because no other node has their data.
+/// A scrub finds damage that no read has encountered yet. The damaged keys stay unknown, because no other node has
+/// their data.
 #[test]
 fn damage_that_no_other_replica_can_repair_remains_and_is_reported() {
     let mut table = Table::with(1, |config| {
@@ -258,10 +257,10 @@ fn damage_that_no_other_replica_can_repair_remains_and_is_reported() {
     assert!(!unknown(&mut table, 1).is_empty());
 }
 
-/// Bits have flipped on the disks of all replicas, so some data is lost for good. The nodes report the loss, and the
-/// keys can be written again.
+/// Bits have flipped on every replica's disk, so some data is permanently lost. The nodes report the loss, and the keys
+/// can be written again.
 #[test]
-fn keys_damaged_on_all_replicas_are_lost_and_can_be_written_again() {
+fn keys_damaged_on_all_replicas_are_lost_but_can_be_written_again() {
     let mut table = table(4096);
     for node in [1, 2, 3] {
         assert!(rot(&mut table, node, 100) > 10);
@@ -276,9 +275,9 @@ fn keys_damaged_on_all_replicas_are_lost_and_can_be_written_again() {
     }
 }
 
-/// The log of a restarted node ends with an invalid frame. This frame contains either a write that was never synced, or
-/// a synced write that was damaged later. The node cannot tell which, so it compares its data with that of every other
-/// replica in the next round of exchanges.
+/// A restarted node's log ends with an invalid frame: either a write that was never synced, or a synced write that was
+/// later corrupted. The node cannot tell which, so it compares its data with every other replica's in the next round of
+/// exchanges.
 #[test]
 fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
     for torn in [false, true] {
@@ -290,10 +289,10 @@ fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
         let disk = table.disks.get_mut(&1).expect("a disk");
         let log = disk.list().expect("the disk works").into_iter().rfind(|file| file.kind == FileKind::Wal);
         if torn {
-            disk.append(log.expect("it has a log"), b"half a frame").expect("the disk works");
+            disk.append(log.expect("the node has a log"), b"half a frame").expect("the disk works");
         }
         table.facts.clear();
-        table.boot(config).expect("a torn tail is cut off");
+        table.boot(config).expect("a torn tail is truncated");
         table.delivered.clear();
         table.advance(Duration::from_secs(6));
         let opens = |exchange: &Exchange| matches!(exchange, Exchange::Groups { .. });
@@ -307,10 +306,10 @@ fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
     }
 }
 
-/// A failed append leaves half a frame in the log, and no sync is in progress that would report the failure. Instead of
-/// refusing writes forever, the node answers its open requests and halts. It recovers the log at its next start.
+/// A failed append leaves half a frame in the log, with no sync in progress to report the failure. Rather than reject
+/// writes forever, the node responds to its pending requests and halts. It recovers the log when it restarts.
 #[test]
-fn a_node_whose_log_fails_halts_at_once() {
+fn a_node_whose_log_fails_halts_immediately() {
     let mut table = Table::new(3);
     table.put(1, "key", "value");
     table.disks.get_mut(&1).expect("a disk").fail_after(Some(0));
@@ -320,8 +319,8 @@ fn a_node_whose_log_fails_halts_at_once() {
     assert_eq!(table.count(Fact::DiskFailed), 1);
 }
 
-/// No other node has a copy of a hint, so a damaged hint cannot be restored. The node drops the hint and reports the
-/// loss. Repair later delivers the write to the target.
+/// Hints are not replicated, so a damaged hint cannot be restored. The node drops the hint and reports the loss. Repair
+/// later delivers the write to the target.
 #[test]
 fn a_hint_in_a_damaged_block_is_dropped_and_repair_delivers_its_write() {
     let mut table = table(8 << 20);
@@ -332,7 +331,7 @@ fn a_hint_in_a_damaged_block_is_dropped_and_repair_delivers_its_write() {
     }
     let hints = |table: &Table| table.nodes[&1].look().status().hints + table.nodes[&2].look().status().hints;
     assert!(hints(&table) > 0);
-    // After this restart, the hints and the data of node 1 are in the same table.
+    // After this restart, node 1's hints and data are in the same table.
     restart(&mut table, 1);
     let own = table.nodes[&1].look().status().hints;
     rot(&mut table, 1, 140);

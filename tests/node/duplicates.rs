@@ -1,4 +1,4 @@
-//! Tests with two processes that have the same identity.
+//! Tests in which two processes share an identity.
 
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
@@ -12,7 +12,7 @@ use crate::table::{self, Table};
 const LONG: Duration = Duration::from_secs(20);
 const NEVER: Duration = Duration::from_secs(100_000);
 
-/// Starts a second process with the identity of node 3, at the address `n4`.
+/// Starts a second process with node 3's identity, at address `n4`.
 fn start_duplicate(table: &mut Table, disk: SimDisk) {
     table.disks.insert(4, disk);
     let address = table::config(4, 1).address;
@@ -20,7 +20,7 @@ fn start_duplicate(table: &mut Table, disk: SimDisk) {
     table.boot(config).expect("the disk is intact");
 }
 
-/// Returns a cluster, and a copy of the disk of node 3 that lacks the last write.
+/// Returns a cluster, and a copy of node 3's disk that lacks the last write.
 fn with_a_copy() -> (Table, SimDisk) {
     let mut table = Table::with(3, |config| config.exchange_every = NEVER);
     table.put(3, "key", "old");
@@ -33,9 +33,9 @@ fn address_of_node_3(table: &Table) -> String {
     table.nodes[&1].look().status().members[2].address.to_string()
 }
 
-/// A supervisor restarts the duplicate, so its generation soon exceeds that of the original.
+/// A supervisor restarts the duplicate, so its generation soon exceeds the original's.
 #[test]
-fn a_duplicate_halts_at_every_start_and_does_not_disturb_the_original() {
+fn a_duplicate_halts_on_every_startup_and_does_not_disrupt_the_original() {
     for is_copy in [true, false] {
         let (mut table, copy) = with_a_copy();
         let (mut disk, original) = (if is_copy { copy } else { SimDisk::new() }, table.nodes[&3].sender());
@@ -51,7 +51,7 @@ fn a_duplicate_halts_at_every_start_and_does_not_disturb_the_original() {
         assert!(table.facts.contains(&(3, Fact::DuplicateMet)));
         assert_eq!(table.get(3, "key").0, ["new"]);
 
-        // The operator keeps the duplicate instead, which knows by now that its disk lacks writes.
+        // The operator keeps the duplicate instead. By now, the duplicate knows that its disk is missing writes.
         table.crash(3);
         start_duplicate(&mut table, disk);
         table.advance(LONG);
@@ -77,7 +77,8 @@ fn a_node_can_move_to_another_address_with_or_without_its_disk() {
     }
 }
 
-/// The cluster has worked with the copy for some time, so the copy stays. But it lacks writes of the original.
+/// The cluster has been using the copy for some time, so the copy wins, even though it is missing some of the
+/// original's writes.
 #[test]
 fn an_original_that_was_cut_off_halts_and_its_copy_fetches_what_it_lacks() {
     let (mut table, copy) = with_a_copy();

@@ -1,4 +1,4 @@
-//! Tests with the frames and the files that a real node of each supported version has written (`tests/upgrade`).
+//! Tests against the frames and files written by a real node of each supported version (`tests/upgrade`).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use kvsim::node::wire::{self, HEADER, OLDEST, VERSION};
 use kvsim::sim::world::disk::SimDisk;
 
 const CLUSTER: &str = "upgrade";
-const ADVICE: &str = "A format has changed, so a rolling upgrade would fail. Do not record it again: follow the rules \
+const ADVICE: &str = "A format has changed, so a rolling upgrade would fail. Do not re-record it: follow the rules \
                       for developers in src/manual/upgrades.md";
 
 fn recorded(version: u8, name: &str) -> PathBuf {
@@ -25,7 +25,7 @@ fn recorded(version: u8, name: &str) -> PathBuf {
 }
 
 #[test]
-fn the_frames_of_each_supported_version_are_understood_and_written_alike() {
+fn frames_from_each_supported_version_decode_and_re_encode_identically() {
     let cluster = ClusterId::of_name(CLUSTER);
     for version in OLDEST..=VERSION {
         let bytes = fs::read(recorded(version, "frames")).expect("readable");
@@ -36,7 +36,7 @@ fn the_frames_of_each_supported_version_are_understood_and_written_alike() {
             assert_eq!(sender.version, version);
             let mut again = Vec::new();
             wire::encode(cluster, sender, &message, &mut again);
-            // The headers of two versions differ in the version and the checksum.
+            // The header's version and checksum fields differ between versions.
             let from = if version == VERSION { 0 } else { HEADER };
             assert_eq!(again[from..], frame[from..], "{ADVICE}: {message:?}");
             count += 1;
@@ -45,7 +45,7 @@ fn the_frames_of_each_supported_version_are_understood_and_written_alike() {
     }
 }
 
-/// Starts a node from a recorded directory, optionally without one kind of file.
+/// Starts a node from a recorded directory, optionally omitting one kind of file.
 fn open(version: u8, without: Option<FileKind>) -> (Node, SimDisk, Vec<Fact>) {
     let mut disk = SimDisk::new();
     for entry in fs::read_dir(recorded(version, "data")).expect("a directory") {
@@ -61,9 +61,9 @@ fn open(version: u8, without: Option<FileKind>) -> (Node, SimDisk, Vec<Fact>) {
     (node, disk, out.facts)
 }
 
-/// A node treats most notes that it cannot read as missing, so a successful start proves little.
+/// A node treats most unreadable notes as missing, so a successful startup does not prove that the files are readable.
 #[test]
-fn the_files_of_each_supported_version_are_understood() {
+fn files_from_each_supported_version_are_readable() {
     for version in OLDEST..=VERSION {
         let (mut node, mut disk, facts) = open(version, None);
         let status = node.look().status();
@@ -91,7 +91,7 @@ fn the_files_of_each_supported_version_are_understood() {
         }
         assert!(["counter", "set", "map"].iter().all(|key| stored(key).parts().len() == 1), "{ADVICE}");
 
-        // If the fingerprints changed, the replicas of two versions would never agree.
+        // If the fingerprints changed, replicas running different versions would never agree.
         let (mut counted, ..) = open(version, Some(FileKind::Trees));
         assert_eq!(
             counted.store().exact_forest().expect("few keys"),

@@ -16,7 +16,7 @@ fn hints(table: &Table) -> u64 {
 }
 
 #[test]
-fn a_replica_that_returns_receives_its_missed_writes_from_hints() {
+fn a_returning_replica_receives_its_missed_writes_through_hints() {
     let mut table = Table::new(5);
     let (replicas, _) = table.replicas("key");
     table.partition(&[replicas[2]]);
@@ -26,15 +26,15 @@ fn a_replica_that_returns_receives_its_missed_writes_from_hints() {
     assert!(hints(&table) > 0);
     assert!(table.peek(replicas[2], "key").is_empty());
     table.heal();
-    // The `HintDelivered` fact shows that the write arrived through a hint, and not through an exchange.
+    // The `HintDelivered` fact shows that the write arrived through a hint rather than an exchange.
     table.advance(Duration::from_secs(5));
     assert_eq!(table.peek(replicas[2], "key"), table.peek(replicas[0], "key"));
     assert_eq!(hints(&table), 0);
     assert!(table.count(Fact::HintDelivered) > 0);
 }
 
-/// One replica is down, and its stand-in has the write on disk. Another replica has the write only in memory. So the
-/// only replica that acknowledges the write is the coordinator.
+/// One replica is down, and its stand-in has the write on disk. Another replica has the write only in memory, so the
+/// coordinator is the only replica that acknowledges it.
 #[test]
 fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     let mut table = Table::new(5);
@@ -46,14 +46,14 @@ fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     assert!(matches!(outcome, Some(Outcome::Written { acks: 2, hints: 1, durable: 1, .. })), "{outcome:?}");
     let tag = table.ask(replicas[0], strict(put("{key}strict", "value")));
     table.deliver();
-    assert_eq!(hints(&table), 2, "the stand-in has a hint nevertheless");
+    assert_eq!(hints(&table), 2, "the stand-in still stores a hint");
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[1], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, hints: 0, durable: 2, .. }));
 }
 
-/// Two replicas became unreachable so recently that they are not suspected yet. At first, no hints are stored for them.
-/// At the deadline, one hint is stored for each missing acknowledgement.
+/// Two replicas have only just become unreachable and are not yet suspected. At first, no hints are stored for them. At
+/// the deadline, one hint is stored for each missing acknowledgement.
 #[test]
 fn a_hint_is_stored_for_each_replica_that_misses_the_deadline() {
     let mut table = Table::new(5);
@@ -67,8 +67,7 @@ fn a_hint_is_stored_for_each_replica_that_misses_the_deadline() {
     assert_eq!(hints(&table), 2);
 }
 
-/// If the coordinator crashed before it had synced the write, it would forget the write, and could use the same dot
-/// again.
+/// If the coordinator crashed before syncing the write, it would lose the write and could reuse its dot.
 #[test]
 fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
     let mut table = Table::new(5);
@@ -86,7 +85,7 @@ fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
 }
 
 #[test]
-fn hints_survive_a_crash_of_the_node_that_keeps_them() {
+fn hints_survive_a_crash_of_their_keeper() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (keeper, away) = (replicas[0], replicas[2]);
@@ -103,8 +102,8 @@ fn hints_survive_a_crash_of_the_node_that_keeps_them() {
     assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"));
 }
 
-/// If a hint were deleted when it was sent, or while its target had the write only in memory, a crash of the target
-/// could destroy the write.
+/// If a hint were deleted when it was sent, or while its target had the write only in memory, the write could be lost
+/// if the target crashed.
 #[test]
 fn a_hint_is_kept_until_its_target_has_it_on_disk() {
     let mut table = Table::new(3);
@@ -123,8 +122,8 @@ fn a_hint_is_kept_until_its_target_has_it_on_disk() {
     assert_eq!(table.nodes[&keeper].look().status().hints, 0);
 }
 
-/// A replica is down for longer than hints are kept. Neither a restart nor a later write extends the lifetime of a
-/// hint.
+/// A replica is down for longer than the hint retention period. Neither a restart nor a later write extends a hint's
+/// lifetime.
 #[test]
 fn an_expired_hint_is_dropped_and_reported() {
     let mut table = Table::with(3, |config| config.hint_age_max = Duration::from_secs(60));
@@ -144,13 +143,13 @@ fn an_expired_hint_is_dropped_and_reported() {
     assert_eq!(table.count(Fact::HintExpired), 1);
     let config = table.crash(keeper);
     table.boot(config).expect("it restarts");
-    assert_eq!(hints(&table), 0, "it must be deleted from the disk as well");
+    assert_eq!(hints(&table), 0, "the hint must also be deleted from disk");
     table.heal();
     table.advance(Duration::from_secs(30));
     assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"), "repair delivers the write instead");
 }
 
-/// A hint that counted towards W may contain the only copy of the write besides the coordinator's copy, so it does not
+/// A hint that counted towards W may contain the only copy of the write other than the coordinator's, so it does not
 /// expire.
 #[test]
 fn a_hint_that_counted_towards_w_outlives_the_age_limit() {
@@ -169,12 +168,12 @@ fn a_hint_that_counted_towards_w_outlives_the_age_limit() {
 }
 
 #[test]
-fn the_hints_of_a_node_never_exceed_their_size_limit() {
+fn stored_hints_never_exceed_their_size_limit() {
     let mut table = Table::with(3, |config| config.limits.hints_bytes_max = 2500);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[2..]);
     for number in 0..4 {
-        // The hash tag puts all keys into the same slot, so they have the same replicas.
+        // The hash tag maps all keys to the same slot, so they have the same replicas.
         let outcome = table.put(replicas[0], &format!("{{key}}{number}"), &"v".repeat(1000));
         assert!(
             matches!(outcome, Some(Outcome::Written { .. })),
@@ -185,8 +184,8 @@ fn the_hints_of_a_node_never_exceed_their_size_limit() {
     assert_eq!((hints(&table), table.count(Fact::HintDropped), table.count(Fact::HintsFull)), (2, 2, 2));
 }
 
-/// The target of a hint leaves the layout. The replica that replaces the target now needs the write, and may be unable
-/// to get it from any other node.
+/// A hint's target leaves the layout. Its replacement now needs the write, and may be unable to get it from any other
+/// node.
 #[test]
 fn a_hint_for_a_node_that_left_the_layout_goes_to_a_current_replica() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -219,8 +218,8 @@ fn a_hint_for_a_node_that_left_the_layout_goes_to_a_current_replica() {
     assert!(holders.count() >= 2);
 }
 
-/// Returns the number of hints that are sent to a replica right after it returns. If `clients_suffer` is set, some
-/// client requests time out before the replica returns.
+/// Returns the number of hints sent to a replica right after it comes back. If `clients_suffer` is set, some client
+/// requests time out beforehand.
 fn burst(clients_suffer: bool) -> usize {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, _) = table.replicas("key");
@@ -248,9 +247,9 @@ fn burst(clients_suffer: bool) -> usize {
 }
 
 #[test]
-fn hints_are_replayed_slowly_while_clients_time_out() {
+fn hint_replay_is_throttled_while_client_requests_time_out() {
     let (calm, strained) = (burst(false), burst(true));
-    assert!(calm >= 40, "only {calm} hints were sent at once");
+    assert!(calm >= 40, "only {calm} hints were sent immediately");
     assert!((1..8).contains(&strained), "{strained}");
 }
 
@@ -273,7 +272,7 @@ fn adopt(table: &mut Table, capacity: impl Fn(u64) -> u16) {
     }
 }
 
-/// A replica that is down leaves the layout, and the stand-in that keeps a hint for it takes its place.
+/// A replica that is down leaves the layout, and the stand-in that holds a hint for it takes its place.
 #[test]
 fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -291,8 +290,8 @@ fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     assert_eq!(table.peek(keeper, "key"), table.peek(replicas[0], "key"));
 }
 
-/// The target of a hint is down. It is still a member, but no longer a replica of the key. The hint goes to the new
-/// replica at once instead of waiting for the target to return.
+/// A hint's target is down. It is still a member, but no longer a replica of the key. The hint goes to the new replica
+/// immediately instead of waiting for the target to return.
 #[test]
 fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     let now = Table::with(6, |config| {
@@ -301,7 +300,7 @@ fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     let more = |node| if node == 6 { 3 } else { 1 };
     let mut later = now.clone();
     adopt(&mut later, more);
-    // These keys lose a replica when the capacity of the sixth node increases. Each entry contains a key, its replicas
+    // These keys lose a replica when the sixth node's capacity increases. Each entry contains a key, its replicas
     // before the change, and the replica that it loses.
     let moved = (0..40).filter_map(|number| {
         let key = format!("key{number}");
@@ -330,10 +329,10 @@ fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     }
 }
 
-/// If a node stops during a write, it stores hints for the missing acknowledgements, as it would at the write's
-/// deadline.
+/// If a node shuts down mid-write, it stores hints for the replicas that have not yet acknowledged, as it would at the
+/// write's deadline.
 #[test]
-fn a_clean_stop_stores_hints_for_unfinished_writes() {
+fn a_clean_shutdown_stores_hints_for_unfinished_writes() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (keeper, slow) = (replicas[0], replicas[2]);
@@ -347,7 +346,7 @@ fn a_clean_stop_stores_hints_for_unfinished_writes() {
 
 /// No request times out, but each request takes about a hundred times as long as before.
 #[test]
-fn hints_are_replayed_slowly_while_client_requests_are_slow() {
+fn hint_replay_is_throttled_while_client_requests_are_slow() {
     let sent = |strained: bool| {
         let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
         let (replicas, _) = table.replicas("key");
@@ -380,13 +379,12 @@ fn hints_are_replayed_slowly_while_client_requests_are_slow() {
             table.advance(Duration::from_millis(440));
         }
         table.delivered.clear();
-        // Two syncs cover all hints that wait for the disk of the target: those in the current sync, and those in the
-        // next one.
+        // Two syncs are enough to persist all pending hints on the target: the sync in progress and the next one.
         (0..2).for_each(|_| table.end_syncs(away));
         let is_hint =
             |message: &Message| matches!(message, Message::Store { key, .. } if !key.starts_with(b"other"));
         table.delivered.iter().filter(|(_, to, message)| *to == away && is_hint(message)).count()
     };
     let (calm, strained) = (sent(false), sent(true));
-    assert!(calm >= 20 && strained <= 4, "{strained} while client requests are slow, {calm} otherwise");
+    assert!(calm >= 20 && strained <= 4, "{strained} hints sent while requests are slow, {calm} otherwise");
 }

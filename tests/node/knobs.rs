@@ -11,21 +11,21 @@ use kvsim::quorum::tally::{Impossible, Level};
 
 use crate::table::{Table, get, is_unknown, put};
 
-/// The place where an option is set. The options of a connection reach the node with each request, and the options of
-/// the request itself take precedence over them.
+/// Where an option is set. A connection's options are sent to the node with each request, and the request's own options
+/// take precedence.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Place {
     Nowhere,
     Node,
     Connection,
     Request,
-    /// The option is set in the node's configuration, but the request sets the opposite.
+    /// The option is set in the node's configuration, but the request overrides it with the opposite value.
     NodeOverruled,
-    /// The option is set on the connection, but the request sets the opposite.
+    /// The option is set on the connection, but the request overrides it with the opposite value.
     ConnectionOverruled,
 }
 
-/// Returns a cluster of six nodes in three zones, so that the three replicas of a key are in different zones.
+/// Returns a six-node cluster spread over three zones, so that the three replicas of a key are in different zones.
 fn zoned(options: &Options) -> Table {
     Table::zoned(6, 3, |config| set(config, options))
 }
@@ -44,7 +44,7 @@ struct Seen {
 
 struct Case {
     knob: Options,
-    /// Causes the fault that makes the effect of the option visible. The second argument lists the replicas of the key.
+    /// Injects the fault that makes the option's effect visible. The second argument lists the key's replicas.
     trouble: fn(&mut Table, &[u64]),
     request: Request,
     without: fn(&Seen) -> bool,
@@ -133,8 +133,8 @@ fn cases() -> Vec<Case> {
 }
 
 impl Case {
-    /// Returns the options that apply in addition to the tested option. With these options, only replicas count towards
-    /// R and W, unless the case tests `sloppy`.
+    /// Returns the options used alongside the one under test. With these options, only replicas count towards R and W,
+    /// unless the case tests `sloppy`.
     fn others(&self) -> Options {
         Options { sloppy: Some(self.knob.sloppy.is_some()), ..Options::default() }
     }
@@ -181,10 +181,10 @@ fn every_knob_takes_effect_wherever_it_is_set() {
     }
 }
 
-/// A client contacts a node that requires acknowledgements from all replicas by default. The replica that coordinates
-/// the write requires fewer acknowledgements by default.
+/// A client contacts a node that requires acknowledgements from all replicas by default. The coordinating replica's
+/// default requires fewer.
 #[test]
-fn a_forwarded_write_keeps_the_options_of_the_node_that_its_client_contacted() {
+fn a_forwarded_write_keeps_the_options_of_the_forwarding_node() {
     let mut table = Table::with(5, |_| {});
     let (replicas, others) = table.replicas("key");
     let mut config = table.crash(others[0]);
@@ -199,7 +199,7 @@ fn a_forwarded_write_keeps_the_options_of_the_node_that_its_client_contacted() {
 }
 
 #[test]
-fn an_impossible_option_is_refused_with_a_reason() {
+fn an_unsatisfiable_option_is_rejected_with_an_explanation() {
     let mut table = zoned(&Options::default());
     let (read, write) = (get("key"), put("key", "value"));
     let none = Options::default;
@@ -256,7 +256,7 @@ fn pw_does_not_count_hints() {
 }
 
 /// All replicas acknowledge a write while it is only in memory, and then lose it. The client has accepted that risk,
-/// and the reply states that the write is not on any disk.
+/// and the reply indicates that the write is not on any disk.
 #[test]
 fn a_write_with_dw_0_can_be_lost_and_its_reply_says_so() {
     let mut table = Table::new(3);

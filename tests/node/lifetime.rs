@@ -1,4 +1,4 @@
-//! Tests for keys that expire.
+//! Tests for key expiry.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::{Duration, WallTime};
@@ -41,7 +41,7 @@ fn a_value_expires_on_every_node_and_can_be_written_again() {
         assert_eq!(values(&mut table, node, "k"), []);
     }
     table.request(3, put("k", "x", Expiry::Keep)).expect("written");
-    assert_eq!(values(&mut table, 1, "k"), [("x".into(), None)], "there is no lifetime to keep");
+    assert_eq!(values(&mut table, 1, "k"), [("x".into(), None)], "there is no expiry to keep");
 }
 
 #[test]
@@ -67,8 +67,8 @@ fn changing_the_lifetime_of_a_key_keeps_its_value() {
     assert!(matches!(count, Some(Outcome::Written { result: 2, .. })), "{count:?}");
 }
 
-/// A client extends the lifetime of a key while one replica is cut off. No replica may delete the key when its original
-/// lifetime ends.
+/// A client extends a key's lifetime while one replica is cut off. No replica may delete the key when its original
+/// lifetime expires.
 #[test]
 fn expired_values_are_deleted_from_every_disk_unless_their_lifetime_was_extended() {
     let mut table = Table::new(3);

@@ -1,4 +1,4 @@
-//! Tests for listings: any node can list all keys in the cluster, page by page.
+//! Tests for key listings: any node can list all keys in the cluster, page by page.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ fn every_node_lists_every_key_with_its_type_exactly_once() {
 
 /// One replica is cut off, so it does not yet know that a key was deleted.
 #[test]
-fn a_listing_without_one_replica_is_complete_and_up_to_date() {
+fn a_listing_is_complete_and_up_to_date_with_one_replica_unreachable() {
     let mut table = Table::new(3);
     table.put(1, "stays", "v").expect("written");
     table.put(1, "goes", "v").expect("written");
@@ -83,8 +83,8 @@ fn a_listing_without_one_replica_is_complete_and_up_to_date() {
     assert_eq!(names(list(&mut table, 3, 10).0), wanted);
 }
 
-/// The replicas of two keys return before the hints with their missed writes have been delivered. In the meantime, only
-/// the nodes that keep the hints know that one of the keys exists and that the other was deleted.
+/// The replicas of two keys come back before the hints for their missed writes have been delivered. Until then, only
+/// the nodes holding the hints know that one key exists and the other was deleted.
 #[test]
 fn a_listing_includes_hinted_writes() {
     let mut table = Table::new(7);
@@ -107,9 +107,9 @@ fn a_listing_includes_hinted_writes() {
     }
 }
 
-/// One replica is dead, and another one counts as silent although it works.
+/// One replica is dead, and another is considered silent despite being healthy.
 #[test]
-fn a_listing_asks_silent_replicas_but_waits_only_for_a_majority() {
+fn a_listing_queries_silent_replicas_but_waits_only_for_a_majority() {
     let mut table = Table::new(3);
     table.put(1, "key", "v").expect("written");
     table.crash(3);
@@ -120,7 +120,7 @@ fn a_listing_asks_silent_replicas_but_waits_only_for_a_majority() {
 }
 
 #[test]
-fn a_listing_repeats_requests_that_were_lost() {
+fn a_listing_resends_lost_requests() {
     let mut table = Table::new(3);
     table.partition(&[1]);
     table.step(1, Input::List { tag: ClientTag(7), from: (Slot(0), Bytes::default()), max: 10 });

@@ -1,4 +1,4 @@
-//! Tests with several nodes on a network without latency. Each test controls every frame, sync and timer.
+//! Multi-node tests on a zero-latency network. Each test controls every frame, sync and timer.
 
 mod boot;
 mod bounds;

@@ -1,5 +1,5 @@
 //! Tests for failure detection: a single faulty or lying node cannot cause a member to be declared down. After a
-//! partition, the nodes reconnect by themselves.
+//! partition, the nodes reconnect automatically.
 
 use kvsim::base::id::{Generation, NodeId};
 use kvsim::base::time::Duration;
@@ -14,18 +14,18 @@ use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, get, put};
 
-/// Returns the members that `by` considers down.
+/// Returns the members that node `by` considers down.
 fn down(table: &Table, by: u64) -> Vec<u64> {
     table.nodes[&by].look().down().map(|node| node.0).collect()
 }
 
-/// Returns how often `by` has declared a member down.
+/// Returns how many times node `by` has declared a member down.
 fn convictions(table: &Table, by: u64) -> usize {
     table.facts.iter().filter(|seen| **seen == (by, Fact::MemberDown)).count()
 }
 
-/// A node can be paused for 15 seconds, for example while its virtual machine is migrated. The other nodes are right to
-/// declare it down during the pause, but the paused node must not declare them down afterwards.
+/// A node can be paused for 15 seconds, for example while its virtual machine is being migrated. The other nodes are
+/// right to declare it down during the pause, but the paused node must not declare them down afterwards.
 #[test]
 fn a_node_that_was_paused_declares_no_member_down() {
     let mut table = Table::new(5);
@@ -48,8 +48,8 @@ fn two_nodes_paused_together_declare_no_other_member_down() {
     table.advance(Duration::from_secs(15));
     (1..=2).for_each(|node| table.wake(node));
     for _ in 0..60 {
-        // The two nodes may consider each other down for a moment, because the frames that waited for them contain
-        // accusations against both of them.
+        // The two nodes may briefly consider each other down, because their queued frames contain accusations against
+        // both of them.
         assert!((1..=2).all(|by| down(&table, by).iter().all(|&node| node <= 2)));
         table.advance(Duration::from_millis(250));
     }
@@ -72,11 +72,11 @@ fn an_isolated_node_withholds_its_accusations() {
         .iter()
         .filter(|member| member.state != Reachability::Down)
         .count();
-    assert_eq!(said, 5, "it declares no member down on its own");
+    assert_eq!(said, 5, "a lone node declares no member down");
 }
 
 /// One peer accuses healthy members in every frame, with arbitrary heartbeats. It still counts as only one observer,
-/// and no node passes its accusations on.
+/// and no node relays its accusations.
 #[test]
 fn one_lying_peer_cannot_get_a_member_declared_down() {
     let mut table = Table::new(5);
@@ -101,13 +101,13 @@ fn one_lying_peer_cannot_get_a_member_declared_down() {
         Message::Gossip(gossip) => !gossip.accusations.is_empty(),
         _ => false,
     });
-    assert!(!passed_on, "a node passed on the accusations of a single observer");
+    assert!(!passed_on, "a node relayed a single observer's accusations");
 }
 
-/// A partition lasts so long that each side declares the nodes on the other side down. Both sides accept writes. No
-/// node is told when the partition ends.
+/// A partition lasts long enough for each side to declare the other side's nodes down. Both sides accept writes. No
+/// node is notified when the partition heals.
 #[test]
-fn a_long_partition_heals_by_itself() {
+fn a_long_partition_heals_automatically() {
     let mut table = Table::new(5);
     table.partition(&[4, 5]);
     table.advance(Duration::from_secs(300));
@@ -124,7 +124,7 @@ fn a_long_partition_heals_by_itself() {
     assert!(replicas.iter().all(|&node| table.peek(node, "key") == first));
 }
 
-/// Returns the members whose descriptions node 1 requested explicitly: one list for each of its requests, starting at
+/// Returns the members whose descriptions node 1 requested explicitly: one list per request, starting at
 /// `delivered[first]`.
 fn wanted(table: &Table, first: usize) -> Vec<Vec<u64>> {
     let questions = table.delivered[first..].iter().filter_map(|(from, _, message)| match message {
@@ -134,7 +134,7 @@ fn wanted(table: &Table, first: usize) -> Vec<Vec<u64>> {
     questions.map(|wanted| wanted.iter().map(|node| node.0).collect()).collect()
 }
 
-/// A restarted node has the members' descriptions on its disk, so it needs no seed and requests no descriptions.
+/// A restarted node has the members' descriptions on disk, so it needs no seed and does not request them again.
 #[test]
 fn a_restarted_node_remembers_the_members() {
     let mut table = Table::new(5);
@@ -148,11 +148,11 @@ fn a_restarted_node_remembers_the_members() {
     assert!(wanted(&table, before).iter().all(Vec::is_empty));
 }
 
-/// Two nodes die, and an operator forces their removal at once, while the other nodes still believe that they are up.
-/// The new replicas must not wait for data from the dead nodes. In an earlier version, they did wait, and a third of
-/// all keys became permanently unavailable.
+/// Two nodes die, and an operator immediately forces their removal, while the other nodes still consider them up. The
+/// new replicas must not wait for data from the dead nodes. In an earlier version they did, and a third of all keys
+/// became permanently unavailable.
 #[test]
-fn nodes_that_have_just_died_can_be_given_up() {
+fn nodes_that_have_just_died_can_be_declared_lost() {
     let mut table = Table::new(5);
     let keys: Vec<String> = (0..100).map(|number| format!("k{number}")).collect();
     keys.iter().for_each(|key| assert!(matches!(table.put(1, key, "v"), Some(Outcome::Written { .. }))));
@@ -176,9 +176,10 @@ fn nodes_that_have_just_died_can_be_given_up() {
     }
 }
 
-/// A leaving member stops before the other members have fetched its data. The operator can still give up its data.
+/// A departing member shuts down before the others have fetched its data. The operator can still declare that data
+/// lost.
 #[test]
-fn a_node_can_be_given_up_after_it_has_left() {
+fn a_node_can_be_declared_lost_after_it_has_left() {
     let mut table = Table::new(4);
     table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
     while table.nodes[&1].look().placement().is_none_or(|placement| placement.layout().members().len() == 4) {
@@ -188,7 +189,7 @@ fn a_node_can_be_given_up_after_it_has_left() {
     table.advance(Duration::from_secs(60));
     let is_changing =
         |table: &Table| table.nodes[&1].look().placement().expect("formed").history().is_changing();
-    assert!(is_changing(&table), "the change waits for the data of the node that left");
+    assert!(is_changing(&table), "the change waits for the departed node's data");
     table.step(1, Input::Order(Orders::of(NodeId(4), Order::ForceLeave)));
     table.advance(Duration::from_secs(30));
     assert!(!is_changing(&table));

@@ -1,5 +1,5 @@
-//! Tests for the dots of writes: a replica keeps its actor for a key after a crash, so the clock of the key stays
-//! short. The replica never assigns the same dot twice, although it may lose some of its own writes in each crash.
+//! Tests for dot assignment: a replica keeps its actor for a key across crashes, so the key's clock stays small. It
+//! never assigns the same dot twice, even though each crash may lose some of its own writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::table::{Table, at, edit, get};
 
 const CRASHES: u64 = 250;
 
-/// Increments the counter through `node`, and returns the dot of the write.
+/// Increments the counter via `node` and returns the write's dot.
 fn count(table: &mut Table, node: u64, level: Level) -> Dot {
     let request: Request = at(edit("key", None, Update::Count(1)), level);
     let tag = table.ask(node, request);
@@ -48,14 +48,14 @@ fn restart(table: &mut Table, node: u64) {
     table.boot(config).expect("it restarts");
 }
 
-/// The value of a counter reveals any increment that was lost or counted twice. Before some crashes, a replica
+/// The counter's value reveals any increment that was lost or counted twice. Before some crashes, a replica
 /// acknowledges an increment that only the other replicas have on disk. After some crashes, the restarted replica
 /// cannot reach the others to learn what it has lost.
 #[test]
-fn pitfall_7_a_clock_stays_short_however_often_its_replicas_crash() {
+fn pitfall_7_a_clock_stays_small_no_matter_how_often_replicas_crash() {
     let mut table = Table::new(3);
     let mut draws = Stream::new(1, "names", 0);
-    // These first writes ensure that each replica has its actor on disk before the first crash.
+    // These first writes ensure that each replica has persisted its actor before the first crash.
     let mut dots: BTreeSet<Dot> = (1..=3).map(|node| count(&mut table, node, Level::All)).collect();
     for crash in 1..=CRASHES {
         let node = 1 + draws.below(3);
@@ -71,7 +71,7 @@ fn pitfall_7_a_clock_stays_short_however_often_its_replicas_crash() {
             written.push(count(&mut table, node, Level::One));
             table.heal();
         }
-        // During this second, the peers of the node learn of its new start.
+        // Give the node's peers a second to learn of its restart.
         table.advance(Duration::from_secs(1));
         written.push(count(&mut table, node, Level::Quorum));
         for dot in written {
@@ -85,7 +85,7 @@ fn pitfall_7_a_clock_stays_short_however_often_its_replicas_crash() {
         assert_eq!(counted(&mut table, node), dots.len() as i64, "through n{node}");
     }
     assert!(table.count(Fact::OwnWritesAsked) > 100 && table.count(Fact::SpareActorUsed) > 30);
-    assert_eq!(table.count(Fact::ActorRenewed), 0, "a crash explains each loss");
+    assert_eq!(table.count(Fact::ActorRenewed), 0, "every lost write is due to a crash");
 }
 
 /// A replica loses its first write to a key, but the other replicas have that write. While the replica is cut off from

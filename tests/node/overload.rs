@@ -1,4 +1,4 @@
-//! Tests for overload: a node refuses excess requests at once instead of letting them time out.
+//! Overload tests: a node rejects excess requests immediately instead of letting them time out.
 
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
@@ -10,7 +10,7 @@ use crate::table::{Table, at, get, put, strict};
 const OVERLOADED: Outcome = Outcome::Rejected(Rejection::Overloaded);
 
 #[test]
-fn requests_beyond_the_limit_on_open_operations_are_refused_at_once() {
+fn requests_over_the_open_operation_limit_are_rejected_immediately() {
     let mut table = Table::with(3, |config| config.limits.ops_max = 4);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[..1]);
@@ -18,15 +18,15 @@ fn requests_beyond_the_limit_on_open_operations_are_refused_at_once() {
     assert_eq!(table.request(replicas[0], get("key")), Some(OVERLOADED));
     assert_eq!(table.put(replicas[0], "key", "value"), Some(OVERLOADED));
     assert_eq!(table.count(Fact::OperationsFull), 2);
-    assert!(open.iter().all(|tag| !table.replies.contains_key(tag)), "the open requests must continue");
+    assert!(open.iter().all(|tag| !table.replies.contains_key(tag)), "open requests must stay pending");
     table.heal();
     table.advance(Duration::from_secs(3));
     assert!(matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. })));
 }
 
-/// If a node's disk hangs, the node's clients can still write, because another replica takes over.
+/// If a node's disk hangs, its clients can still write, because another replica takes over.
 #[test]
-fn writes_beyond_the_limit_on_unsynced_writes_are_passed_on() {
+fn writes_over_the_unsynced_write_limit_are_forwarded() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[0]);
@@ -40,7 +40,7 @@ fn writes_beyond_the_limit_on_unsynced_writes_are_passed_on() {
 }
 
 #[test]
-fn a_write_is_refused_and_not_applied_if_too_many_writes_wait_on_all_replicas() {
+fn a_write_is_rejected_and_not_applied_if_every_replica_has_a_full_backlog() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.extend(&replicas);
@@ -58,10 +58,10 @@ fn a_write_is_refused_and_not_applied_if_too_many_writes_wait_on_all_replicas() 
     assert!(matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. })));
 }
 
-/// A replica with a slow disk refuses excess writes at once, so their coordinator does not have to wait for a timeout.
-/// The replica has a separate limit for each coordinator.
+/// A replica with a slow disk rejects excess writes immediately, so their coordinator does not have to wait for a
+/// timeout. The limit is per coordinator.
 #[test]
-fn a_replica_with_a_slow_disk_limits_the_writes_of_each_coordinator() {
+fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[2]);
@@ -76,7 +76,7 @@ fn a_replica_with_a_slow_disk_limits_the_writes_of_each_coordinator() {
     assert!(!table.replies.contains_key(&tag), "an accepted write must wait for the disk");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 3, .. }));
-    // The replica that refused the write receives it later, from a hint.
+    // The replica that rejected the write receives it later through a hint.
     assert!(table.peek(replicas[2], "{key}4").is_empty());
     table.advance(Duration::from_secs(5));
     assert!(table.count(Fact::HintDelivered) > 0);
@@ -84,7 +84,7 @@ fn a_replica_with_a_slow_disk_limits_the_writes_of_each_coordinator() {
 }
 
 #[test]
-fn reads_that_wait_for_a_sync_are_limited_too() {
+fn reads_waiting_for_a_sync_are_also_limited() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.extend(&replicas);
@@ -94,17 +94,18 @@ fn reads_that_wait_for_a_sync_are_limited_too() {
     let open: Vec<u64> = (0..3).map(|_| table.ask(replicas[0], one())).collect();
     table.deliver();
     assert!(open.iter().all(|tag| !table.replies.contains_key(tag)));
-    // Three reads and one write wait at each of the other replicas, and use up this coordinator's share of the limit.
+    // Three reads and one write are queued at each of the other replicas, using up this coordinator's share of the
+    // limit.
     let refused = table.request(replicas[0], one());
     assert!(matches!(refused, Some(Outcome::Rejected(Rejection::Timeout { .. }))), "{refused:?}");
     table.release_syncs(replicas[1], Ok(()));
     assert!(open.iter().all(|tag| matches!(table.replies[tag], Outcome::Found { .. })));
 }
 
-/// With one node down, requests must not stay open until their deadlines. If they did, a few thousand requests per
-/// second would reach the limit on open requests, although no node is overloaded.
+/// With one node down, requests must not stay open until their deadlines. Otherwise, a few thousand requests per second
+/// would hit the open-request limit even though no node is overloaded.
 #[test]
-fn a_request_ends_once_all_replicas_that_are_up_have_answered() {
+fn a_request_completes_once_all_live_replicas_have_responded() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[2..]);
@@ -113,7 +114,7 @@ fn a_request_ends_once_all_replicas_that_are_up_have_answered() {
     for request in requests() {
         assert!(table.request(replicas[0], request).is_some());
     }
-    assert_eq!(open(&table), 3, "the third replica may still answer");
+    assert_eq!(open(&table), 3, "the third replica may still respond");
     table.advance(Duration::from_secs(8));
     let hints = table.count(Fact::HintStored);
     for request in requests() {

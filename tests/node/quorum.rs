@@ -21,15 +21,15 @@ fn a_write_is_acknowledged_only_once_it_is_on_w_disks() {
     table.slow_disks.extend(&replicas);
     let tag = table.ask(replicas[0], put("key", "value"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "no disk has it yet");
+    assert!(!table.replies.contains_key(&tag), "no disk has the write yet");
     table.release_syncs(replicas[1], Ok(()));
     assert!(!table.replies.contains_key(&tag), "one disk is not a quorum");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, .. }), "{:?}", table.replies[&tag]);
 }
 
-/// The network delivers a write twice. The second copy changes nothing, but its acknowledgement must wait, because the
-/// first copy might not be synced yet.
+/// The network delivers a write twice. The second copy is a no-op, but its acknowledgement must wait, because the first
+/// copy might not be synced yet.
 #[test]
 fn a_duplicate_write_is_not_acknowledged_before_the_first_copy_is_durable() {
     let mut table = Table::new(3);
@@ -45,7 +45,7 @@ fn a_duplicate_write_is_not_acknowledged_before_the_first_copy_is_durable() {
             Message::Store { .. } if *to == slow => Some((message.clone(), *from)),
             _ => None,
         })
-        .expect("the write was sent there");
+        .expect("the write was sent to the slow replica");
     let from = table.nodes[&from].sender();
     table.step(slow, Input::Peer { from, message: store });
     table.deliver();
@@ -62,18 +62,18 @@ fn a_duplicate_write_is_not_acknowledged_before_the_first_copy_is_durable() {
 }
 
 #[test]
-fn a_read_needs_r_answers_even_for_a_missing_key() {
+fn a_read_needs_r_responses_even_for_a_missing_key() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.partition(&[replicas[0]]);
-    assert_eq!(table.request(replicas[0], get("key")), None, "the coordinator's own answer is not a quorum");
+    assert_eq!(table.request(replicas[0], get("key")), None, "the coordinator's own reply is not a quorum");
     table.advance(Duration::from_secs(3));
     let one = table.request(replicas[0], at(get("key"), Level::One));
     assert!(matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty()));
 }
 
 #[test]
-fn the_level_sets_the_number_of_required_answers() {
+fn the_consistency_level_sets_the_number_of_required_responses() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.partition(&[replicas[2]]);
@@ -104,16 +104,16 @@ fn any_node_accepts_a_write_and_one_replica_coordinates_it() {
     assert_eq!(table.peek(replicas[0], "key").versions().len(), 1);
 }
 
-/// Returns the sender, the receiver and the message of the first forwarded write that was delivered.
+/// Returns the sender, receiver and message of the first forwarded write that was delivered.
 fn forwarded(table: &Table) -> (u64, u64, Message) {
     let is_forward = |sent: &&(u64, u64, Message)| matches!(sent.2, Message::Forward { .. });
     table.delivered.iter().find(is_forward).cloned().expect("it was forwarded")
 }
 
-/// The network may duplicate frames. If a replica coordinated both copies of a forwarded write, the second copy would
-/// have the same context as the first, and would become its sibling.
+/// The network may duplicate frames. If a replica coordinated both copies of a forwarded write, the second would have
+/// the same context as the first and would become its sibling.
 #[test]
-fn a_duplicate_forward_is_coordinated_once() {
+fn a_write_forwarded_twice_is_coordinated_only_once() {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
     let (_, context) = table.get(others[0], "key");
@@ -126,10 +126,10 @@ fn a_duplicate_forward_is_coordinated_once() {
     assert_eq!(table.get(replicas[0], "key").0, ["value"]);
 }
 
-/// Either the forwarded write or the reply to it is lost. If the reply is lost, the replica has already coordinated the
-/// write, and only repeats its reply.
+/// Either the forwarded write or its reply is lost. In the latter case, the replica has already coordinated the write
+/// and simply resends its reply.
 #[test]
-fn a_forward_is_sent_again_to_the_same_replica_if_no_reply_arrives() {
+fn a_forwarded_write_is_resent_to_the_same_replica_if_no_reply_arrives() {
     for reply_is_lost in [false, true] {
         let mut table = Table::new(5);
         let (replicas, others) = table.replicas("key");
@@ -146,7 +146,7 @@ fn a_forward_is_sent_again_to_the_same_replica_if_no_reply_arrives() {
         assert!(matches!(reply, Outcome::Written { .. }), "{reply:?}");
         let repeated = usize::from(reply_is_lost);
         assert_eq!((table.count(Fact::ForwardedAgain), table.count(Fact::ForwardRepeated)), (1, repeated));
-        assert_eq!(table.get(replicas[1], "key").0, ["second", "first"], "it must be written only once");
+        assert_eq!(table.get(replicas[1], "key").0, ["second", "first"], "the write must be applied once");
     }
 }
 
@@ -168,10 +168,10 @@ fn a_duplicate_forward_that_arrives_after_a_restart_is_not_coordinated_again() {
     assert_eq!(table.get(others[0], "key").0, ["new"]);
 }
 
-/// A forwarded write contains the generation of the replica that it is meant for. If the replica has restarted in the
-/// meantime, it refuses the write at once and reports its new generation, so the next forwarded write succeeds.
+/// A forwarded write carries its target replica's generation. If the replica has restarted in the meantime, it rejects
+/// the write immediately and reports its new generation, so the next forwarded write succeeds.
 #[test]
-fn a_forward_to_a_restarted_replica_fails_at_once_and_the_next_one_succeeds() {
+fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     table.put(others[0], "key", "first");
@@ -181,13 +181,13 @@ fn a_forward_to_a_restarted_replica_fails_at_once_and_the_next_one_succeeds() {
     let outcome = table.put(others[0], "key", "second");
     assert!(outcome.as_ref().is_some_and(|outcome| is_unknown(outcome, 0, 2)), "{outcome:?}");
     table.put(others[0], "key", "third");
-    assert_eq!(table.count(Fact::StaleForward), 1, "the third write contains the current generation");
+    assert_eq!(table.count(Fact::StaleForward), 1, "the third write carries the current generation");
     table.advance(Duration::from_secs(3));
     assert!(matches!(table.put(others[0], "key", "fourth"), Some(Outcome::Written { .. })));
 }
 
-/// The coordinator of a forwarded write knows more about the write than the node that forwarded it. The coordinator
-/// must therefore reply before that node times out.
+/// The coordinator of a forwarded write knows more about its outcome than the forwarding node does, so it must reply
+/// before that node times out.
 #[test]
 fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
     let mut table = Table::new(5);
@@ -205,7 +205,7 @@ fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
 /// that the node forwards to this replica times out. After that, the node forwards all writes to the next replica until
 /// the first one has responded to another request.
 #[test]
-fn forwards_avoid_a_replica_after_a_timeout_until_it_responds() {
+fn after_a_timeout_no_writes_are_forwarded_to_a_replica_until_it_responds() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     let asked = |table: &Table| {
@@ -230,14 +230,14 @@ fn forwards_avoid_a_replica_after_a_timeout_until_it_responds() {
     table.advance(Duration::from_secs(5));
     table.delivered.clear();
     assert!((0..3).all(|_| outcome(&mut table)));
-    // Along with the first of these writes, the node sends the replica a request to test whether it responds.
-    assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "it is the first choice again");
+    // When it forwards the first of these writes, the node also probes the replica to see whether it is responding.
+    assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` is preferred again");
 }
 
 /// A node crashes and restarts while a replica is syncing a write that the node coordinated. The late acknowledgement
 /// must not count towards a new write.
 #[test]
-fn an_acknowledgement_for_an_earlier_life_does_not_count() {
+fn an_acknowledgement_for_an_earlier_incarnation_does_not_count() {
     let mut table = Table::new(3);
     table.partition(&[3]);
     table.slow_disks.insert(2);
@@ -287,7 +287,7 @@ fn keys_and_values_of_invalid_length_are_rejected() {
 }
 
 #[test]
-fn a_forged_context_or_the_context_of_another_key_is_refused() {
+fn a_context_that_is_forged_or_belongs_to_another_key_is_rejected() {
     let mut table = Table::new(3);
     table.put(1, "mine", "value");
     let (_, context) = table.get(1, "mine");
@@ -299,7 +299,7 @@ fn a_forged_context_or_the_context_of_another_key_is_refused() {
 
 /// After a failed sync, the state of the disk is unknown. The node must not guess, retry or continue.
 #[test]
-fn a_failed_sync_halts_the_node_and_leaves_its_writes_unknown() {
+fn a_failed_sync_halts_the_node_and_leaves_write_outcomes_unknown() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[0]);

@@ -1,5 +1,5 @@
-//! Tests for read guarantees: a read returns nothing that a later read could miss, and nothing older than what its
-//! client has seen.
+//! Tests for read guarantees: a read never returns anything that a later read could miss, or anything older than what
+//! its client has already seen.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::ClusterId;
@@ -27,7 +27,7 @@ fn values(outcome: Option<&Outcome>) -> Option<Vec<&[u8]>> {
     }
 }
 
-/// Returns a cluster and the replicas of a key. All replicas have stored "old". Only the first replica has since stored
+/// Returns a cluster and a key's replicas. All replicas have stored "old". Only the first replica has since stored
 /// "new", because it was cut off from the others when it coordinated that write.
 fn with_a_failed_write() -> (Table, Vec<u64>) {
     let mut table = Table::new(3);
@@ -43,7 +43,7 @@ fn with_a_failed_write() -> (Table, Vec<u64>) {
 /// The coordinator sends a strict read only to replicas. Responses from other nodes do not count, however many there
 /// are.
 #[test]
-fn a_read_ignores_answers_from_nodes_that_are_not_replicas() {
+fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
     let mut table = Table::new(12);
     let (replicas, others) = table.replicas("key");
     table.put(replicas[0], "key", "value");
@@ -63,11 +63,11 @@ fn a_read_ignores_answers_from_nodes_that_are_not_replicas() {
     assert!(!table.replies.contains_key(&tag), "one of three replicas is not a quorum");
     table.heal();
     table.advance(Duration::from_millis(100));
-    assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the replicas are asked again");
+    assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the request is resent");
 }
 
-/// Only one replica has "new". If the read returned this value at once, a crash of that replica could undo the result:
-/// the next quorum read would reach only the other two replicas, and would return "old".
+/// Only one replica has "new". If the read returned this value immediately, the result could be rolled back if that
+/// replica crashed: the next quorum read would reach only the other two replicas and return "old".
 #[test]
 fn a_quorum_read_returns_nothing_that_a_later_one_could_miss() {
     let (mut table, replicas) = with_a_failed_write();
@@ -75,7 +75,7 @@ fn a_quorum_read_returns_nothing_that_a_later_one_could_miss() {
     table.slow_disks.insert(replicas[1]);
     let tag = table.ask(replicas[0], get("key"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "it is not on the disks of a quorum yet");
+    assert!(!table.replies.contains_key(&tag), "the value is not yet durable on a quorum");
     table.release_syncs(replicas[1], Ok(()));
     assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"new"[..]]));
     table.heal();
@@ -83,9 +83,9 @@ fn a_quorum_read_returns_nothing_that_a_later_one_could_miss() {
     assert_eq!(table.get(replicas[2], "key").0, ["new"]);
 }
 
-/// The replica that coordinates the read has only "old", and another replica has "new".
+/// The coordinating replica has only the value "old", while another replica has "new".
 #[test]
-fn a_stale_coordinator_catches_up_durably_before_it_answers() {
+fn a_stale_coordinator_persists_the_newer_value_before_replying() {
     let (mut table, replicas) = with_a_failed_write();
     table.partition(&replicas[2..]);
     table.slow_disks.insert(replicas[1]);
@@ -108,24 +108,24 @@ fn a_read_is_rejected_when_its_value_does_not_become_durable_in_time() {
     };
 }
 
-/// A client must not see a value that is only in memory, because a crash could destroy that value.
+/// A client must not see a value that is only in memory, because it could be lost in a crash.
 #[test]
-fn a_replica_answers_only_with_durable_data() {
+fn a_replica_returns_only_durable_data() {
     let mut table = Table::new(3);
     table.slow_disks.extend([1, 2, 3]);
     table.ask(1, put("key", "value"));
     table.deliver();
     let tags: Vec<u64> = (1..=3).map(|node| table.ask(node, at(get("key"), Level::One))).collect();
     table.deliver();
-    assert!(tags.iter().all(|tag| !table.replies.contains_key(tag)), "no disk has it");
+    assert!(tags.iter().all(|tag| !table.replies.contains_key(tag)), "no disk has the value");
     let other = table.request(1, get("other"));
-    assert!(other.is_some(), "a read of another key must not wait for it");
+    assert!(other.is_some(), "a read of a different key must not wait for the sync");
     table.release_syncs(2, Ok(()));
     assert!(tags.iter().all(|tag| values(table.replies.get(tag)) == Some(vec![&b"value"[..]])));
 }
 
 #[test]
-fn a_replica_that_answers_late_is_still_repaired() {
+fn a_replica_that_responds_late_is_still_repaired() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[2]);
@@ -133,7 +133,7 @@ fn a_replica_that_answers_late_is_still_repaired() {
     table.partition(&replicas[2..]);
     table.request(replicas[0], strict(put("key", "new")));
     table.heal();
-    assert_eq!(table.get(replicas[0], "key").0, ["new"], "two are enough; the third is waiting for its disk");
+    assert_eq!(table.get(replicas[0], "key").0, ["new"], "two replicas suffice while the third is syncing");
     assert_eq!(table.peek(replicas[2], "key").versions()[0].value, Some(Bytes::from("old")));
     assert_eq!(table.count(Fact::ReadRepaired), 0);
     table.release_syncs(replicas[2], Ok(()));
@@ -142,7 +142,7 @@ fn a_replica_that_answers_late_is_still_repaired() {
 }
 
 #[test]
-fn a_read_never_returns_less_than_its_context_covers() {
+fn a_read_never_returns_data_older_than_its_context() {
     let (mut table, replicas) = with_a_failed_write();
     table.partition(&replicas[..1]);
     let one = table.request(replicas[0], at(get("key"), Level::One));
@@ -156,16 +156,16 @@ fn a_read_never_returns_less_than_its_context_covers() {
         values(table.request(replicas[1], at(get("key"), Level::One)).as_ref()),
         Some(vec![&b"old"[..]])
     );
-    // Once the node can reach that replica, the read waits for its response, although a single response would satisfy
-    // R.
+    // Once the node can reach that replica, the read waits for its response, even though a single response would
+    // satisfy R.
     table.heal();
     assert_eq!(values(table.request(replicas[1], strict(request)).as_ref()), Some(vec![&b"new"[..]]));
 }
 
 /// Only one replica has the value that the client has seen, and the coordinator treats this replica as silent. The
-/// replica can now be reached again, and responds at once.
+/// replica is now reachable again, and responds immediately.
 #[test]
-fn a_read_waits_for_a_silent_replica_if_no_other_has_what_its_context_covers() {
+fn a_read_waits_for_a_silent_replica_if_no_other_can_satisfy_its_context() {
     let (mut table, replicas) = with_a_failed_write();
     table.partition(&replicas[..1]);
     let one = table.request(replicas[0], at(get("key"), Level::One));
@@ -178,7 +178,7 @@ fn a_read_waits_for_a_silent_replica_if_no_other_has_what_its_context_covers() {
 }
 
 #[test]
-fn a_read_that_no_replica_can_satisfy_is_rejected_at_once() {
+fn a_read_that_no_replica_can_satisfy_is_rejected_immediately() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.extend(&replicas);
@@ -199,7 +199,7 @@ fn a_read_that_no_replica_can_satisfy_is_rejected_at_once() {
     );
 }
 
-/// Returns the total size of all frames that were sent for reads, in bytes.
+/// Returns the total size, in bytes, of all frames sent for reads.
 fn bytes_read(table: &Table) -> usize {
     let sender = table.nodes[&1].sender();
     let reads = table
@@ -213,8 +213,8 @@ fn bytes_read(table: &Table) -> usize {
     })
 }
 
-/// With a value of 1 KiB and N = 3, the frames of a read add up to about 280 bytes if a replica coordinates the read,
-/// and to 1.4 KiB if another node does. Even for a one-byte value, a fingerprint is shorter than the whole copy.
+/// With a 1 KiB value and N = 3, a read's frames total about 280 bytes if a replica coordinates it, and 1.4 KiB if
+/// another node does. Even for a one-byte value, a fingerprint is shorter than the full copy.
 #[test]
 fn replicas_that_agree_with_the_coordinator_send_no_values() {
     let mut table = Table::new(5);
@@ -233,7 +233,7 @@ fn replicas_that_agree_with_the_coordinator_send_no_values() {
 }
 
 #[test]
-fn a_replica_that_disagrees_sends_its_whole_copy_after_its_fingerprint() {
+fn a_replica_whose_fingerprint_differs_then_sends_its_full_copy() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (old, new) = ("o".repeat(1000), "n".repeat(1000));
@@ -257,7 +257,7 @@ fn a_replica_that_disagrees_sends_its_whole_copy_after_its_fingerprint() {
 /// A read requests a full copy from one replica, and fingerprints from the others. If the full copy does not arrive,
 /// the fingerprints are useless, so the coordinator must request a full copy from another replica.
 #[test]
-fn a_read_asks_another_replica_when_the_first_is_late() {
+fn a_read_queries_another_replica_when_the_first_is_slow() {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
     let value = "v".repeat(1000);
@@ -274,7 +274,7 @@ fn a_read_asks_another_replica_when_the_first_is_late() {
     table.delivered.clear();
     let tag = table.ask(others[0], get("key"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "two fingerprints do not make a value");
+    assert!(!table.replies.contains_key(&tag), "fingerprints alone cannot complete a read");
     table.advance(Duration::from_millis(60));
     assert_eq!(values(table.replies.get(&tag)), Some(vec![value.as_bytes()]));
     assert_eq!((asked(&table).len(), table.count(Fact::ReadSpeculated)), (2, 1));
@@ -284,7 +284,7 @@ fn a_read_asks_another_replica_when_the_first_is_late() {
 /// After about a hundred immediate responses, a coordinator waits only very briefly before it also requests a full copy
 /// from the next replica.
 #[test]
-fn earlier_answers_determine_how_long_a_read_waits() {
+fn past_response_times_determine_how_long_a_read_waits() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     table.put(others[0], "key", &"v".repeat(1000));
@@ -294,23 +294,22 @@ fn earlier_answers_determine_how_long_a_read_waits() {
     table.delivered.clear();
     table.ask(others[0], get("key"));
     table.advance(Duration::from_millis(1));
-    assert_eq!(table.count(Fact::ReadSpeculated), 2, "both other replicas are asked");
+    assert_eq!(table.count(Fact::ReadSpeculated), 2, "both other replicas are queried");
 }
 
 /// For a small value, a fingerprint saves too few bytes to justify waiting for one particular replica.
 #[test]
-fn all_replicas_send_small_values_whole() {
+fn all_replicas_send_small_values_in_full() {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
     table.put(replicas[0], "key", "small");
     table.cut.extend(replicas[..1].iter().map(|&node| (node, others[0])));
-    assert_eq!(table.get(others[0], "key").0, ["small"], "without an answer from the first replica");
+    assert_eq!(table.get(others[0], "key").0, ["small"], "the first replica need not respond");
     assert_eq!(table.count(Fact::ReadSpeculated), 0);
 }
 
-/// A write, a read, a crash and another read. Each pair of numbers consists of the node that receives the request and
-/// the node that is cut off at that time (0: none). The disk of `slow` completes no sync until the end of the episode,
-/// unless that node crashes.
+/// A write, a read, a crash and another read. Each pair gives the node that receives the request and the node that is
+/// cut off at the time (0 for none). Syncs on node `slow` stall until the end of the episode, unless that node crashes.
 #[derive(Clone, Copy, Debug)]
 struct Episode {
     slow: u64,
@@ -327,7 +326,7 @@ fn episodes() -> impl Strategy<Value = Vec<Episode>> {
     proptest::collection::vec(episode, 1..5)
 }
 
-/// Returns a cluster of three replicas that only reads can repair.
+/// Returns a cluster of three replicas in which read repair is the only repair mechanism.
 fn alone() -> Table {
     Table::with(3, |config| {
         config.exchange_every = Duration::from_secs(100_000);
@@ -336,11 +335,11 @@ fn alone() -> Table {
     })
 }
 
-/// The reads of a history, and a clock that covers everything that these reads have returned.
+/// The reads in a history, and a clock covering everything they have returned.
 #[derive(Default)]
 struct Reader {
     shown: Clock,
-    /// The tag of each read in progress, with the value of `shown` when that read began.
+    /// The tag of each in-flight read, paired with the value of `shown` when that read started.
     open: Vec<(u64, Clock)>,
 }
 
@@ -350,8 +349,8 @@ impl Reader {
         table.deliver();
     }
 
-    /// Collects the replies that have arrived. Checks that each reply covers everything that `shown` covered when its
-    /// read began.
+    /// Collects the replies that have arrived, and checks that each covers everything that `shown` covered when its
+    /// read started.
     fn check(&mut self, table: &Table) {
         for (tag, before) in std::mem::take(&mut self.open) {
             match table.replies.get(&tag) {
@@ -396,7 +395,7 @@ fn play(table: &mut Table, reader: &mut Reader, episode: Episode, value: &str) {
 }
 
 /// Despite failed writes, partitions, slow disks and crashes, a quorum read never misses a write that an earlier quorum
-/// read reflected.
+/// read observed.
 #[test]
 fn quorum_reads_are_monotonic() {
     let start = alone();

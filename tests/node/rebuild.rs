@@ -1,7 +1,6 @@
-//! Tests with nodes that have lost some of their own writes. Such a node must not reuse the dots of these writes. If it
-//! did, replicas would mistake its new writes for the lost ones, and drop acknowledged data. The `kv679` tests
-//! reproduce the cases that the developers of Riak found one by one (Riak issue 679). The last tests cover the rebuild
-//! after the loss of a disk.
+//! Tests with nodes that have lost some of their own writes. Such a node must not reuse those writes' dots, or replicas
+//! would mistake its new writes for the lost ones and drop acknowledged data. The `kv679` tests reproduce the cases
+//! that Riak's developers found one by one (Riak issue 679). The last tests cover rebuilding after disk loss.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +30,7 @@ struct Trial {
 
 impl Trial {
     fn new() -> Trial {
-        // Exchanges are so rare that no peer sends a node its lost writes before that node writes again.
+        // Exchanges are so infrequent that no peer sends a node its lost writes before that node writes again.
         let table = Table::with(3, |config| config.exchange_every = Duration::from_secs(40));
         Trial { table, dots: BTreeSet::new(), acknowledged: Vec::new() }
     }
@@ -48,7 +47,7 @@ impl Trial {
         }
     }
 
-    /// Restarts `node` with another disk.
+    /// Restarts `node` with a different disk.
     fn restart_with(&mut self, node: u64, disk: SimDisk) {
         let config = self.table.crash(node);
         self.table.disks.insert(node, disk);
@@ -79,7 +78,7 @@ impl Trial {
     }
 }
 
-/// `kv679_dataloss`: the coordinator loses its whole disk, and coordinates another write to the same key before any
+/// `kv679_dataloss`: the coordinator loses its entire disk and coordinates another write to the same key before any
 /// peer has sent it data.
 #[test]
 fn kv679_a_lost_disk_loses_no_acknowledged_write() {
@@ -92,8 +91,8 @@ fn kv679_a_lost_disk_loses_no_acknowledged_write() {
     trial.conclude();
 }
 
-/// A node restarts with an old copy of its disk. It continues with the generation in that copy, so it uses some
-/// generations twice.
+/// A node restarts from an old copy of its disk. It resumes from the generation in that copy, so it reuses some
+/// generations.
 #[test]
 fn kv679_a_restored_backup_loses_no_acknowledged_write() {
     let mut trial = Trial::new();
@@ -112,9 +111,9 @@ fn kv679_a_restored_backup_loses_no_acknowledged_write() {
 
 /// `kv679_dataloss_fb`: a running node loses its copy of one key, and then coordinates another write to that key. In
 /// this test, the node is reset together with its disk, so its actor stays the same. It detects the loss because its
-/// peers have more of its writes than it has itself.
+/// peers hold more of its writes than it does.
 #[test]
-fn kv679_a_running_node_that_lost_a_key_takes_a_new_actor() {
+fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
     let mut trial = Trial::new();
     let before = trial.table.clone();
     trial.write(1, "first", Level::Quorum);
@@ -122,15 +121,15 @@ fn kv679_a_running_node_that_lost_a_key_takes_a_new_actor() {
     trial.forget(&before);
     assert_eq!(trial.table.count(Fact::ActorRenewed), 0);
     trial.settle();
-    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "an exchange shows the loss");
+    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "an exchange reveals the loss");
     trial.write(1, "third", Level::Quorum);
     trial.write(1, "fourth", Level::Quorum);
     assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "one new actor is enough");
     trial.conclude();
 }
 
-/// A running node loses its copy of one key, but does not notice the loss. It coordinates another write to the key
-/// before any exchange, and the client sends an empty context. So the key looks new to the node.
+/// A running node loses its copy of one key without noticing. It coordinates another write to the key before any
+/// exchange, and the client sends an empty context, so the key looks new to the node.
 #[test]
 fn kv679_a_lost_key_that_goes_unnoticed_loses_no_acknowledged_write() {
     let mut trial = Trial::new();
@@ -139,16 +138,16 @@ fn kv679_a_lost_key_that_goes_unnoticed_loses_no_acknowledged_write() {
     trial.write(1, "second", Level::Quorum);
     trial.forget(&before);
     // After the reset, the node would draw the same random numbers again. A node that keeps running never does this, so
-    // another write uses up these numbers first.
+    // an extra write consumes those numbers first.
     trial.table.request(1, at(put_with("another key", "value", None), Level::One));
     let renewed = trial.table.count(Fact::ActorRenewed);
     trial.write(1, "third", Level::Quorum);
-    assert_eq!(trial.table.count(Fact::ActorRenewed), renewed, "the node does not notice");
+    assert_eq!(trial.table.count(Fact::ActorRenewed), renewed, "the loss goes undetected");
     trial.conclude();
 }
 
-/// Neither restarts nor crashes add entries to the clock of a key, because a node keeps its actor for as long as it
-/// keeps its disk.
+/// Neither restarts nor crashes add entries to a key's clock, because a node keeps its actor for as long as it keeps
+/// its disk.
 #[test]
 fn a_node_keeps_its_actor_for_a_key_across_restarts() {
     let mut trial = Trial::new();
@@ -163,7 +162,7 @@ fn a_node_keeps_its_actor_for_a_key_across_restarts() {
     trial.conclude();
 }
 
-/// `kv679_dataloss_fb2`, which a random test found: a node gets back only some of its lost writes, because the replica
+/// `kv679_dataloss_fb2`, found by a randomised test: a node recovers only some of its lost writes, because the replica
 /// that sends them never received the rest. The node then coordinates another write.
 #[test]
 fn kv679_a_node_that_relearns_only_some_of_its_writes_never_reuses_a_dot() {
@@ -173,20 +172,20 @@ fn kv679_a_node_that_relearns_only_some_of_its_writes_never_reuses_a_dot() {
     trial.table.partition(&[3]);
     trial.write(1, "second", Level::Quorum);
     trial.forget(&before);
-    // From here on, no node can reach another. The test itself delivers a repair from n3 to n1. This repair contains
-    // only the first write, because n3 missed the second write.
+    // From here on, no node can reach any other. The test itself delivers a repair from n3 to n1. It contains only the
+    // first write, because n3 missed the second.
     trial.table.partition(&[2]);
     let siblings = std::sync::Arc::new(trial.table.peek(3, "key"));
     let from = trial.table.nodes[&3].sender();
     let op = kvsim::base::id::OpId(0);
     let message = Message::Store { op, key: Bytes::from("key"), siblings, early: false };
     trial.table.step(1, Input::Peer { from, message });
-    assert_eq!(trial.table.peek(1, "key").versions().len(), 1, "it has the first write again");
+    assert_eq!(trial.table.peek(1, "key").versions().len(), 1, "n1 has the first write again");
     trial.write(1, "third", Level::One);
     trial.conclude();
 }
 
-/// A client sends a context that covers a write which the coordinator has lost.
+/// A client sends a context covering a write that the coordinator has lost.
 #[test]
 fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
     let mut trial = Trial::new();
@@ -196,8 +195,8 @@ fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
     trial.write(1, "second", Level::Quorum);
     trial.table.partition(&[1]);
     trial.forget(&before);
-    // The node asks the other replicas for the writes that it has lost. Because it cannot reach any of them, it
-    // continues without these writes.
+    // The node asks the other replicas for its lost writes. None of them is reachable, so it proceeds without those
+    // writes.
     let tag = trial.table.ask(1, at(put_with("key", "third", Some(context)), Level::One));
     trial.table.advance(Duration::from_secs(1));
     let outcome = &trial.table.replies[&tag];
@@ -207,11 +206,10 @@ fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
     trial.conclude();
 }
 
-/// Each stand-in and each lost disk can add an actor to the clock of a key, and the number of actors is limited. When
-/// the clock is full, writes to the key are refused with an error that states the reason, but the key can still be
-/// read.
+/// Each stand-in and each lost disk can add an actor to a key's clock, and the number of actors is limited. When the
+/// clock is full, writes to the key are rejected with an explanatory error, but the key can still be read.
 #[test]
-fn a_write_is_refused_when_the_clock_of_its_key_is_full() {
+fn a_write_is_rejected_when_the_key_has_a_full_clock() {
     let mut table = Table::new(3);
     let actor = |epoch| Actor { node: NodeId(9), epoch };
     let mut clock = Clock::EMPTY;
@@ -230,10 +228,10 @@ fn a_write_is_refused_when_the_clock_of_its_key_is_full() {
     assert_eq!(table.get(2, "key").0, ["value"]);
 }
 
-/// One of the two replicas that acknowledged a write loses its disk, and the other is unreachable. The replicas that
-/// can be reached do not have the write, and must not report that the key does not exist.
+/// One of the two replicas that acknowledged a write loses its disk, and the other is unreachable. The reachable
+/// replicas do not have the write, and must not report that the key does not exist.
 #[test]
-fn a_node_that_lost_its_disk_answers_no_reads_until_its_rebuild_ends() {
+fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
     table.partition(&[3]);
     assert!(matches!(table.put(1, "key", "value"), Some(Outcome::Written { acks: 2, .. })));
@@ -241,7 +239,7 @@ fn a_node_that_lost_its_disk_answers_no_reads_until_its_rebuild_ends() {
     table.disks.insert(1, SimDisk::new());
     table.heal();
     table.partition(&[2]);
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(4));
     assert!(table.nodes[&1].look().status().rebuilding && table.nodes[&1].look().status().layout == 1);
     for node in [1, 3] {
@@ -255,7 +253,7 @@ fn a_node_that_lost_its_disk_answers_no_reads_until_its_rebuild_ends() {
     let outcome = table.request(1, put_with("other", "value", Some(Bytes::default())));
     let Some(Outcome::Written { dot, acks: 2, .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(dot.actor.node, NodeId(3));
-    // A restart does not end the rebuild.
+    // The rebuild continues after a restart.
     let config = table.crash(1);
     table.boot(config).expect("it restarts");
     table.advance(Duration::from_secs(4));
@@ -269,10 +267,10 @@ fn a_node_that_lost_its_disk_answers_no_reads_until_its_rebuild_ends() {
     assert_eq!(table.get(3, "key").0, ["value"]);
     let config = table.crash(1);
     table.boot(config).expect("it restarts");
-    assert!(!table.nodes[&1].look().status().rebuilding, "the end of the rebuild must be durable");
+    assert!(!table.nodes[&1].look().status().rebuilding, "rebuild completion must be durable");
 }
 
-/// A node rebuilds its data while another node is unreachable. So only the slots without a replica on the unreachable
+/// A node rebuilds its data while another node is unreachable, so only the slots without a replica on the unreachable
 /// node become complete.
 #[test]
 fn slots_that_were_rebuilt_before_a_restart_stay_complete() {
@@ -280,7 +278,7 @@ fn slots_that_were_rebuilt_before_a_restart_stay_complete() {
     let config = table.crash(1);
     table.disks.insert(1, SimDisk::new());
     table.partition(&[5]);
-    table.boot(config).expect("it starts with an empty disk");
+    table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(8));
     assert!(table.nodes[&1].look().status().rebuilding && table.count(Fact::SlotsRebuilt) > 0);
     let config = table.crash(1);
@@ -288,16 +286,16 @@ fn slots_that_were_rebuilt_before_a_restart_stay_complete() {
     assert_eq!(table.count(Fact::RebuildResumed), 1);
 }
 
-/// Two nodes have lost their disks. Each of them reports what it lacks, so neither waits for data that the other cannot
+/// Two nodes have lost their disks. Each reports what it is missing, so neither waits for data that the other cannot
 /// send.
 #[test]
-fn two_nodes_that_lost_their_disks_rebuild_them_from_the_third() {
+fn two_nodes_that_lost_their_disks_rebuild_from_the_third() {
     let mut table = Table::new(3);
     table.request(3, at(put_with("key", "value", None), Level::All));
     let configs = [1, 2].map(|node| table.crash(node));
     for config in configs {
         table.disks.insert(config.node.expect("a number").0, SimDisk::new());
-        table.boot(config).expect("it starts with an empty disk");
+        table.boot(config).expect("the node starts with an empty disk");
     }
     table.advance(Duration::from_secs(12));
     assert!(table.count(Fact::SourceIncomplete) > 0);
@@ -306,11 +304,11 @@ fn two_nodes_that_lost_their_disks_rebuild_them_from_the_third() {
     }
 }
 
-/// All nodes lose power, and one of them also loses its disk. This node notices the loss, because the layout records
-/// the identity of the lost disk. It also raises its generation, because the other nodes remember an earlier start with
-/// the same generation.
+/// All nodes lose power, and one of them also loses its disk. That node detects the loss, because the layout records
+/// the identity of the lost disk. It also bumps its generation, because the other nodes remember an earlier incarnation
+/// with the same generation.
 #[test]
-fn a_disk_lost_while_all_nodes_are_down_is_noticed() {
+fn a_disk_lost_while_all_nodes_are_down_is_detected() {
     let mut table = Table::new(3);
     table.request(2, at(put_with("key", "value", None), Level::All));
     let configs = [1, 2, 3].map(|node| table.crash(node));
@@ -324,7 +322,7 @@ fn a_disk_lost_while_all_nodes_are_down_is_noticed() {
     assert!(!table.peek(1, "key").is_empty() && !table.nodes[&1].look().status().rebuilding);
 }
 
-/// A founder acknowledges no writes before the first layout. So if it restarts before then, it needs no data from
+/// A founder acknowledges no writes until the first layout exists, so if it restarts before then, it needs no data from
 /// other replicas.
 #[test]
 fn a_founder_that_restarts_before_the_first_layout_needs_no_rebuild() {
@@ -336,7 +334,7 @@ fn a_founder_that_restarts_before_the_first_layout_needs_no_rebuild() {
     assert_eq!(table.count(Fact::Recalled), 0);
 }
 
-/// Each replica has more data than fits into one message.
+/// Each replica has more data than fits in one message.
 #[test]
 fn a_rebuild_fetches_a_large_replica_page_by_page() {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -356,15 +354,15 @@ fn a_rebuild_fetches_a_large_replica_page_by_page() {
     }
 }
 
-/// The network delivers a page of the rebuild again after the rebuild has ended.
+/// The network redelivers a rebuild page after the rebuild has completed.
 #[test]
-fn a_page_that_was_not_requested_is_ignored() {
+fn an_unsolicited_page_is_ignored() {
     let mut table = Table::new(3);
     let config = table.crash(1);
     table.disks.insert(1, SimDisk::new());
     table.boot(config).expect("it starts");
-    // The loop below must end as soon as the rebuild does. Soon afterwards, a new layout records the new disk, which
-    // makes the page outdated.
+    // The loop below must exit as soon as the rebuild completes. Soon afterwards, a new layout records the new disk,
+    // which makes the page stale.
     let last_page =
         |table: &Table| table.delivered.iter().rfind(|sent| sent.1 == 1 && is_content(&sent.2)).cloned();
     let begun = table.now;
@@ -372,7 +370,7 @@ fn a_page_that_was_not_requested_is_ignored() {
         table.advance(Duration::from_millis(1));
         assert!(table.now < begun + Duration::from_secs(8), "the node did not fetch its data in time");
     }
-    let (from, _, page) = last_page(&table).expect("its data was sent");
+    let (from, _, page) = last_page(&table).expect("the node's data was sent");
     let (from, before) = (table.nodes[&from].sender(), table.count(Fact::ContentIgnored));
     table.step(1, Input::Peer { from, message: page });
     assert_eq!(table.count(Fact::ContentIgnored), before + 1);

@@ -7,13 +7,13 @@ use kvsim::node::wire::{OLDEST, VERSION};
 
 use crate::table::{Table, put, strict};
 
-/// Returns a cluster without hints, so that a replica receives missed writes only through repair.
+/// Returns a cluster with hints disabled, so that a replica receives missed writes only through repair.
 fn without_hints(nodes: u64) -> Table {
     Table::with(nodes, |config| config.limits.hints_bytes_max = 0)
 }
 
-/// Returns a cluster in which one replica has missed a write for which no hint exists. Also returns a replica that has
-/// the write, and the stale replica.
+/// Returns a cluster in which one replica has missed a write that has no hint. Also returns an up-to-date replica and
+/// the stale one.
 fn with_a_stale_replica() -> (Table, u64, u64) {
     let mut table = without_hints(5);
     let (replicas, _) = table.replicas("key");
@@ -38,7 +38,7 @@ fn a_read_repairs_a_stale_replica() {
 
 /// Two replicas that agree on an old value do not outvote a replica that has a newer value.
 #[test]
-fn repair_follows_causality_and_not_the_majority() {
+fn repair_follows_causality_rather_than_the_majority() {
     let mut table = without_hints(3);
     let (replicas, _) = table.replicas("key");
     table.put(replicas[0], "key", "old");
@@ -61,10 +61,10 @@ fn a_merkle_exchange_repairs_keys_that_no_client_reads() {
     assert!(table.count(Fact::Repaired) >= 1);
 }
 
-/// If a Merkle leaf has more keys than a page may list, it is compared page by page. Each message lists the leaves of
-/// only some of the slots.
+/// A Merkle leaf with more keys than fit in a page is compared page by page. Each message lists the leaves for only a
+/// subset of the slots.
 #[test]
-fn an_exchange_beyond_its_limits_continues_until_all_keys_are_repaired() {
+fn an_exchange_that_hits_its_limits_continues_until_all_keys_are_repaired() {
     let mut table = Table::with(3, |config| {
         config.limits.exchange_keys = 1;
         config.limits.exchange_slots = 8;
@@ -85,7 +85,7 @@ fn an_exchange_beyond_its_limits_continues_until_all_keys_are_repaired() {
     assert!(keys.iter().all(|key| !table.peek(3, key).is_empty()));
 }
 
-/// Returns a cluster in which node 3 has missed the returned keys. They are in about 25 batches of slots.
+/// Returns a cluster and the keys whose writes node 3 has missed. The keys span about 25 batches of slots.
 fn far_behind() -> (Table, Vec<String>) {
     let mut table =
         Table::with(3, |config| (config.limits.exchange_slots, config.limits.hints_bytes_max) = (8, 0));
@@ -100,7 +100,7 @@ fn missing(table: &mut Table, keys: &[String]) -> usize {
 }
 
 #[test]
-fn a_large_repair_does_not_wait_for_further_rounds() {
+fn a_large_repair_does_not_wait_for_later_rounds() {
     let (mut table, keys) = far_behind();
     table.advance(Duration::from_secs(1));
     assert_eq!(missing(&mut table, &keys), 0);
@@ -108,7 +108,7 @@ fn a_large_repair_does_not_wait_for_further_rounds() {
 }
 
 #[test]
-fn a_full_disk_receives_only_one_batch_in_each_comparison() {
+fn a_node_with_a_full_disk_receives_only_one_batch_per_comparison() {
     let (mut table, _) = far_behind();
     let disk = table.disks.get_mut(&3).expect("a disk");
     disk.set_capacity(Some(0));
@@ -120,7 +120,7 @@ fn a_full_disk_receives_only_one_batch_in_each_comparison() {
 }
 
 #[test]
-fn a_node_of_the_previous_version_is_repaired_without_new_messages() {
+fn a_node_on_the_previous_version_is_repaired_without_new_message_types() {
     let (mut table, keys) = far_behind();
     table.old_builds.extend([1, 2, 3]);
     table.advance(Duration::from_secs(30));
@@ -130,8 +130,8 @@ fn a_node_of_the_previous_version_is_repaired_without_new_messages() {
     assert!(versions.eq([VERSION, OLDEST, OLDEST].map(Some)));
 }
 
-/// The cost of an exchange depends on how much the replicas differ. While they agree, each replica sends one message
-/// per round.
+/// The cost of an exchange depends on how much the replicas differ. When they are in sync, each sends one message per
+/// round.
 #[test]
 fn replicas_that_agree_send_one_message_per_round() {
     let mut table = Table::new(3);
@@ -143,7 +143,7 @@ fn replicas_that_agree_send_one_message_per_round() {
     table.facts.clear();
     table.advance(Duration::from_secs(10));
     let exchanges = table.delivered.iter().filter(|sent| matches!(sent.2, Message::Exchange(_))).count();
-    assert!((25..=35).contains(&exchanges), "three nodes, ten rounds: {exchanges}");
+    assert!((25..=35).contains(&exchanges), "{exchanges} exchanges for three nodes in ten rounds");
     assert_eq!(table.count(Fact::ExchangeDiffered), 0);
 }
 

@@ -1,5 +1,5 @@
-//! Tests for retries: a client that receives no reply sends its write again, to the same coordinator or to another one.
-//! The other coordinator might not know of the first attempt.
+//! Tests for retries: a client that receives no reply resends its write, to the same coordinator or a different one. A
+//! different coordinator might not know of the first attempt.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
@@ -45,14 +45,14 @@ fn a_retry_through_any_node_returns_the_original_write() {
     }
     assert_eq!(table.count(Fact::RequestRepeated), 5);
     assert_eq!(table.get(others[0], "key").0, ["value"]);
-    // A retry does not restore the value after another write has replaced it.
+    // A retry does not resurrect a value that has since been overwritten.
     dot(table.put(replicas[1], "key", "newer"));
     assert_eq!(dot(table.request(replicas[2], named(put("key", "value"), 1))), first);
     assert_eq!(table.get(replicas[0], "key").0, ["newer"]);
     assert_ne!(dot(table.request(replicas[0], named(put("key", "value"), 2))), first, "another request");
 }
 
-/// The first attempt at a write reached only one disk, and the reply said so. The retry must not be acknowledged before
+/// The first attempt at a write reached only one disk, as its reply reported. The retry must not be acknowledged until
 /// W disks have the write.
 #[test]
 fn a_retry_completes_a_write_that_missed_its_quorum() {
@@ -67,19 +67,19 @@ fn a_retry_completes_a_write_that_missed_its_quorum() {
     };
     let again = table.ask(replicas[0], request.clone());
     table.deliver();
-    assert!(!table.replies.contains_key(&again), "it is still on one disk only");
+    assert!(!table.replies.contains_key(&again), "the write is still on only one disk");
     table.heal();
     assert_eq!(dot(table.request(replicas[0], request)), first);
     assert_eq!(table.get(replicas[1], "key").0, ["value"]);
-    // The context that came with the unknown outcome is enough to replace the write.
+    // The context returned with the unknown outcome is enough for a later write to replace this one.
     table.request(replicas[1], put_with("key", "after", Some(context)));
     assert_eq!(table.get(replicas[2], "key").0, ["after"]);
 }
 
-/// The first coordinator of a write stored it, but reached no other replica. The client then retried the write through
-/// another coordinator.
+/// A write's first coordinator stored it but could not reach any other replica. The client then retried through a
+/// different coordinator.
 #[test]
-fn two_coordinators_of_the_same_request_produce_one_write() {
+fn two_coordinators_handling_the_same_request_produce_one_write() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("hits");
     table.partition(&[replicas[0]]);
@@ -92,7 +92,7 @@ fn two_coordinators_of_the_same_request_produce_one_write() {
         table.advance(Duration::from_secs(8));
         table.get(replicas[2], "key")
     };
-    assert_eq!(values, ["value"], "one request creates no siblings");
+    assert_eq!(values, ["value"], "a retry must not create siblings");
     for &node in &replicas {
         assert_eq!(counter(&mut table, node), 5, "at n{node}");
     }
@@ -103,9 +103,9 @@ fn two_coordinators_of_the_same_request_produce_one_write() {
     assert_eq!(counter(&mut table, replicas[0]), 8);
 }
 
-/// The first coordinator of a write is cut off, a second coordinator acknowledges the retry, and another write then
-/// replaces the value. When the first coordinator returns, its copy of the value must not reappear on any replica,
-/// either as a sibling or as a member of a set.
+/// A write's first coordinator is cut off, a second coordinator acknowledges the retry, and another write then
+/// overwrites the value. When the first coordinator reconnects, its copy of the value must not reappear on any replica,
+/// either as a sibling or as a set member.
 #[test]
 fn a_first_attempt_does_not_reappear_after_its_retry_was_replaced() {
     let mut table = Table::new(3);
@@ -139,8 +139,8 @@ fn without_an_id_every_attempt_is_a_new_write() {
     assert_eq!(counter(&mut table, 2), 2);
 }
 
-/// Clients increment a counter, time out and try again through other nodes, during partitions and crashes. At the end,
-/// every acknowledged request has counted once, and every other request at most once.
+/// Amid partitions and crashes, clients increment a counter, time out and retry through other nodes. In the end, every
+/// acknowledged request has been applied exactly once, and every other request at most once.
 #[test]
 fn a_counter_stays_exact_through_partitions_crashes_and_retries() {
     for seed in 0..6 {
@@ -158,8 +158,8 @@ fn a_counter_stays_exact_through_partitions_crashes_and_retries() {
                 _ => table.heal(),
             }
             let mut done = false;
-            // Each request adds a different power of two, so the final value shows which requests counted, and how
-            // often.
+            // Each request adds a different power of two, so the final value shows which requests were applied, and how
+            // many times.
             let request = count(number, 1 << number);
             for _ in 0..3 {
                 let level = if rng.below(2) == 0 { Level::One } else { Level::Quorum };
@@ -178,6 +178,6 @@ fn a_counter_stays_exact_through_partitions_crashes_and_retries() {
         assert!(held.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}: the replicas differ");
         let value = counter(&mut table, 1);
         assert_eq!(value & sure, sure, "seed {seed}: an acknowledged increment is missing");
-        assert_eq!(value & !(sure | maybe), 0, "seed {seed}: an increment counted twice: {value:b}");
+        assert_eq!(value & !(sure | maybe), 0, "seed {seed}: double-counted increment: {value:b}");
     }
 }

@@ -8,7 +8,7 @@ use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, get, put, put_with};
 
-/// Returns a cluster in which a key was written on both sides of a partition that has healed.
+/// Returns a cluster in which a key was written on both sides of a partition that has since healed.
 fn with_siblings() -> (Table, Vec<u64>) {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("cart");
@@ -38,8 +38,8 @@ fn a_write_without_a_context_replaces_every_sibling() {
     assert_eq!(table.get(replicas[1], "cart").0, ["bread"]);
 }
 
-/// Simulation reports count the `SiblingCreated` fact, and scenarios can require it. So a write that leaves no siblings
-/// must not report this fact.
+/// Simulation reports count the `SiblingCreated` fact, and scenarios can require it, so a write that leaves no siblings
+/// must not emit it.
 #[test]
 fn only_a_write_that_leaves_siblings_reports_them() {
     let mut table = Table::new(3);
@@ -57,10 +57,10 @@ fn a_write_with_an_empty_context_replaces_nothing() {
     assert_eq!(table.get(replicas[1], "cart").0.len(), 3);
 }
 
-/// The context of a write covers that write and what its client had seen before, but no other sibling. If the context
-/// covered other siblings, the next write of the client would discard values that the client never saw.
+/// A write's context covers the write itself and whatever its client had already seen, but no other siblings.
+/// Otherwise, the client's next write would discard values that the client never saw.
 #[test]
-fn the_context_of_a_write_covers_no_sibling_that_its_client_never_saw() {
+fn a_write_context_does_not_cover_unseen_siblings() {
     let mut table = Table::new(3);
     table.request(1, put_with("key", "theirs", Some(Bytes::default())));
     let mut context = Bytes::default();
@@ -91,7 +91,7 @@ fn a_deleted_key_stays_deleted_when_a_stale_replica_returns() {
     }
 }
 
-/// A client that can use only one value takes the first one, so every node must return the same value first.
+/// A client that can handle only one value uses the first sibling, so every node must return the same value first.
 #[test]
 fn every_node_returns_the_last_written_sibling_first() {
     let (mut table, replicas) = with_siblings();
@@ -125,21 +125,25 @@ fn stamps(table: &mut Table, node: u64) -> Vec<u64> {
 }
 
 /// Nodes adopt timestamps that are slightly ahead of their own clocks, so that timestamps follow causality. Without a
-/// limit, a single broken clock would make the timestamps of all nodes wrong forever.
+/// limit, a single broken clock would permanently skew every node's timestamps.
 #[test]
-fn a_timestamp_from_the_far_future_does_not_move_other_clocks() {
+fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     let mut table = Table::new(3);
     table.ahead.insert(1, Duration::from_millis(900));
     table.put(1, "key", "ahead");
     table.put(2, "key", "after");
-    assert_eq!(stamps(&mut table, 2), [table.now.0 + 900_000_001], "just above what it replaces");
+    assert_eq!(
+        stamps(&mut table, 2),
+        [table.now.0 + 900_000_001],
+        "must follow the replaced value's timestamp"
+    );
     assert_eq!(table.count(Fact::StampRefused), 0);
     table.advance(Duration::from_secs(5));
     table.ahead.insert(1, Duration::from_secs(3600));
     table.put(1, "key", "far ahead");
     table.put(2, "key", "after that");
     assert_eq!(stamps(&mut table, 2), [table.now.0]);
-    assert_eq!(table.get(3, "key").0, ["after that"], "causality decides, not timestamps");
+    assert_eq!(table.get(3, "key").0, ["after that"], "causality takes precedence over timestamps");
     assert_eq!(table.count(Fact::StampRefused), 1);
     table.ahead.clear();
     table.put(1, "key", "put right");

@@ -1,5 +1,4 @@
-//! Tests with replicas that do not respond. Other nodes stand in for these replicas long before the cluster declares
-//! them down.
+//! Tests with unresponsive replicas. Other nodes stand in for them long before the cluster declares them down.
 
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
@@ -16,7 +15,7 @@ fn values(outcome: Option<&Outcome>) -> Option<Vec<&[u8]>> {
 }
 
 #[test]
-fn silent_replicas_are_passed_over_long_before_gossip_declares_them_down() {
+fn silent_replicas_are_skipped_long_before_gossip_declares_them_down() {
     let mut table = Table::new(5);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[1..]);
@@ -29,14 +28,14 @@ fn silent_replicas_are_passed_over_long_before_gossip_declares_them_down() {
     let read = table.ask(replicas[0], get("key"));
     table.advance(Duration::from_millis(200));
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
-    // The coordinator now treats both replicas as silent, so the next requests do not wait for them at all.
+    // The coordinator now treats both replicas as silent, so subsequent requests do not wait for them at all.
     assert!(matches!(table.put(replicas[0], "key", "newer"), Some(Outcome::Written { durable: 1, .. })));
     assert_eq!(table.get(replicas[0], "key").0, ["newer"]);
     assert_eq!(table.count(Fact::MemberDown), 0);
 }
 
-/// Each write goes through a different replica, and misses one of the other two replicas. In some cases, no replica
-/// receives all three writes. No hint is handed off between these writes.
+/// Each write goes through a different replica and misses one of the other two. In some cases, no replica receives all
+/// three writes. No hints are handed off between the writes.
 #[test]
 fn a_plain_write_replaces_all_earlier_ones_whichever_replicas_missed_them() {
     for nodes in [3, 5] {
@@ -65,8 +64,8 @@ fn a_plain_write_replaces_all_earlier_ones_whichever_replicas_missed_them() {
     }
 }
 
-/// Only stand-ins have the write, and they cannot reach the replicas. The node that coordinates the read can reach both
-/// the stand-ins and the replicas.
+/// Only stand-ins have the write, and they cannot reach the replicas. The read's coordinator can reach both the
+/// stand-ins and the replicas.
 #[test]
 fn a_read_finds_a_write_that_exists_only_as_hints() {
     let mut table = Table::with(7, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -88,13 +87,13 @@ fn a_read_finds_a_write_that_exists_only_as_hints() {
     assert_eq!(table.get(free[0], "key").0, ["value"]);
     assert!(table.count(Fact::HintRead) > 0);
     let held = replicas.iter().filter(|&&replica| !table.peek(replica, "key").is_empty()).count();
-    assert!(held >= 2, "the read must store it on a quorum, so that no later read misses it");
+    assert!(held >= 2, "the read must write the value back to a quorum, so no later read misses it");
 }
 
 /// Only one node can stand in for the unreachable replicas, and the first frames between that node and the coordinator
 /// are lost.
 #[test]
-fn the_only_stand_in_is_asked_again() {
+fn a_request_to_the_only_stand_in_is_retried() {
     for request in [put("key", "newer"), get("key")] {
         let mut table = Table::new(5);
         let (replicas, others) = table.replicas("key");
@@ -105,7 +104,7 @@ fn the_only_stand_in_is_asked_again() {
         table.cut.extend(link);
         let op = table.ask(replicas[0], request.clone());
         table.advance(Duration::from_millis(250));
-        assert_eq!(table.replies.get(&op), None, "one of two nodes has responded");
+        assert_eq!(table.replies.get(&op), None, "only one of two nodes has responded");
         table.cut.retain(|one| !link.contains(one));
         table.advance(Duration::from_millis(400));
         let reply = table.replies.get(&op);
@@ -113,17 +112,17 @@ fn the_only_stand_in_is_asked_again() {
     }
 }
 
-/// A replica responds to a read, but becomes unreachable before it stores the value that the read found on another
+/// A replica responds to a read, but becomes unreachable before it can store the value that the read found on another
 /// replica.
 #[test]
-fn a_read_passes_over_a_replica_that_responded_but_does_not_store_the_result() {
+fn a_read_skips_a_replica_that_responded_but_does_not_store_the_result() {
     let mut table = Table::new(5);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[1..]);
     table.put(replicas[0], "key", "value");
     table.heal();
     table.partition(&replicas[2..]);
-    // A read of another key shows the coordinator that the replica responds again.
+    // A read of a different key shows the coordinator that the replica is responding again.
     let both = |key: &String| replicas[..2].iter().all(|node| table.replicas(key).0.contains(node));
     let other = (0..).map(|number| format!("key {number}")).find(both).expect("two nodes share many keys");
     table.get(replicas[0], &other);
@@ -136,10 +135,9 @@ fn a_read_passes_over_a_replica_that_responded_but_does_not_store_the_result() {
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }
 
-/// The nodes that stand in for the replicas of a key have no hints for it. This does not prove that the key does not
-/// exist.
+/// The stand-ins for a key's replicas have no hints for it, but this does not prove that the key does not exist.
 #[test]
-fn a_read_without_any_replica_fails_instead_of_reporting_a_missing_key() {
+fn a_read_that_reaches_no_replica_fails_instead_of_reporting_a_missing_key() {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
     table.put(replicas[0], "key", "value");
@@ -156,15 +154,15 @@ fn a_read_without_any_replica_fails_instead_of_reporting_a_missing_key() {
     table.advance(Duration::from_secs(8));
     assert!(table.count(Fact::MemberDown) > 0);
     refused(&mut table);
-    // Once the stand-ins hold hints for the key, a read finds a value.
+    // Once the stand-ins hold hints for the key, a read returns a value.
     table.put(others[0], "key", "newer");
     assert_eq!(table.get(others[1], "key").0, ["newer"]);
 }
 
-/// In a cluster of three nodes, no node can stand in for a replica, so the read waits for the replicas for up to a
-/// quarter of its timeout.
+/// In a three-node cluster, no node can stand in for a replica, so the read spends up to a quarter of its timeout
+/// waiting for the replicas.
 #[test]
-fn a_read_outlasts_a_short_pause_of_replicas_that_no_node_can_replace() {
+fn a_read_waits_for_briefly_paused_replicas_if_no_node_can_stand_in() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.put(replicas[0], "key", "value");
@@ -172,7 +170,7 @@ fn a_read_outlasts_a_short_pause_of_replicas_that_no_node_can_replace() {
     replicas[1..].iter().for_each(|&node| table.put_to_sleep(node));
     let read = table.ask(replicas[0], get("key"));
     table.advance(Duration::from_millis(300));
-    assert_eq!(table.replies.get(&read), None, "half a second is allowed");
+    assert_eq!(table.replies.get(&read), None, "the read may wait up to half a second");
     replicas[1..].iter().for_each(|&node| table.wake(node));
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }

@@ -1,5 +1,5 @@
-//! Tests for writes that clients make while no replica of the key can be reached. Another node coordinates these writes
-//! as a stand-in, and the nodes that can be reached keep hints for the replicas.
+//! Tests for writes made while none of the key's replicas is reachable. Another node coordinates them as a stand-in,
+//! and the reachable nodes store hints for the replicas.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
@@ -11,8 +11,8 @@ use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, put, put_with, strict};
 
-/// Returns a cluster of five nodes, those nodes that are replicas of "key", and the other two nodes. These two are cut
-/// off from the replicas, and consider them down. Exchanges never run.
+/// Returns a five-node cluster, the replicas of "key", and the other two nodes, which are cut off from the replicas and
+/// consider them down. Exchanges never run.
 fn alone() -> (Table, Vec<u64>, Vec<u64>) {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, others) = table.replicas("key");
@@ -23,7 +23,7 @@ fn alone() -> (Table, Vec<u64>, Vec<u64>) {
 fn cut_off(table: &mut Table, others: &[u64]) {
     table.partition(others);
     table.advance(Duration::from_secs(8));
-    // Usually, the two nodes have told each other of their accusations by now. If not, they get a few more seconds.
+    // The two nodes have usually exchanged accusations by now. If not, give them a few more seconds.
     let is_down = |table: &Table| others.iter().all(|node| table.nodes[node].look().down().count() == 3);
     for _ in 0..8 {
         if !is_down(table) {
@@ -37,20 +37,20 @@ fn hints(table: &Table, nodes: &[u64]) -> Vec<u64> {
     nodes.iter().map(|node| table.nodes[node].look().status().hints).collect()
 }
 
-/// Heals the network, and waits until all hints have been handed off.
+/// Heals the partition and waits until all hints have been handed off.
 fn hand_over(table: &mut Table, others: &[u64]) {
     table.heal();
     table.advance(Duration::from_secs(10));
     assert_eq!(hints(table, others), [0, 0]);
 }
 
-/// Returns the dot and the context of a write that only stand-ins have acknowledged.
+/// Returns the dot and context of a write acknowledged only by stand-ins.
 fn written(outcome: Option<Outcome>) -> (Dot, Bytes) {
     match outcome {
         Some(Outcome::Written { dot, context, durable: 0, acks, hints, .. }) if acks == hints => {
             (dot, context)
         }
-        other => panic!("expected a write without a replica: {other:?}"),
+        other => panic!("expected a write acknowledged only by stand-ins: {other:?}"),
     }
 }
 
@@ -62,7 +62,7 @@ fn two_stand_ins_accept_a_write_when_no_replica_is_reachable() {
     assert_eq!(
         hints(&table, &others),
         [2, 1],
-        "one on each node, and the third with the coordinator, because no other stand-in is left"
+        "one hint per node, and the third on the coordinator, because no other stand-in is left"
     );
     assert_eq!(table.count(Fact::StoodIn), 1);
     hand_over(&mut table, &others);
@@ -72,9 +72,9 @@ fn two_stand_ins_accept_a_write_when_no_replica_is_reachable() {
     assert_eq!(table.get(others[1], "key").0, ["value"]);
 }
 
-/// The client decides whether its write must be on the disk of a replica.
+/// The client decides whether its write must reach a replica's disk.
 #[test]
-fn a_write_that_needs_a_replica_is_refused_when_none_is_reachable() {
+fn a_write_that_requires_a_replica_is_rejected_when_none_is_reachable() {
     let (mut table, _, others) = alone();
     let unavailable =
         |knob, usable, needed| Some(Outcome::Rejected(Rejection::Unavailable { knob, usable, needed }));
@@ -102,15 +102,15 @@ fn a_reachable_replica_takes_precedence_over_a_stand_in() {
     assert_eq!(table.count(Fact::StoodIn), 0);
 }
 
-/// A stand-in that coordinates writes derives their dots from its own hints. It therefore acknowledges a write only
-/// once its own hint for that write is on disk.
+/// A coordinating stand-in derives dots from its own hints, so it acknowledges a write only after its own hint for that
+/// write is on disk.
 #[test]
 fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     let (mut table, replicas, others) = alone();
     others.iter().for_each(|&node| assert!(table.slow_disks.insert(node)));
     let first = table.ask(others[0], at(put("key", "first"), Level::One));
     table.deliver();
-    assert!(!table.replies.contains_key(&first), "nothing is on a disk yet");
+    assert!(!table.replies.contains_key(&first), "nothing is on disk yet");
     table.end_syncs(others[1]);
     assert!(!table.replies.contains_key(&first), "only the other node has its hint on disk");
     table.end_syncs(others[0]);
@@ -125,11 +125,11 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
         table.boot(config).expect("it restarts");
     }
     hand_over(&mut table, &others);
-    assert_eq!(table.get(replicas[0], "key").0, ["second"], "although one of its two hints was lost");
+    assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write survives the loss of one hint");
 }
 
-/// A stand-in knows only of writes whose hints it still keeps, and of writes that the client's context covers. It
-/// forgets the writes that it has handed off, but must not reuse their dots.
+/// A stand-in knows only about writes whose hints it still holds and writes covered by the client's context. It forgets
+/// the writes it has handed off, but must not reuse their dots.
 #[test]
 fn a_write_at_a_stand_in_replaces_only_its_own_hints_and_what_the_client_has_seen() {
     let (mut table, replicas, others) = alone();
@@ -141,7 +141,7 @@ fn a_write_at_a_stand_in_replaces_only_its_own_hints_and_what_the_client_has_see
 
     cut_off(&mut table, &others);
     let (third, _) = written(table.request(others[0], put_with("key", "third", Some(context))));
-    assert_ne!(third.actor, second.actor, "no hint for the key is left, so its dots are forgotten");
+    assert_ne!(third.actor, second.actor, "no hints for the key remain, so its dots are forgotten");
     hand_over(&mut table, &others);
     assert_eq!(table.get(replicas[0], "key").0, ["third"]);
 
@@ -153,8 +153,8 @@ fn a_write_at_a_stand_in_replaces_only_its_own_hints_and_what_the_client_has_see
     assert_eq!(table.count(Fact::ActorRenewed), 0, "no write was lost, so no new actor is needed");
 }
 
-/// The two stand-ins take turns coordinating writes. Each learns of the previous write from its own hints or from those
-/// of the other stand-in.
+/// The two stand-ins take turns coordinating writes. Each learns of the previous write from its own hints or the
+/// other's.
 #[test]
 fn a_plain_write_at_one_stand_in_replaces_a_write_at_another() {
     let (mut table, replicas, others) = alone();
@@ -167,9 +167,8 @@ fn a_plain_write_at_one_stand_in_replaces_a_write_at_another() {
     }
 }
 
-/// A stand-in has forgotten the writes that it handed off, and the old context of a client covers only the first of
-/// them. If the stand-in continued numbering from that context, two writes would have the same dot, and one of them
-/// would be lost.
+/// A stand-in has forgotten the writes that it handed off, and a client's old context covers only the first of them. If
+/// the stand-in resumed numbering from that context, two writes would share a dot and one would be lost.
 #[test]
 fn a_stand_in_never_reuses_a_dot_after_a_stale_context() {
     let (mut table, replicas, others) = alone();
@@ -186,7 +185,7 @@ fn a_stand_in_never_reuses_a_dot_after_a_stale_context() {
 
 /// After a restart, a stand-in has forgotten its last dots, but still has its hints.
 #[test]
-fn a_restarted_stand_in_takes_a_new_actor_and_replaces_its_own_hints() {
+fn a_restarted_stand_in_uses_a_new_actor_and_replaces_its_own_hints() {
     let (mut table, replicas, others) = alone();
     let (first, _) = written(table.put(others[0], "key", "first"));
     let config = table.crash(others[0]);

@@ -1,4 +1,4 @@
-//! Tests for sweeps: the cluster removes the tombstones of deleted keys, and no deleted value comes back.
+//! Tests for sweeps: the cluster removes the tombstones of deleted keys, and no deleted value reappears.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
@@ -11,7 +11,7 @@ use crate::table::{Table, at, get};
 
 const EVERY: Duration = Duration::from_secs(5);
 
-/// Returns a cluster of three nodes that can start a sweep every five seconds.
+/// Returns a three-node cluster that can start a sweep every five seconds.
 fn table() -> Table {
     Table::with(3, |config| config.sweep_every = EVERY)
 }
@@ -41,7 +41,7 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     assert_eq!((storing(&mut table, "key"), storing(&mut table, "other")), (vec![], vec![1, 2, 3]));
     assert!(table.count(Fact::TombstoneRemoved) > 0);
 
-    // A client that knew the deleted value can still read and write the key.
+    // A client that has seen the deleted value can still read and write the key.
     let read = Request { command: Command::Get { context: Some(context.clone()) }, ..get("key") };
     let outcome = table.request(2, at(read, Level::One));
     assert!(matches!(&outcome, Some(Outcome::Found { values, .. }) if values.is_empty()), "{outcome:?}");
@@ -51,9 +51,9 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     }
 }
 
-/// No other replica can restore a floor.
+/// A floor cannot be restored from another replica.
 #[test]
-fn the_floor_survives_a_crash_that_follows_the_loss_of_all_tables() {
+fn the_floor_survives_a_crash_after_all_tables_are_lost() {
     let mut table =
         Table::with(3, |config| (config.sweep_every, config.storage.memtable_bytes) = (EVERY, 4096));
     table.put(1, "key", "value");
@@ -62,7 +62,7 @@ fn the_floor_survives_a_crash_that_follows_the_loss_of_all_tables() {
     let floor = table.nodes[&1].look().floor();
     table.fill(100, "value");
     assert!(floor > 0 && table.facts.contains(&(1, Fact::MemtableFlushed)));
-    // The first start moves the log to a table as well.
+    // The first restart also flushes the log to a table.
     for _ in 0..2 {
         table.advance(Duration::from_secs(1));
         let config = table.crash(1);
@@ -87,7 +87,7 @@ fn a_cluster_without_deleted_keys_does_not_sweep() {
 }
 
 #[test]
-fn a_member_that_is_down_holds_up_the_sweep() {
+fn a_member_that_is_down_blocks_the_sweep() {
     let mut table = table();
     table.put(1, "key", "value");
     let config = table.crash(3);
@@ -99,10 +99,9 @@ fn a_member_that_is_down_holds_up_the_sweep() {
     assert_eq!((storing(&mut table, "key"), table.get(3, "key").0), (vec![], vec![]));
 }
 
-/// After a sweep, the clock of a key needs no entries for older writes. The next write to the key removes these
-/// entries.
+/// After a sweep, a key's clock no longer needs entries for older writes, and the next write to the key prunes them.
 #[test]
-fn the_next_write_shortens_the_clock_of_a_key() {
+fn the_next_write_after_a_sweep_prunes_the_clock() {
     let mut table = table();
     for node in 1..=3 {
         table.put(node, "key", "value");
@@ -116,10 +115,10 @@ fn the_next_write_shortens_the_clock_of_a_key() {
     assert!(before == 3 && siblings.clock().entries().len() == 1, "{}", siblings.clock());
 }
 
-/// After all nodes have removed the tombstone of a deleted key, one node's disk is replaced with a copy that was made
-/// before the delete.
+/// After all nodes have removed a deleted key's tombstone, one node's disk is replaced with a copy taken before the
+/// delete.
 #[test]
-fn an_old_copy_of_a_disk_does_not_bring_a_deleted_value_back() {
+fn an_old_copy_of_a_disk_does_not_resurrect_a_deleted_value() {
     let mut table = table();
     table.put(1, "key", "value");
     table.advance(Duration::from_secs(2));

@@ -1,4 +1,4 @@
-//! The test cluster: nodes, their simulated disks, the frames between them, and one clock for all nodes.
+//! The test cluster: nodes, their simulated disks, the frames between them, and a shared clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,20 +31,20 @@ pub struct Table {
     pub nodes: BTreeMap<u64, Node>,
     pub disks: BTreeMap<u64, SimDisk>,
     boots: u64,
-    /// The frames in flight, each with the numbers of its sender and its receiver.
+    /// In-flight frames, each with its sender's and receiver's node numbers.
     wire: VecDeque<(u64, u64, Sender, Message)>,
-    /// The address that each node has last learned for each peer.
+    /// The address that each node most recently learned for each peer.
     addresses: BTreeMap<(u64, NodeId), u64>,
-    /// Nodes whose frames claim that they have the previous version.
+    /// Nodes whose frames advertise the previous format version.
     pub old_builds: BTreeSet<u64>,
-    /// The links on which all frames are lost, as pairs of sender and receiver.
+    /// Links that drop all frames, as (sender, receiver) pairs.
     pub cut: BTreeSet<(u64, u64)>,
     /// Nodes whose syncs are held until `release_syncs` or `end_syncs` completes them.
     pub slow_disks: BTreeSet<u64>,
-    /// Nodes that are paused. Frames for them wait in `unread`.
+    /// Paused nodes. Their incoming frames queue up in `unread`.
     asleep: BTreeSet<u64>,
     unread: Vec<(u64, u64, Sender, Message)>,
-    /// How far the wall clock of each node is ahead of `now`.
+    /// How far each node's wall clock is ahead of `now`.
     pub ahead: BTreeMap<u64, Duration>,
     held: Vec<(u64, SyncRequest)>,
     /// The number of completed syncs.
@@ -52,10 +52,10 @@ pub struct Table {
     pub replies: BTreeMap<u64, Outcome>,
     pub facts: Vec<(u64, Fact)>,
     pub halts: BTreeMap<u64, Halt>,
-    /// All delivered messages, each with its sender and its receiver.
+    /// All delivered messages, each with its sender and receiver.
     pub delivered: Vec<(u64, u64, Message)>,
     next_tag: u64,
-    /// The sender and operation number of each read request that was sent, whether or not it was delivered.
+    /// The sender and operation number of every read request sent, whether delivered or not.
     sent: Vec<(u64, OpId)>,
 }
 
@@ -68,26 +68,29 @@ pub fn config(node: u64, nodes: u64) -> Config {
     config
 }
 
-/// Returns the number under which the table keeps the process at this address.
+/// Returns the test cluster's node number for the process at `address`.
 fn number(address: &Address) -> u64 {
     address.0[1..].parse().expect("addresses are n1, n2, ...")
 }
 
 impl Table {
-    /// Starts `nodes` nodes, and waits until they have formed a cluster.
+    /// Starts `nodes` nodes and waits for them to form a cluster.
     pub fn new(nodes: u64) -> Table {
         Table::with(nodes, |_| {})
     }
 
-    /// Like `new`, but applies `tweak` to the configuration of each node.
+    /// Like `new`, but applies `tweak` to each node's configuration.
     pub fn with(nodes: u64, tweak: impl Fn(&mut Config)) -> Table {
         let mut table = Table::booted(nodes, tweak);
         table.advance(Duration::from_secs(4));
-        assert!(table.nodes.values().all(|node| node.look().status().layout == 1), "no cluster has formed");
+        assert!(
+            table.nodes.values().all(|node| node.look().status().layout == 1),
+            "the cluster did not form"
+        );
         table
     }
 
-    /// Starts `nodes` nodes, but does not wait until they have formed a cluster.
+    /// Starts `nodes` nodes without waiting for them to form a cluster.
     pub fn forming(nodes: u64) -> Table {
         Table::booted(nodes, |_| {})
     }
@@ -123,24 +126,24 @@ impl Table {
         table
     }
 
-    /// Starts a further node, which has an empty disk and the settings of the first running node.
+    /// Starts an additional node with an empty disk and the settings of the first running node.
     pub fn add(&mut self, node: u64) {
         let Config { node: id, address, .. } = config(node, 1);
         let first = self.nodes.values().next().expect("a node").look().config().clone();
         self.disks.insert(node, SimDisk::new());
         self.boot(Config { node: id, address, ..first }).expect("a new node starts");
-        // Even a slow disk completes the sync of the start.
+        // Even a slow disk completes the startup sync.
         self.step(node, Input::Wake);
         self.end_syncs(node);
     }
 
-    /// Returns the members according to `node`; `None` while data is moving.
+    /// Returns the members as seen by `node`, or `None` while data is moving.
     pub fn members(&self, node: u64) -> Option<Vec<u64>> {
         let placement = self.nodes[&node].look().placement().filter(|it| !it.history().is_changing())?;
         Some(placement.layout().nodes().map(|node| node.0).collect())
     }
 
-    /// Writes `value` under `count` keys, and returns the keys.
+    /// Writes `value` to `count` keys and returns the keys.
     pub fn fill(&mut self, count: usize, value: &str) -> Vec<String> {
         let keys: Vec<String> = (0..count).map(|number| format!("k{number}")).collect();
         keys.iter().for_each(|key| assert!(matches!(self.put(1, key, value), Some(Outcome::Written { .. }))));
@@ -159,7 +162,7 @@ impl Table {
         Ok(())
     }
 
-    /// Cuts the power to `node`, which loses everything that was not synced. Returns the configuration of the node.
+    /// Cuts power to `node`, discarding all unsynced data. Returns the node's configuration.
     pub fn crash(&mut self, node: u64) -> Config {
         let config = self.nodes.remove(&node).expect("it runs").look().config().clone();
         self.held.retain(|held| held.0 != node);
@@ -167,7 +170,7 @@ impl Table {
         config
     }
 
-    /// Stops the node cleanly.
+    /// Shuts the node down cleanly.
     pub fn close(&mut self, id: u64) {
         let mut out = Outbox::default();
         let now = Now { mono: self.now, wall: WallTime(self.now.0) };
@@ -176,10 +179,10 @@ impl Table {
         self.drain(id, out);
     }
 
-    /// Like `with`, but assigns the nodes to `zones` zones in turn.
+    /// Like `with`, but assigns the nodes round-robin to `zones` zones.
     pub fn zoned(nodes: u64, zones: u64, tweak: impl Fn(&mut Config)) -> Table {
         Table::with(nodes, |config| {
-            config.site.zone = zone(config.node.expect("nodes in tests have numbers").0, zones);
+            config.site.zone = zone(config.node.expect("test nodes have IDs").0, zones);
             tweak(config);
         })
     }
@@ -187,7 +190,7 @@ impl Table {
     /// Returns the operation number of the last read that `node` sent to other nodes.
     pub fn open_read(&self, node: u64) -> OpId {
         let asked = self.sent.iter().rev().find(|(from, _)| *from == node);
-        asked.map(|(_, op)| *op).expect("it has sent a read")
+        asked.map(|(_, op)| *op).expect("the node has sent a read")
     }
 
     /// Cuts `side` off from all other nodes.
@@ -222,7 +225,7 @@ impl Table {
         self.now = end;
     }
 
-    /// Delivers frames until none is in flight.
+    /// Delivers frames until none remain in flight.
     pub fn deliver(&mut self) {
         while let Some((source, to, from, message)) = self.wire.pop_front() {
             if self.cut.contains(&(source, to)) || !self.nodes.contains_key(&to) {
@@ -237,12 +240,12 @@ impl Table {
         }
     }
 
-    /// Pauses the process of `node`, as the migration of a virtual machine would.
+    /// Pauses `node`'s process, as a virtual machine migration would.
     pub fn put_to_sleep(&mut self, node: u64) {
         self.asleep.insert(node);
     }
 
-    /// Resumes `node`, and delivers the frames that were waiting for it.
+    /// Resumes `node` and delivers its queued frames.
     pub fn wake(&mut self, node: u64) {
         self.asleep.remove(&node);
         let (now, later) = std::mem::take(&mut self.unread).into_iter().partition(|unread| unread.1 == node);
@@ -251,13 +254,13 @@ impl Table {
         self.deliver();
     }
 
-    /// Completes the held syncs of `node` with `result`. Later syncs complete immediately.
+    /// Completes `node`'s held syncs with `result`. Later syncs complete immediately.
     pub fn release_syncs(&mut self, node: u64, result: Result<(), DiskError>) {
         self.slow_disks.remove(&node);
         self.end_held(node, result);
     }
 
-    /// Completes the held syncs of `node`. Later syncs are held as well.
+    /// Completes `node`'s held syncs. Later syncs are still held.
     pub fn end_syncs(&mut self, node: u64) {
         self.end_held(node, Ok(()));
     }
@@ -322,14 +325,15 @@ impl Table {
         self.step(id, Input::Synced { ticket: request.ticket, result });
     }
 
-    /// Sends a request to `node`, and returns the tag of its reply without delivering any frames.
+    /// Sends a request to `node` without delivering any frames, and returns the reply tag.
     pub fn ask(&mut self, node: u64, request: Request) -> u64 {
         self.next_tag += 1;
         self.step(node, Input::Client { tag: ClientTag(self.next_tag), request });
         self.next_tag
     }
 
-    /// Sends a request and delivers frames until none is in flight. Returns the outcome, if there is one by then.
+    /// Sends a request and delivers frames until none remain in flight. Returns the outcome if the request has
+    /// completed by then.
     pub fn request(&mut self, node: u64, request: Request) -> Option<Outcome> {
         let tag = self.ask(node, request);
         self.deliver();
@@ -340,7 +344,7 @@ impl Table {
         self.request(node, put(key, value))
     }
 
-    /// Returns the values and the context of a quorum read.
+    /// Returns the values and context from a quorum read.
     pub fn get(&mut self, node: u64, key: &str) -> (Vec<String>, Bytes) {
         match self.request(node, get(key)) {
             Some(Outcome::Found { values, context, .. }) => {
@@ -351,13 +355,13 @@ impl Table {
         }
     }
 
-    /// Returns the siblings that `node` itself has stored under `key`.
+    /// Returns the siblings stored locally on `node` for `key`.
     pub fn peek(&mut self, node: u64, key: &str) -> Siblings {
         let disk = self.disks.get_mut(&node).expect("a disk");
         self.nodes.get_mut(&node).expect("it runs").store().load(key.as_bytes(), disk).expect("readable")
     }
 
-    /// Returns the replicas of a key, and the other nodes.
+    /// Returns a key's replicas and the nodes that are not replicas.
     pub fn replicas(&self, key: &str) -> (Vec<u64>, Vec<u64>) {
         let first = self.nodes.values().next().expect("a node");
         let replicas: Vec<u64> = first.look().replicas(key.as_bytes()).iter().map(|node| node.0).collect();
@@ -405,14 +409,14 @@ pub fn at(mut request: Request, level: Level) -> Request {
     request
 }
 
-/// Returns the request, changed so that only replicas count towards R and W.
+/// Modifies the request so that only replicas count towards R and W.
 pub fn strict(mut request: Request) -> Request {
     request.options.sloppy = Some(false);
     request
 }
 
-/// Returns whether the outcome of a write is unknown because W required `wanted` acknowledgements, but only
-/// `acknowledged` arrived.
+/// Returns whether a write's outcome is unknown because W required `wanted` acknowledgements, but only `acknowledged`
+/// arrived.
 pub fn is_unknown(outcome: &Outcome, acknowledged: u8, wanted: u8) -> bool {
     matches!(outcome, Outcome::Unknown { acks, needed, unmet: Knob::W, .. }
         if (*acks, *needed) == (acknowledged, wanted))

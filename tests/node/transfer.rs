@@ -1,4 +1,4 @@
-//! Tests for transfers: a new replica receives everything that it needs, and receives it only once.
+//! Tests for transfers: a new replica receives everything it needs exactly once.
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
@@ -13,7 +13,7 @@ use crate::table::{Table, get};
 
 const NEVER: Duration = Duration::from_secs(1_000_000);
 
-/// Returns the number of entries that transfers have delivered.
+/// Returns the number of entries delivered by transfers.
 fn transferred(table: &Table) -> usize {
     let entries = table.delivered.iter().map(|(_, _, message)| match message {
         Message::Exchange(exchange) => match &**exchange {
@@ -56,8 +56,8 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
     assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
 }
 
-/// Returns a cluster that has swept the keys `k` and `strong:k`, and that takes part in no further sweeps. So only a
-/// transfer can tell a node that these keys have existed.
+/// Returns a cluster that has swept the keys `k` and `strong:k` and runs no more sweeps, so a transfer is the only way
+/// for a node to learn that these keys ever existed.
 fn swept(nodes: u64) -> Table {
     let mut table = Table::with(nodes, |config| config.sweep_every = Duration::from_secs(2));
     table.advance(Duration::from_secs(70));
@@ -92,7 +92,7 @@ fn the_floor_moves_with_the_slots() {
 }
 
 #[test]
-fn the_revision_of_a_swept_key_outlasts_all_disks() {
+fn the_revision_of_a_swept_key_survives_the_replacement_of_every_disk() {
     let mut table = swept(2);
     let revision = table.get(1, "strong:k").1;
     for node in [2, 1] {
@@ -104,7 +104,7 @@ fn the_revision_of_a_swept_key_outlasts_all_disks() {
 }
 
 #[test]
-fn a_node_with_a_new_disk_does_not_wait_for_a_member_that_was_given_up() {
+fn a_node_with_a_new_disk_does_not_wait_for_a_member_declared_lost() {
     let mut table = Table::new(5);
     table.fill(20, "v");
     table.crash(4);
@@ -118,7 +118,7 @@ fn a_node_with_a_new_disk_does_not_wait_for_a_member_that_was_given_up() {
     assert!(table.nodes[&5].look().is_complete());
 }
 
-/// Equal roots do not prove that the remaining replica can still read its copy.
+/// Matching Merkle roots do not prove that the remaining replica can still read its copy.
 #[test]
 fn the_remaining_replica_merges_all_other_copies_before_they_are_deleted() {
     let mut table = Table::new(3);

@@ -1,4 +1,4 @@
-//! Tests for the Merkle trees of a node that starts again: the node serves requests without a scan of its data.
+//! Tests for Merkle trees after a restart: the node serves requests without scanning its data.
 
 use kvsim::base::id::Slot;
 use kvsim::base::time::Duration;
@@ -22,11 +22,11 @@ fn trees(table: &Table, node: u64) -> Vec<(Slot, [u64; LEAVES])> {
 }
 
 #[test]
-fn saved_trees_are_used_only_by_the_next_start() {
+fn saved_trees_are_used_only_on_the_next_startup() {
     let (mut table, file) = (table(), FileName::new(FileKind::Trees, 0));
     table.close(3);
-    let saved =
-        read_all(table.disks.get_mut(&3).expect("a disk"), file, 1 << 20).expect("the trees are saved");
+    let saved = read_all(table.disks.get_mut(&3).expect("the disk exists"), file, 1 << 20)
+        .expect("the trees are saved");
     let config = table.crash(3);
     table.boot(config).expect("it starts");
     assert!(!table.nodes[&3].look().is_counting());
@@ -43,7 +43,7 @@ fn saved_trees_are_used_only_by_the_next_start() {
 }
 
 #[test]
-fn after_a_crash_the_trees_are_computed_while_clients_write() {
+fn after_a_crash_the_trees_are_rebuilt_while_clients_are_writing() {
     let mut table = table();
     let mut config = table.crash(3);
     config.exchange_every = Duration::from_millis(20);

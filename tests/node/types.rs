@@ -1,4 +1,4 @@
-//! Tests for convergent types: concurrent edits of counters, sets, registers and maps through several coordinators.
+//! Tests for convergent types: concurrent edits to counters, sets, registers and maps through several coordinators.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::EDITS_MAX;
@@ -52,7 +52,7 @@ fn result(outcome: Option<Outcome>) -> i64 {
     }
 }
 
-/// Returns a cluster and the replicas of `key`, the last of which is cut off from the other two.
+/// Returns a cluster and the replicas for `key`. The last replica is cut off from the other two.
 fn split(key: &str) -> (Table, Vec<u64>) {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas(key);
@@ -74,12 +74,12 @@ fn increments_on_both_sides_of_a_partition_add_up_without_siblings() {
     heal(&mut table);
     for node in replicas {
         assert_eq!(leaf(&mut table, node, "hits"), Some(Leaf::Counter(103)), "at n{node}");
-        assert_eq!(table.peek(node, "hits").parts().len(), 3, "one part for each coordinator");
+        assert_eq!(table.peek(node, "hits").parts().len(), 3, "one part per coordinator");
     }
 }
 
 #[test]
-fn a_set_member_added_concurrently_with_its_removal_stays() {
+fn a_set_member_added_concurrently_with_its_removal_is_kept() {
     let (mut table, replicas) = split("tags");
     table.heal();
     table.request(replicas[0], add("tags", "a"));
@@ -116,13 +116,13 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
         (Bytes::from("visits"), Leaf::Counter(1)),
     ];
     for node in replicas {
-        let (view, _) = shown(&mut table, node, "user").expect("the edits concurrent with the delete");
+        let (view, _) = shown(&mut table, node, "user").expect("concurrent edits survive the delete");
         assert_eq!(view, View::Map(fields.clone()), "at n{node}");
     }
 }
 
 #[test]
-fn an_edit_of_another_type_is_refused_and_mixed_types_are_reported_and_can_be_overwritten() {
+fn an_edit_of_the_wrong_type_is_rejected_and_mixed_types_are_reported_and_can_be_overwritten() {
     let (mut table, replicas) = split("key");
     table.request(replicas[0], count("key", 1));
     let holds = Holds::Leaf(Kind::Counter);
@@ -143,9 +143,9 @@ fn an_edit_of_another_type_is_refused_and_mixed_types_are_reported_and_can_be_ov
     assert_eq!(result(table.request(replicas[1], count("key", 4))), 4, "a deleted key has no type");
 }
 
-/// A client has read a counter from a quorum, and asks a replica that does not have this counter to delete it. That
-/// replica does not know which increments to delete. If it accepted the delete, these increments would return with the
-/// next increment.
+/// A client reads a counter at quorum, then sends a delete to a replica that does not have the counter and so cannot
+/// tell which increments to delete. If that replica accepted the delete, those increments would reappear with the next
+/// increment.
 #[test]
 fn a_delete_with_a_context_is_refused_until_its_coordinator_has_the_counter() {
     let (mut table, replicas) = split("hits");
@@ -173,7 +173,7 @@ fn the_context_of_an_edit_covers_only_that_edit() {
 }
 
 #[test]
-fn a_request_with_an_edit_beyond_a_limit_is_refused_as_a_whole() {
+fn the_whole_request_is_rejected_if_one_edit_exceeds_a_limit() {
     let mut table = Table::new(3);
     let edits = |count: usize, bytes: usize| {
         let edit =

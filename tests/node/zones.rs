@@ -1,5 +1,4 @@
-//! Tests for failure domains: the placement of replicas, and the consistency levels that stay available when a zone
-//! fails.
+//! Tests for failure domains: replica placement, and the consistency levels that remain available when a zone fails.
 
 use kvsim::base::time::Duration;
 use kvsim::node::request::{Outcome, Rejection};
@@ -10,7 +9,7 @@ use crate::table::{Table, at, get, put, strict, zone};
 
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// Returns a cluster of six nodes in three zones.
+/// Returns a six-node cluster spread over three zones.
 fn three_zones() -> Table {
     Table::zoned(6, 3, |_| {})
 }
@@ -30,7 +29,7 @@ fn the_replicas_of_a_key_are_in_distinct_zones() {
     }
 }
 
-/// When a zone becomes unreachable, clients of the nodes in other zones see no errors, either before or after the
+/// When a zone becomes unreachable, clients connected to nodes in other zones see no errors, either before or after the
 /// failure is detected.
 #[test]
 fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
@@ -62,10 +61,10 @@ fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
     }
 }
 
-/// A client contacts a node that cannot reach the only replica in its own zone. All other nodes can reach that replica.
-/// A replica in another zone coordinates the write. A quorum in the coordinator's zone does not satisfy the request.
+/// A client contacts a node that cannot reach the only replica in its own zone, though all other nodes can. A replica
+/// in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy the request.
 #[test]
-fn a_local_quorum_is_counted_in_the_zone_of_the_client_and_not_of_the_coordinator() {
+fn a_local_quorum_is_counted_in_the_client_zone_not_the_coordinator_zone() {
     let mut table = three_zones();
     let (mut acknowledged, mut refused) = (0, 0);
     for asked in 1..=6 {
@@ -88,10 +87,10 @@ fn a_local_quorum_is_counted_in_the_zone_of_the_client_and_not_of_the_coordinato
         table.advance(Duration::from_secs(10));
     }
     assert!(refused > 6, "{refused}");
-    assert_eq!(acknowledged, 0, "the only replica in the client's zone has completed no sync");
+    assert_eq!(acknowledged, 0, "the only replica in the client's zone has not synced yet");
 }
 
-/// All zones are cut off from each other. Each zone still serves requests at `local-quorum`, but no requests that need
+/// All zones are cut off from each other. Each zone still serves requests at `local-quorum`, but not requests that need
 /// another zone.
 #[test]
 fn local_quorum_needs_no_other_zone() {
@@ -121,14 +120,15 @@ fn local_quorum_is_not_met_by_other_zones() {
 }
 
 #[test]
-fn each_quorum_is_refused_as_unavailable_when_one_zone_fails() {
+fn each_quorum_is_unavailable_when_one_zone_fails() {
     let mut table = three_zones();
     let (replicas, _) = table.replicas("key");
     assert!(matches!(
         table.request(replicas[0], at(put("key", "before"), Level::EachQuorum)),
         Some(Outcome::Written { acks: 3, .. })
     ));
-    let dark = (0..3).map(in_zone).find(|zone| zone.contains(&replicas[2])).expect("it has a zone");
+    let dark =
+        (0..3).map(in_zone).find(|zone| zone.contains(&replicas[2])).expect("the replica is in a zone");
     table.partition(&dark);
     table.advance(Duration::from_secs(10));
     for (request, knob) in [(put("key", "after"), Knob::W), (get("key"), Knob::R)] {

@@ -3,23 +3,23 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::kit::{Node, PATIENCE, Scratch, Value, eventually, free_ports};
 
-/// Sends a GET request, and returns the status code and the body of the response.
+/// Sends a GET request and returns the response's status code and body.
 pub fn get(address: SocketAddr, path: &str, more: &str) -> (u16, String) {
     let stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     get_through(stream, path, more)
 }
 
-/// Like `get`, but uses an open connection.
+/// Like `get`, but uses an existing connection.
 pub fn get_through(mut stream: impl Read + Write, path: &str, more: &str) -> (u16, String) {
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\n{more}\r\n");
     stream.write_all(request.as_bytes()).expect("it is connected");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("valid UTF-8");
-    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
+    let (head, body) = response.split_once("\r\n\r\n").expect("the response has headers and a body");
     let length = format!("Content-Length: {}\r\n", body.len());
     assert!(head.contains(&length), "{head}");
-    (head[9..12].parse().expect("a status code"), body.to_owned())
+    (head[9..12].parse().expect("the status code is numeric"), body.to_owned())
 }
 
 fn status(address: SocketAddr) -> serde_json::Value {
@@ -40,9 +40,9 @@ pub fn served(scratch: &Scratch, name: &str, ports: &[u16], seeds: &[u16], more:
     (node, SocketAddr::from(([127, 0, 0, 1], ports[2])))
 }
 
-/// A cluster with strict quorums loses two of its three nodes. The remaining node still runs, but is not ready.
+/// A cluster with strict quorums loses two of its three nodes. The remaining node is still running, but is not ready.
 #[test]
-fn operators_see_whether_a_node_can_serve_requests() {
+fn operators_can_see_whether_a_node_is_ready_to_serve_requests() {
     let scratch = Scratch::new();
     let ports = free_ports(9);
     let seeds: Vec<u16> = ports.iter().copied().skip(1).step_by(3).collect();
@@ -84,7 +84,7 @@ fn operators_see_whether_a_node_can_serve_requests() {
     assert!(get(http, "/", "").1.starts_with("<!DOCTYPE html>"));
 
     all[1..].iter_mut().for_each(|(node, _)| node.kill());
-    eventually("the loss of the quorum", || (get(http, "/ready", "").0 == 503).then_some(()));
+    eventually("quorum loss", || (get(http, "/ready", "").0 == 503).then_some(()));
     assert_eq!(get(http, "/health", "").0, 200);
 }
 
@@ -110,8 +110,7 @@ fn only_authenticated_users_see_details() {
             "default:open sesame"
         );
     }
-    // Clients that have sent only half of a request occupy all connections. The node must still answer a complete
-    // request.
+    // Clients with half-sent requests tie up every connection. The node must still serve a complete request.
     let half: Vec<TcpStream> = (0..100)
         .map(|_| {
             let mut stream = TcpStream::connect(http).expect("it listens");

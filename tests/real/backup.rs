@@ -25,7 +25,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("valid UTF-8")
 }
 
-/// Backs up a running node, and returns the JSON object that the command prints.
+/// Backs up a running node and returns the command's JSON output.
 fn back_up(node: &Node, target: &Path) -> serde_json::Value {
     let output = run(&["backup", text(target), "--node", &node.client.to_string(), "--json"]);
     assert!(output.status.success(), "{output:?}");
@@ -36,7 +36,7 @@ fn restore(node: &Node, backup: &Path) -> Output {
     run(&["restore", text(backup), "--config", text(&node.folder.join("node.toml"))])
 }
 
-/// Kills a node, and replaces its data with a backup.
+/// Kills a node and replaces its data with a backup.
 fn replace(node: &mut Node, backup: &Path) {
     node.kill();
     let output = restore(node, backup);
@@ -51,15 +51,15 @@ fn set(client: &mut Client, key: &str, value: &str) {
     assert_eq!(client.insist(&[&QUORUM[..], &["SET", key, value]].concat()), Value::from("OK"));
 }
 
-/// After a node has been backed up, the node and one other replica acknowledge a write. Then the other replica goes
-/// down, and the node is restored. The restored node and the third replica both lack the write, and together they would
-/// form a quorum. Until the replica with the write returns, no read may be answered.
+/// After a node has been backed up, it and one other replica acknowledge a write. That replica then goes down, and the
+/// node is restored from the backup. The restored node and the third replica both lack the write, and together they
+/// would form a quorum. No reads may be served until the replica with the write comes back.
 #[test]
-fn a_node_restored_from_a_backup_first_fetches_what_it_has_acknowledged_since() {
+fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
     set(&mut nodes[0].connect(), "key", "old");
-    // The restart moves the data from the log to a table.
+    // The restart flushes the log to a table.
     assert_eq!(nodes[0].terminate().code(), Some(0));
     nodes[0].start();
     eventually("the old value", || {
@@ -98,14 +98,14 @@ fn a_node_restored_from_a_backup_first_fetches_what_it_has_acknowledged_since() 
     }
     nodes[1].start();
     assert_eq!(nodes[0].connect().insist(&read), Value::from("new"));
-    eventually("the end of the rebuild", || (nodes[0].info("fact_recalled") == 1).then_some(()));
+    eventually("the rebuild to finish", || (nodes[0].info("fact_recalled") == 1).then_some(()));
     assert_eq!(held(&mut nodes[0].connect(), "key"), [Value::from("new")]);
 }
 
-/// Clients write between the backups of the nodes. Everything that was acknowledged before the first backup is still
-/// there after all nodes have been restored, and later writes work.
+/// Clients write between one node's backup and the next. After all nodes are restored, everything acknowledged before
+/// the first backup is still present, and new writes succeed.
 #[test]
-fn a_cluster_is_restored_from_backups_made_at_different_times() {
+fn a_cluster_can_be_restored_from_backups_taken_at_different_times() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
     for number in 0..60 {
@@ -113,7 +113,7 @@ fn a_cluster_is_restored_from_backups_made_at_different_times() {
     }
     let mut client = nodes[0].connect();
     assert_eq!(client.insist(&[&QUORUM[..], &["DEL", "key59"]].concat()), Value::Integer(1));
-    // On another file system, the tables are copied instead of linked.
+    // On a different file system, the tables are copied instead of hard-linked.
     let other = PathBuf::from("/dev/shm");
     let other = if other.is_dir() {
         Scratch(other.join(format!("kvnode-test-{}", std::process::id())))
@@ -139,7 +139,7 @@ fn a_cluster_is_restored_from_backups_made_at_different_times() {
     let mut client = nodes[1].connect();
     for number in 0..59 {
         let value = client.insist(&[&QUORUM[..], &["GET", &format!("key{number}")]].concat());
-        // The second and third backups contain some of the writes that were made after the first backup.
+        // The second and third backups contain some of the writes made after the first backup.
         let newer = format!("after{}", number / 20);
         let is_newer = number % 20 < 10 && value == Value::from(newer.as_str());
         let may_be_first = number % 20 >= 10 || number >= 40;
@@ -150,11 +150,11 @@ fn a_cluster_is_restored_from_backups_made_at_different_times() {
         let key = format!("key{number}");
         set(&mut node.connect(), &key, "last");
         assert_eq!(client.insist(&[&QUORUM[..], &["GET", &key]].concat()), Value::from("last"));
-        eventually("the end of the rebuild", || (node.info("rebuilding") == 0).then_some(()));
+        eventually("the rebuild to finish", || (node.info("rebuilding") == 0).then_some(()));
     }
 }
 
-/// Under load, the node removes logs and tables while they are being copied. `kvnode backup` verifies each copy.
+/// Under load, the node deletes logs and tables while the backup is copying them. `kvnode backup` verifies each copy.
 #[test]
 fn backups_succeed_while_the_node_replaces_its_files() {
     let scratch = Scratch::new();
@@ -174,7 +174,7 @@ fn backups_succeed_while_the_node_replaces_its_files() {
 }
 
 #[test]
-fn a_node_is_restored_only_from_its_own_backup() {
+fn a_node_can_be_restored_only_from_its_own_backup() {
     let scratch = Scratch::new();
     let ports = free_ports(4);
     let new = |name: &str, at: usize| {
@@ -192,20 +192,21 @@ fn a_node_is_restored_only_from_its_own_backup() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("another node (n1)"), "{output:?}");
     assert!(!two.data().exists(), "a refused restore must create nothing");
     let output = restore(&two, &scratch.0);
-    assert!(String::from_utf8_lossy(&output.stderr).contains("it contains no backup"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no backup found"), "{output:?}");
 
-    // A damaged backup is refused, and the node does not start from it.
-    let log = fs::read_dir(&backup).expect("a directory").map(|entry| entry.expect("an entry").path());
+    // A corrupt backup is rejected, and the node does not start from it.
+    let log =
+        fs::read_dir(&backup).expect("the backup exists").map(|entry| entry.expect("it is readable").path());
     let log = log.into_iter().find(|path| text(path).contains("manifest-")).expect("a manifest");
     let whole = fs::read(&log).expect("a file");
-    fs::write(&log, &whole[..40]).expect("the file can be changed");
+    fs::write(&log, &whole[..40]).expect("the file is writable");
     one.kill();
     fs::remove_dir_all(one.data()).expect("it exists");
     let output = restore(&one, &backup);
     assert!(String::from_utf8_lossy(&output.stderr).contains("is damaged"), "{output:?}");
     assert!(!crate::kit::refused(&one).status.success());
 
-    fs::write(&log, &whole).expect("the file can be changed");
+    fs::write(&log, &whole).expect("the file is writable");
     fs::remove_dir_all(one.data()).expect("it exists");
     assert!(restore(&one, &backup).status.success());
     one.start();

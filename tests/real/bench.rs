@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::kit::{Node, Scratch, Value, free_ports, kvnode};
 
-/// Runs `kvnode bench` against the server at `port`, and returns the JSON object that it prints.
+/// Runs `kvnode bench` against the server on `port` and returns its JSON output.
 fn bench(port: u16, more: &[&str]) -> Json {
     let address = format!("127.0.0.1:{port}");
     let mut command = kvnode(&["bench", "--json", "--node", &address]);
@@ -36,22 +36,21 @@ fn a_benchmark_counts_the_requests_that_the_node_has_answered() {
         let [first, second] = kinds.map(|kind| count(&result, kind));
         assert!(first > 0 && second > 0, "{result}");
         assert_eq!(result["operations"], first + second);
-        // The 50 keys are written first. A modification consists of two requests.
+        // The 50 keys are written first. Each read-modify-write takes two requests.
         let twice = if mix == "f" { second } else { 0 };
         assert_eq!(answered, 50 + first + second + twice, "{result}");
         assert_eq!((&result["missing"], &result["errors"]), (&Json::from(0), &serde_json::json!({})));
     }
     assert_eq!(node.connect().call(&["STRLEN", "bench:000000000049"]), Value::Integer(100));
 
-    // Without its keys, a benchmark that only reads finds nothing.
+    // A read-only benchmark gets no hits if its keys are missing.
     assert_eq!(node.connect().call(&["DEL", "bench:000000000000"]), Value::Integer(1));
     let result = bench(ports[0], &["--mix", "get", "--keys", "1", "--loaded", "--duration", "100ms"]);
     assert!(result["missing"].as_u64() > Some(0) && result["missing"] == result["operations"], "{result}");
 }
 
-/// The server pauses for one second during a two-second run. At a fixed rate, all requests that are due during this
-/// second are late. If latencies were measured from the moment at which a request is sent, only one request would be
-/// late.
+/// The server pauses for one second during a two-second run. At a fixed rate, every request due during that second is
+/// late. If latency were measured from the actual send time, only one would appear late.
 #[test]
 fn at_a_fixed_rate_a_server_pause_delays_all_requests_that_are_due() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -86,7 +85,7 @@ fn at_a_fixed_rate_a_server_pause_delays_all_requests_that_are_due() {
 }
 
 #[test]
-fn a_benchmark_without_a_server_reports_the_address() {
+fn a_benchmark_that_cannot_connect_reports_the_server_address() {
     let port = free_ports(1)[0];
     let output = kvnode(&["bench", "--node", &format!("127.0.0.1:{port}")]).output().expect("kvnode starts");
     let error = String::from_utf8_lossy(&output.stderr);

@@ -1,5 +1,5 @@
-//! Tests of a three-node cluster during writes, a kill, a restart and a clean stop, and of the clusters that
-//! `kvnode dev` starts.
+//! Tests that take a three-node cluster through writes, a kill, a restart and a clean shutdown, and tests for `kvnode
+//! dev` clusters.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
@@ -20,9 +20,9 @@ fn three(scratch: &Scratch) -> [Node; 3] {
 }
 
 /// A small cluster forms, serves clients through any node, keeps working after one node is killed, and repairs that
-/// node when it returns.
+/// node when it comes back.
 #[test]
-fn three_nodes_survive_a_kill_and_repair_the_node_that_returns() {
+fn a_three_node_cluster_survives_a_killed_node_and_repairs_it_after_restart() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
     nodes.iter_mut().for_each(Node::start);
@@ -41,7 +41,7 @@ fn three_nodes_survive_a_kill_and_repair_the_node_that_returns() {
     assert_eq!(nodes[1].connect().call(&["DEL", "before"]), Value::Integer(1));
 
     nodes[2].start();
-    assert!(nodes[2].info("generation") > generation, "each start must raise the generation");
+    assert!(nodes[2].info("generation") > generation, "each restart must bump the generation");
     eventually("the writes that the node missed", || {
         let mut client = nodes[2].connect();
         let healed =
@@ -60,8 +60,8 @@ fn three_nodes_survive_a_kill_and_repair_the_node_that_returns() {
     assert!(nodes[2].info("fact_recovered") > 0);
 }
 
-/// All processes are killed simultaneously under load, and no acknowledged write is lost. (The kernel's cache survives
-/// a kill, so this test covers recovery but not syncs. The simulator tests syncs.)
+/// All processes are killed simultaneously under load, and no acknowledged write is lost. (The kernel's page cache
+/// survives a kill, so this test covers recovery but not syncs. The simulator covers those.)
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     const WRITES: usize = 300;
@@ -74,7 +74,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     for number in 0..WRITES {
         client.send(&["SET", &format!("key{number}"), &number.to_string()]);
     }
-    // The nodes are killed after half of the replies have arrived.
+    // The nodes are killed once half the replies have arrived.
     let acknowledged: Vec<bool> =
         (0..WRITES / 2).map(|_| client.receive().expect("a reply") == Value::from("OK")).collect();
     nodes.iter_mut().for_each(Node::kill);
@@ -89,8 +89,8 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     }
 }
 
-/// The only replica of a key is down. Unless the client requires an acknowledgement from a replica, a write to the key
-/// is accepted, and another node keeps it as a hint. The replica receives the write when it returns.
+/// A key's only replica is down. Unless the client requires an acknowledgement from a replica, a write to the key is
+/// accepted, and another node stores it as a hint. The replica receives the write when it comes back.
 #[test]
 fn a_write_succeeds_while_its_only_replica_is_down() {
     let scratch = Scratch::new();
@@ -114,10 +114,10 @@ fn a_write_succeeds_while_its_only_replica_is_down() {
     assert!(!put(&key, "available", &mut client).is_error());
     assert_eq!(nodes[0].info("fact_stood_in"), 1);
     assert_eq!(put(&key, "quorum", &mut client), refusal, "a stand-in is not a replica");
-    assert_eq!(client.call(&["GET", &key]), Value::from("kept"), "the hint answers a read");
+    assert_eq!(client.call(&["GET", &key]), Value::from("kept"), "the hint serves the read");
 
     nodes[1].start();
-    eventually("delivery of the hint", || {
+    eventually("hint delivery", || {
         (held(&mut nodes[1].connect(), &key) == [Value::from("kept")]).then_some(())
     });
     assert_eq!(nodes[0].connect().insist(&["GET", &key]), Value::from("kept"));
@@ -139,7 +139,7 @@ fn contexts_resolve_siblings_and_pipelines_keep_their_order() {
     assert_eq!(both.len(), 3, "{both:?}");
     let Value::Text(context) = &both[0] else { panic!("the context must be text: {both:?}") };
     assert_eq!(both[1..], ["bread", "milk"].map(Value::from), "the last written value comes first");
-    assert_eq!(client.call(&["GET", "cart"]), Value::from("bread"), "the last written value");
+    assert_eq!(client.call(&["GET", "cart"]), Value::from("bread"), "GET returns the last written value");
     let resolve = ["KV.PUT", "cart", "milk, bread", "CONTEXT", context];
     let Value::Array(written) = client.call(&resolve) else { panic!("expected an array") };
     assert_eq!(written[2], Value::Integer(1));
@@ -161,8 +161,7 @@ fn contexts_resolve_siblings_and_pipelines_keep_their_order() {
     assert_eq!(node.terminate().code(), Some(0));
 }
 
-/// Starts `kvnode dev`. Returns its process, the lines that it prints after the table of nodes, and the rows of that
-/// table.
+/// Starts `kvnode dev`. Returns its process, its output after the node table, and the table's rows.
 fn dev(nodes: usize) -> (Child, Lines<BufReader<ChildStdout>>, Vec<Vec<String>>) {
     let mut command = kvnode(&["dev", "--nodes", &nodes.to_string()]);
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("kvnode starts");
@@ -177,8 +176,8 @@ fn signal(name: &str, process: &str) {
     assert!(Command::new("kill").args([name, process]).status().expect("kill starts").success());
 }
 
-/// A node that was restarted manually is not a child process of `kvnode dev`, so it keeps running when `kvnode dev`
-/// ends. Its data must not be removed.
+/// A manually restarted node is not a child process of `kvnode dev`, so it keeps running when `kvnode dev` exits. Its
+/// data must not be removed.
 #[test]
 fn a_dev_cluster_keeps_the_data_of_a_node_that_is_still_running() {
     let (mut process, mut lines, rows) = dev(1);
@@ -190,7 +189,7 @@ fn a_dev_cluster_keeps_the_data_of_a_node_that_is_still_running() {
     let mut by_hand = eventually("a manual start", || {
         let mut node = kvnode(&["serve", "--config"]).arg(&config).spawn().expect("kvnode starts");
         let port: u16 = rows[0][2].parse().expect("a port");
-        // A node opens its port before it locks its data directory, but answers only once it has the lock.
+        // A node opens its port before locking its data directory, but does not respond until it holds the lock.
         let answers = || {
             let mut stream = TcpStream::connect(("127.0.0.1", port))?;
             stream.set_read_timeout(Some(Duration::from_secs(1)))?;
@@ -209,7 +208,7 @@ fn a_dev_cluster_keeps_the_data_of_a_node_that_is_still_running() {
     assert!(folder.join("data").exists());
     by_hand.kill().expect("it runs");
     by_hand.wait().expect("it ends");
-    fs::remove_dir_all(folder.parent().expect("the root")).expect("the node has ended");
+    fs::remove_dir_all(folder.parent().expect("it has a parent")).expect("the node has exited");
 }
 
 #[test]

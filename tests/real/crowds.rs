@@ -10,7 +10,7 @@ fn node(scratch: &Scratch, more: &str) -> Node {
     Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], &format!("sync = false\n{more}"))
 }
 
-/// Replaces `command` with a shell that sets a limit, and then runs the command.
+/// Wraps `command` in a shell that sets a resource limit first.
 fn limit(command: &mut Command, limit: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-c", &format!("ulimit {limit} && exec \"$@\""), "sh"]);
@@ -19,13 +19,13 @@ fn limit(command: &mut Command, limit: &str) {
 }
 
 #[test]
-fn a_node_serves_a_thousand_busy_connections_beside_five_thousand_idle_ones() {
+fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(8192), maximum });
     raised.expect("this test needs 8,192 open files: raise `ulimit -Hn`");
     let scratch = Scratch::new();
     let mut node = node(&scratch, "limits.clients_max = 6100");
-    // The node has to raise the usual limit by itself.
+    // The node has to raise the default open file limit itself.
     node.start_with(|command| limit(command, "-Sn 1024"));
     node.connect().insist(&["SET", "k", "v"]);
     let open = |_| {
@@ -48,18 +48,18 @@ fn a_node_serves_a_thousand_busy_connections_beside_five_thousand_idle_ones() {
 }
 
 #[test]
-fn a_low_limit_on_open_files_reduces_the_number_of_clients() {
+fn a_low_open_file_limit_lowers_the_client_limit() {
     let scratch = Scratch::new();
     let mut node = node(&scratch, "");
     node.start_with(|command| limit(command, "-n 200"));
     node.connect().insist(&["SET", "k", "v"]);
-    assert!(node.log().contains("only 200 files, so it accepts 50 clients"), "{}", node.log());
+    assert!(node.log().contains("is 200, which allows only 50 clients"), "{}", node.log());
     let mut clients: Vec<Client> = (0..60).map(|_| node.connect()).collect();
     assert_eq!(clients[59].receive().ok(), Some(Value::from("-ERR max number of clients reached")));
 }
 
 #[test]
-fn a_client_that_does_not_read_its_replies_holds_up_only_itself() {
+fn a_client_that_does_not_read_its_replies_blocks_only_itself() {
     let scratch = Scratch::new();
     let mut node = node(&scratch, "");
     node.start();
@@ -67,7 +67,7 @@ fn a_client_that_does_not_read_its_replies_holds_up_only_itself() {
     other.insist(&["SET", "large", &large]);
     let mut slow = node.connect();
     (0..1000).for_each(|_| slow.send(&["GET", "large"]));
-    // The node stops executing the commands long before their replies would fill 100 MB of its memory.
+    // The node stops executing the commands long before their replies would take up 100 MB of memory.
     let mut before = 0;
     let answered = eventually("a standstill", || {
         let now = node.info("ops_ok");

@@ -23,7 +23,7 @@ fn list<'a>(yaml: &'a Yaml<'a>) -> &'a [Yaml<'a>] {
     yaml.as_vec().unwrap_or_else(|| panic!("{yaml:?} is not a list"))
 }
 
-/// Fails unless a node with only these environment variables has a valid configuration without unknown settings.
+/// Asserts that these environment variables alone form a valid node configuration with no unknown settings.
 fn check(variables: &BTreeMap<String, String>) {
     let output = kvnode(&["config", "check"]).env_clear().envs(variables).output().expect("kvnode starts");
     let error = String::from_utf8_lossy(&output.stderr);
@@ -31,7 +31,7 @@ fn check(variables: &BTreeMap<String, String>) {
 }
 
 #[test]
-fn the_pods_have_a_valid_configuration_and_the_probes_are_answered() {
+fn the_pods_have_a_valid_configuration_and_respond_to_probes() {
     let manifest = deploy("kubernetes.yaml");
     let documents = Yaml::load_from_str(&manifest).expect("valid YAML");
     let set = documents.iter().find(|document| document["kind"].as_str() == Some("StatefulSet"));
@@ -66,7 +66,7 @@ fn the_pods_have_a_valid_configuration_and_the_probes_are_answered() {
 }
 
 #[test]
-fn the_image_and_the_service_start_a_node() {
+fn the_docker_image_and_the_systemd_unit_start_a_node() {
     let image = deploy("Dockerfile");
     let variables = image.lines().filter_map(|line| line.strip_prefix("ENV ")?.split_once('='));
     let mut variables: BTreeMap<String, String> =

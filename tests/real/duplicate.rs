@@ -3,7 +3,7 @@ use std::fs;
 use crate::kit::{Node, Scratch, Value, contents, eventually, free_ports, refused};
 
 #[test]
-fn a_copy_of_a_running_node_stops_and_names_the_original() {
+fn a_copy_of_a_running_node_exits_and_identifies_the_original() {
     let scratch = Scratch::new();
     let ports = free_ports(4);
     let [mut original, copy] = [0, 1].map(|number| {
@@ -14,7 +14,7 @@ fn a_copy_of_a_running_node_stops_and_names_the_original() {
     original.signal("-STOP");
     fs::create_dir(copy.data()).expect("a new directory");
     for (path, bytes) in contents(&original.data()) {
-        fs::write(copy.data().join(path.file_name().expect("a file")), bytes).expect("a new file");
+        fs::write(copy.data().join(path.file_name().expect("it has a name")), bytes).expect("it is writable");
     }
     original.signal("-CONT");
 

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
 
-/// Starts a node whose disk hangs while the file `hang` exists in `scratch`, and is full while `full` exists.
+/// Starts a node whose disk hangs while the file `hang` exists in `scratch`, and reports being full while `full`
+/// exists.
 fn node(scratch: &Scratch) -> Node {
     let library = scratch.0.join("faulty_disk.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/real/faulty_disk.c");
@@ -42,7 +43,7 @@ fn while_the_disk_hangs_writes_time_out_and_reads_succeed() {
 }
 
 #[test]
-fn a_full_disk_is_logged_and_recovers_without_a_further_write() {
+fn a_node_logs_a_full_disk_and_recovers_without_another_write() {
     let scratch = Scratch::new();
     let node = node(&scratch);
     let logs = |text: &str| eventually(text, || node.log().contains(text).then_some(()));

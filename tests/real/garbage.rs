@@ -3,11 +3,11 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::kit::{Node, PATIENCE, Scratch, Value, eventually, free_ports};
 
-/// Sends `bytes` and returns everything that the node sends before it closes the connection.
+/// Sends `bytes` and returns everything the node sends before closing the connection.
 fn thrown_at(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-    // The node may close the connection before it has received all bytes.
+    // The node may close the connection before it has received all the bytes.
     let _cut_off = stream.write_all(bytes);
     let mut reply = Vec::new();
     match stream.read_to_end(&mut reply) {
@@ -20,7 +20,7 @@ fn thrown_at(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_peer_with_a_distant_version_causes_a_warning() {
+fn a_peer_with_an_incompatible_version_triggers_a_warning() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
@@ -36,7 +36,7 @@ fn a_peer_with_a_distant_version_causes_a_warning() {
 }
 
 #[test]
-fn garbage_closes_only_its_own_connection() {
+fn invalid_input_closes_only_the_offending_connection() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
@@ -49,7 +49,7 @@ fn garbage_closes_only_its_own_connection() {
         let reply = thrown_at(node.client, bytes);
         assert!(reply.is_empty() || reply.starts_with(b"-ERR"), "{}", reply.escape_ascii());
     }
-    // A node without a secret begins each connection with this greeting, and then sends its frames.
+    // A node without a secret opens each connection with this greeting, followed by its frames.
     let greeted = |frame: &[u8]| [b"kvp\x01\x00", frame].concat();
     let mut noise: Vec<u8> = (0..100_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     thrown_at(node.peer, &noise);
@@ -57,7 +57,7 @@ fn garbage_closes_only_its_own_connection() {
     // This frame has a valid header but an invalid body.
     noise[..8].copy_from_slice(&[100, 0, 0, 0, b'k', b'v', 1, 0]);
     thrown_at(node.peer, &greeted(&noise));
-    // The length in the first of these frames is above the limit. The length in the second is too small for a header.
+    // The first frame's length exceeds the limit, and the second frame is too short to hold a header.
     thrown_at(node.peer, &greeted(&[255, 255, 255, 127, b'k', b'v', 1, 0]));
     thrown_at(node.peer, &greeted(&[7, 0, 0, 0, b'k', b'v', 1, 0]));
 
@@ -67,7 +67,7 @@ fn garbage_closes_only_its_own_connection() {
 }
 
 #[test]
-fn a_client_beyond_the_limit_gets_an_error() {
+fn a_client_over_the_connection_limit_gets_an_error() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let more = "limits.clients_max = 1";
@@ -82,17 +82,18 @@ fn a_client_beyond_the_limit_gets_an_error() {
     });
 }
 
-/// In `printf 'SET k v\r\nGET k\r\n' | nc`, `nc` closes its sending side immediately but still waits for both replies.
+/// In `printf 'SET k v\r\nGET k\r\n' | nc`, `nc` half-closes the connection immediately but still waits for both
+/// replies.
 #[test]
-fn a_client_that_closes_its_sending_side_still_gets_its_replies() {
+fn a_client_that_half_closes_still_gets_its_replies() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "replication.n = 1");
     node.start();
     node.await_members(1);
     let mut stream = TcpStream::connect(node.client).expect("it listens");
-    stream.write_all(b"SET k v\r\nGET k\r\nPI").expect("it is connected");
-    stream.shutdown(std::net::Shutdown::Write).expect("it is connected");
+    stream.write_all(b"SET k v\r\nGET k\r\nPI").expect("the client is connected");
+    stream.shutdown(std::net::Shutdown::Write).expect("the client is connected");
     let mut replies = String::new();
     stream.read_to_string(&mut replies).expect("valid UTF-8");
     assert_eq!(replies, "+OK\r\n$1\r\nv\r\n");

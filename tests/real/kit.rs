@@ -1,4 +1,4 @@
-//! Code shared by the tests: node processes and a minimal client.
+//! Shared test helpers: node processes and a minimal client.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -9,11 +9,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The longest time that a test waits before it fails. It is far longer than usually necessary, because the machine may
-/// be under load.
+/// How long a test waits before failing. This is far longer than usually needed, in case the machine is under load.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A directory that is removed when this value is dropped.
+/// A directory that is removed on drop.
 pub struct Scratch(pub PathBuf);
 
 impl Scratch {
@@ -32,8 +31,8 @@ impl Drop for Scratch {
     }
 }
 
-/// Returns `count` free ports. They are below the range that the system assigns to outgoing connections, so that no
-/// connection occupies the port of a node while that node is down.
+/// Returns `count` free ports. They are below the ephemeral range, so an outgoing connection cannot take a node's port
+/// while the node is down.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     // The process ID selects a range of a hundred ports, so that concurrent test processes rarely share one.
@@ -42,7 +41,7 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     ports.filter(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).take(count).collect()
 }
 
-/// A node: its directory, its addresses, and its process while the node runs.
+/// A node: its directory, its addresses, and its process while it is running.
 pub struct Node {
     pub folder: PathBuf,
     pub client: SocketAddr,
@@ -51,7 +50,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Writes the configuration file of a node, with the settings in `more` added. Does not start the node.
+    /// Writes a node's configuration file, including the extra settings in `more`. Does not start the node.
     pub fn new(folder: PathBuf, client: u16, peer: u16, seeds: &[u16], more: &str) -> Node {
         fs::create_dir_all(&folder).expect("a new directory");
         let seeds: Vec<String> = seeds.iter().map(|port| format!("'127.0.0.1:{port}'")).collect();
@@ -76,9 +75,9 @@ impl Node {
         self.start_with(|_| ());
     }
 
-    /// Starts the node after `adjust` has changed its command.
+    /// Starts the node after applying `adjust` to its command.
     pub fn start_with(&mut self, adjust: impl FnOnce(&mut Command)) {
-        assert!(self.process.is_none(), "it is already running");
+        assert!(self.process.is_none(), "the node is already running");
         let log = File::options().create(true).append(true).open(self.folder.join("log"));
         let mut command = kvnode(&["serve", "--config"]);
         adjust(command.arg(self.folder.join("node.toml")));
@@ -111,14 +110,14 @@ impl Node {
         self.process.as_mut().is_some_and(|process| process.try_wait().expect("a child process").is_none())
     }
 
-    /// Opens a connection as soon as the node accepts one.
+    /// Connects to the node, retrying until the connection succeeds.
     pub fn connect(&self) -> Client {
         let stream = eventually("a connection", || TcpStream::connect(self.client).ok());
         stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         Client { stream: BufReader::new(stream) }
     }
 
-    /// Returns the number that `INFO` reports for `key`.
+    /// Returns the numeric value that `INFO` reports for `key`.
     pub fn info(&self, key: &str) -> u64 {
         let Value::Text(text) = self.connect().call(&["INFO"]) else { panic!("INFO must return a string") };
         let line = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
@@ -126,7 +125,7 @@ impl Node {
         line.parse().unwrap_or_else(|_| panic!("{key} is not a number: {line}"))
     }
 
-    /// Waits until the node has a layout and reports that `members` members are up.
+    /// Waits until the node has a layout and reports that the given number of members are up.
     pub fn await_members(&self, members: u64) {
         eventually("members", || {
             (self.info("layout") > 0 && self.info("members_up") == members).then_some(())
@@ -153,7 +152,7 @@ pub fn kvnode(args: &[&str]) -> Command {
     command
 }
 
-/// Runs `kvnode` with the configuration of `node`, waits until the process has ended, and returns its output.
+/// Runs `kvnode` with `node`'s configuration, waits for it to exit, and returns its output.
 pub fn refused(node: &Node) -> Output {
     let config = node.folder.join("node.toml");
     let mut process = kvnode(&["serve", "--config"]).arg(config).spawn().expect("kvnode starts");
@@ -167,12 +166,12 @@ pub fn refused(node: &Node) -> Output {
     process.wait_with_output().expect("its output")
 }
 
-/// Waits until `process` has ended.
+/// Waits for `process` to exit.
 pub fn wait(process: &mut Child) -> ExitStatus {
-    eventually("the end of a process", || process.try_wait().expect("a child process"))
+    eventually("a process to exit", || process.try_wait().expect("a child process"))
 }
 
-/// Repeats `attempt` until it returns a value, and returns that value.
+/// Retries `attempt` until it yields a value, then returns it.
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -184,7 +183,7 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Returns the values of `key` on the disk of the node that `client` is connected to.
+/// Returns the values of `key` stored locally on the node that `client` is connected to.
 pub fn held(client: &mut Client, key: &str) -> Vec<Value> {
     let Value::Array(versions) = client.call(&["KV.PEEK", key]) else { panic!("expected an array") };
     let value = |version: &Value| match version {
@@ -205,13 +204,13 @@ pub fn contents(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 /// A reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A status, an error with its leading `-`, or a UTF-8 string.
+    /// A status reply, an error (including its leading `-`), or a UTF-8 string.
     Text(String),
     Bytes(Vec<u8>),
     Integer(i64),
     Null,
     Array(Vec<Value>),
-    /// A map in RESP3. (RESP2 has an array of alternating keys and values instead.)
+    /// A RESP3 map. (RESP2 uses an array of alternating keys and values instead.)
     Map(Vec<(Value, Value)>),
 }
 
@@ -220,7 +219,7 @@ impl Value {
         matches!(self, Value::Text(text) if text.starts_with('-'))
     }
 
-    /// Returns the value of the key `name` in a map, in either version of the protocol.
+    /// Looks up `name` in a map, in either protocol version.
     pub fn at(&self, name: &str) -> &Value {
         let found = match self {
             Value::Map(pairs) => pairs.iter().find(|pair| pair.0 == name.into()).map(|pair| &pair.1),
@@ -230,7 +229,7 @@ impl Value {
         found.unwrap_or_else(|| panic!("no {name} in {self:?}"))
     }
 
-    /// Returns the bytes of a string.
+    /// Returns the bytes of a string reply.
     pub fn bytes(&self) -> &[u8] {
         match self {
             Value::Text(text) => text.as_bytes(),
@@ -284,8 +283,8 @@ impl<S: Read + Write> Client<S> {
         let _closed = self.stream.get_mut().write_all(&request);
     }
 
-    /// Repeats a command until it succeeds. A command may fail while the cluster is forming, or before the cluster has
-    /// detected a failure.
+    /// Retries a command until it succeeds. A command may fail while the cluster is forming, or before it has detected
+    /// a failure.
     pub fn insist(&mut self, args: &[&str]) -> Value {
         eventually(&format!("success of {args:?}"), || {
             let reply = self.call(args);

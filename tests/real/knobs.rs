@@ -1,5 +1,5 @@
-//! Tests in which each consistency knob is set in the configuration file, on the connection, and in the request. When
-//! a request reaches the node, each knob must have its most specific setting.
+//! Tests that set each consistency knob in the configuration file, on the connection and in the request. The most
+//! specific setting must be the one in effect when the request reaches the node.
 
 use kvsim::base::time::Duration as Span;
 use kvsim::node::config::Config;
@@ -18,13 +18,13 @@ use tokio::sync::mpsc::unbounded_channel;
 /// The knobs that a command accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Looks {
-    /// The knobs of a read: `r`, `pr`, `zones`, `sloppy` and `timeout`.
+    /// Read knobs: `r`, `pr`, `zones`, `sloppy` and `timeout`.
     Read,
-    /// The knobs of a write: `w`, `pw`, `dw`, `zones`, `sloppy` and `timeout`.
+    /// Write knobs: `w`, `pw`, `dw`, `zones`, `sloppy` and `timeout`.
     Write,
 }
 
-/// Commands, each with the kind of knobs that it accepts. `@` marks the position of the command's own options.
+/// Commands, each with the set of knobs it accepts. `@` marks where the command's own options go.
 const COMMANDS: &[(Looks, &str)] = &[
     (Looks::Read, "KV.GET k @"),
     (Looks::Read, "GET k"),
@@ -56,8 +56,8 @@ fn words(options: &Options) -> String {
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the configuration of a node whose configuration file sets `options`. Each key has seven replicas, so every
-/// number used here is valid.
+/// Returns the node configuration loaded from a file that sets `options`. Each key has seven replicas, so every number
+/// used here is valid.
 fn configured(options: &Options) -> Config {
     let Options { r, w, pr, pw, dw, zones, sloppy, timeout } = options;
     let lines = [
@@ -101,7 +101,7 @@ impl Connection {
         assert_eq!(self.session.feed(line.as_bytes(), 0), line.len());
     }
 
-    /// Sends `line`, answers the requests that the node receives as a result, and returns those requests.
+    /// Sends `line`, replies to the resulting requests on the node's behalf, and returns those requests.
     fn ask(&mut self, line: &str) -> Vec<Request> {
         self.say(line);
         let take = || self.outlet.take();
@@ -119,7 +119,7 @@ impl Connection {
     }
 }
 
-/// Returns the subset of `options` that a command of the kind `looks` accepts.
+/// Returns the subset of `options` that a command of kind `looks` accepts.
 fn sayable(options: &Options, looks: Looks) -> Options {
     let Options { zones, sloppy, timeout, .. } = *options;
     let none = Options { zones, sloppy, timeout, ..Options::default() };
@@ -129,7 +129,7 @@ fn sayable(options: &Options, looks: Looks) -> Options {
     }
 }
 
-/// Returns `command` with `options`, which are given either in the command itself or by `KV.WITH`.
+/// Returns `command` with `options`, passed either inline or via `KV.WITH`.
 fn line(command: &str, options: &Options) -> String {
     match (words(options), command.strip_suffix('@')) {
         (words, Some(command)) => format!("{command}{words}"),
@@ -138,9 +138,9 @@ fn line(command: &str, options: &Options) -> String {
     }
 }
 
-/// Runs every command. `node` contains the options in the configuration file of the node, and `connection` contains
-/// those of the connection. Each command gets all options in `request` that it accepts. In each request that reaches
-/// the node, every knob must have the most specific of the three settings.
+/// Runs every command. `node` holds the options from the node's configuration file, and `connection` those set on the
+/// connection. Each command is given all the options in `request` that it accepts. In every request that reaches the
+/// node, each knob must have the most specific of the three settings.
 fn check(request: &Options, connection: &Options, node: &Options) {
     let config = configured(node);
     let mut client = Connection::to(&config);
@@ -148,8 +148,7 @@ fn check(request: &Options, connection: &Options, node: &Options) {
     let built_in = configured(&Options::default()).consistency;
     for &(looks, command) in COMMANDS {
         let own = sayable(request, looks);
-        // The order of precedence is written out here, so that the test also checks `Options::or` and
-        // `Options::resolve`.
+        // The precedence is spelt out here so that the test also checks `Options::or` and `Options::resolve`.
         let expected = Consistency {
             r: own.r.or(connection.r).or(node.r).unwrap_or(built_in.r),
             w: own.w.or(connection.w).or(node.w).unwrap_or(built_in.w),
@@ -200,7 +199,7 @@ fn each_knob_works_wherever_it_is_set_and_affects_no_other() {
         check(one, &none, other);
         check(other, one, other);
     }
-    // Knobs that are set in different places do not affect each other.
+    // Knobs set in different places are independent.
     for [request, _] in &knobs() {
         for [connection, _] in &knobs() {
             check(request, connection, &none);
@@ -208,9 +207,10 @@ fn each_knob_works_wherever_it_is_set_and_affects_no_other() {
     }
 }
 
-/// A consistency word, such as `quorum`, overrides R, W and `sloppy` from less specific settings, but no other knob.
+/// A named consistency level, such as `quorum`, overrides R, W and `sloppy` from less specific settings, but no other
+/// knob.
 #[test]
-fn the_most_specific_consistency_word_applies() {
+fn the_most_specific_consistency_level_applies() {
     let farther = Options { r: Some(Level::One), pr: Some(Level::One), ..Options::of(Word::Available) };
     let mut client = Connection::to(&configured(&farther));
     let mut reached = |line: &str| client.ask(line)[0].options.resolve(&configured(&farther).consistency);

@@ -1,10 +1,10 @@
-//! Tests of values of the largest size to which `limits.value_max` can be set.
+//! Tests with the largest values that `limits.value_max` can allow.
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held};
 
 const VALUE_MAX: usize = 1 << 20;
-/// The number of large values that a node misses while it is down. Together, they are larger than the queue of a
-/// connection and larger than what one round of repair sends.
+/// The number of large values that a node misses while it is down. Together, they are too large for either a
+/// connection's queue or a single repair round.
 const MISSED: usize = 40;
 
 fn value(number: usize) -> String {
@@ -16,7 +16,7 @@ fn key(number: usize) -> String {
     format!("{{large}}{number}")
 }
 
-/// Two nodes accept large values while the third is down. Once the third node returns, it receives all these values.
+/// Two nodes accept large values while the third is down. When it comes back, it receives all of them.
 #[test]
 fn large_values_reach_a_replica_that_was_down() {
     let scratch = Scratch::new();
@@ -57,7 +57,7 @@ fn refusal(reply: &Value) -> &str {
     text
 }
 
-/// Every command that would exceed the limit gets an error that names the setting, and leaves the value as it was.
+/// Every command that would exceed the limit fails with an error naming the setting, and leaves the value unchanged.
 #[test]
 fn commands_that_exceed_the_limit_are_refused() {
     let scratch = Scratch::new();

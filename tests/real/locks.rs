@@ -1,5 +1,5 @@
 //! Clients take turns holding a lock while nodes are killed, paused and replaced. Two clients must never hold the lock
-//! at once, and the numbers that the lock protects must always increase.
+//! simultaneously, and the numbers protected by the lock must be strictly increasing.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,17 +12,16 @@ use crate::members::{rounds, turn};
 
 const NODES: usize = 5;
 const HOLDERS: u64 = 3;
-/// How long a client pauses before each attempt to take the lock. Without this pause, the clients would slow down other
-/// tests that run at the same time.
+/// How long a client waits before each attempt to acquire the lock. Without this delay, the clients would slow down
+/// other tests running at the same time.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The time after which the lock is free even if its holder does not release it.
+/// The time after which the lock expires if its holder does not release it.
 const LEASE: Duration = Duration::from_secs(30);
-/// Deletes the lock if it still contains the token of the client that releases it, as the `Lock` class of redis-py
-/// does.
+/// Deletes the lock if it still contains the releasing client's token, as redis-py's `Lock` class does.
 const RELEASE: &str =
     "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])";
 
-/// A client that switches to the next node after each failure.
+/// A client that fails over to the next node after each error.
 struct Roamer {
     addresses: Vec<SocketAddr>,
     at: usize,
@@ -30,8 +29,8 @@ struct Roamer {
 }
 
 impl Roamer {
-    /// Sends a command. Returns `None` if the node does not reply or returns an error. In that case, the command may
-    /// still have been carried out.
+    /// Sends a command. Returns `None` if the node does not reply or returns an error, in which case the command may
+    /// still have been executed.
     fn ask(&mut self, args: &[&str]) -> Option<Value> {
         if self.client.is_none() {
             self.client = Client::open(self.addresses[self.at]);
@@ -51,7 +50,7 @@ impl Roamer {
         eventually(&format!("success of {args:?}"), || self.ask(args))
     }
 
-    /// Tries to take the lock once.
+    /// Makes one attempt to acquire the lock.
     fn takes(&mut self, token: &str) -> bool {
         let lease = LEASE.as_millis().to_string();
         match self.ask(&["SET", "strong:lock", token, "NX", "PX", &lease]) {
@@ -61,7 +60,7 @@ impl Roamer {
         }
     }
 
-    /// Adds one to a number that only the holder of the lock changes, and returns the new number and its revision.
+    /// Increments a number that only the lock holder modifies, and returns its new value and its revision.
     fn count(&mut self) -> (u64, u64) {
         let read = |roamer: &mut Roamer| {
             let Value::Array(parts) = roamer.insist(&["KV.GET", "strong:count"]) else {
@@ -79,7 +78,7 @@ impl Roamer {
             self.ask(&["KV.CAS", "strong:count", &revision.to_string(), &(before + 1).to_string()]);
             let (after, newer) = read(self);
             if newer > revision {
-                assert_eq!(after, before + 1, "another client has changed the number");
+                assert_eq!(after, before + 1, "another client modified the number");
                 return (after, newer);
             }
         }
@@ -103,10 +102,10 @@ fn pass_on(lock: &Lock, me: u64, mut roamer: Roamer, goal: u64) {
             continue;
         }
         let before = lock.holder.swap(me, SeqCst);
-        assert!(before == 0 || begun.elapsed() > LEASE, "clients {before} and {me} hold the lock");
+        assert!(before == 0 || begun.elapsed() > LEASE, "clients {before} and {me} both hold the lock");
         let (count, revision) = roamer.count();
         for (last, new) in lock.last.iter().zip([count, revision]) {
-            assert!(last.swap(new, SeqCst) < new, "a number that the lock protects has not increased");
+            assert!(last.swap(new, SeqCst) < new, "a lock-protected number did not increase");
         }
         assert!(begun.elapsed() < LEASE, "the test is too slow for its lease");
         lock.holder.store(0, SeqCst);
@@ -138,7 +137,7 @@ fn disturb(nodes: &mut [Node], is_over: &AtomicBool) -> [u32; 3] {
                 node.start();
             }
         }
-        // A second fault at the same time could affect a majority of the replicas.
+        // A second concurrent fault could take out a majority of the replicas.
         for node in &*nodes {
             node.await_members(NODES as u64);
             eventually("complete data", || (node.info("rebuilding") == 0).then_some(()));
@@ -147,7 +146,7 @@ fn disturb(nodes: &mut [Node], is_over: &AtomicBool) -> [u32; 3] {
             return faults;
         }
     }
-    unreachable!("the loop has no end")
+    unreachable!("the loop never exits")
 }
 
 #[test]
@@ -177,7 +176,10 @@ fn a_lock_has_one_holder_while_nodes_are_killed_paused_and_replaced() {
             holders.collect::<Vec<_>>().into_iter().map(|holder| holder.join().is_ok()).collect();
         is_over.store(true, SeqCst);
         let faults = faults.join().expect("the cluster recovers after each fault");
-        println!("{} passes; {faults:?} nodes killed, paused and replaced", lock.passes.load(SeqCst));
+        println!(
+            "{} lock acquisitions; {faults:?} nodes killed, paused and replaced",
+            lock.passes.load(SeqCst)
+        );
         assert!(ended.iter().all(|&is_fine| is_fine));
     });
 }

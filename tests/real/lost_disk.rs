@@ -2,9 +2,9 @@ use std::fs;
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports, held};
 
-/// A node that has lost its disk starts again with generation 1. Its peers refuse this generation, because they already
-/// know of generation 3. The node must raise its generation above 3 and use the new generation in every frame. If it
-/// did not, its peers would ignore it until its next restart.
+/// A node that has lost its disk restarts at generation 1, which its peers reject because they have already seen
+/// generation 3. The node must bump its generation above 3 and use the new one in every frame, or its peers would
+/// ignore it until its next restart.
 #[test]
 fn a_node_that_lost_its_disk_rejoins_and_is_rebuilt() {
     let scratch = Scratch::new();
@@ -34,7 +34,7 @@ fn a_node_that_lost_its_disk_rejoins_and_is_rebuilt() {
     eventually("a generation above 3", || (nodes[2].info("generation") > 3).then_some(()));
     assert_eq!(nodes[2].info("fact_generation_raised"), 1);
 
-    // The write needs a response from a peer, and peers ignore frames with an old generation. So it succeeds only if
+    // The write needs a response from a peer, and peers ignore frames with a stale generation, so it succeeds only if
     // the node uses its new generation.
     assert_eq!(nodes[2].connect().insist(&["SET", "after", "2"]), Value::from("OK"));
     eventually("the lost data", || {

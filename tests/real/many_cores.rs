@@ -11,7 +11,7 @@ const KEYS: usize = 100;
 fn processes(scratch: &Scratch, count: usize) -> Vec<Node> {
     let pair = || {
         let mut pairs = std::iter::repeat_with(|| free_ports(2));
-        pairs.find(|pair| pair[1] == pair[0] + 1).expect("the search is endless")[0]
+        pairs.find(|pair| pair[1] == pair[0] + 1).expect("the search is unbounded")[0]
     };
     let peers: Vec<u16> = (0..count).map(|_| pair()).collect();
     let process = |(number, &peer): (usize, &u16)| {
@@ -26,7 +26,7 @@ fn json(args: &[&str]) -> serde_json::Value {
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
-/// Waits until this many members have their slots, and returns the state of the cluster.
+/// Waits until the given number of members have been assigned slots, and returns the cluster status.
 fn settled(process: &Node, members: usize) -> serde_json::Value {
     process.connect();
     eventually("a settled layout", || {
@@ -52,7 +52,7 @@ fn read_all(process: &Node) {
 }
 
 #[test]
-fn each_process_has_one_replica_so_that_a_kill_loses_no_key() {
+fn each_process_holds_one_replica_so_killing_a_process_loses_no_keys() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut processes = processes(&scratch, 3);
     processes.iter_mut().for_each(Node::start);
@@ -80,14 +80,14 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
     let status = settled(&process, 2);
     assert_eq!(status["replicas_now"], 1);
     write_all(&process);
-    // Both members have received requests, and neither had to forward any.
+    // Both members have received requests, and neither had to forward any of them.
     for member in status["members"].as_array().expect("a list") {
         let node = member["node"].as_str().expect("an identifier");
         let info = process.connect().call(&["INFO", "DEFAULT", node]);
         let info = String::from_utf8_lossy(info.bytes());
         assert!(info.contains("fact_request_forwarded:0\r") && !info.contains("ops_ok:0\r"), "{info}");
     }
-    // Consecutive connections belong to different members, which share their scripts.
+    // Consecutive connections go to different members, which share loaded scripts.
     let script = process.connect().call(&["SCRIPT", "LOAD", "return 1"]);
     let known = process.connect().call(&[b"SCRIPT", b"EXISTS", script.bytes()]);
     assert_eq!(known, Value::Array(vec![Value::Integer(1)]));
@@ -106,7 +106,7 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
     read_all(&process);
 }
 
-/// The layout describes the first member as having no host, and no node changes a layout by itself.
+/// The layout records no host for the first member, and no node changes the layout automatically.
 #[test]
 fn a_member_that_an_operator_adds_to_a_process_does_not_count_as_a_second_replica() {
     let (_turn, scratch) = (turn(), Scratch::new());
@@ -126,7 +126,7 @@ fn a_member_that_an_operator_adds_to_a_process_does_not_count_as_a_second_replic
 }
 
 #[test]
-fn a_busy_port_of_a_later_member_prevents_the_start() {
+fn a_port_conflict_on_a_later_member_prevents_startup() {
     let scratch = Scratch::new();
     let process = processes(&scratch, 1).remove(0);
     let taken = TcpListener::bind((process.peer.ip(), process.peer.port() + 1)).expect("the port is free");

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode};
 
-/// A lock that lets only one of these tests run at a time. In a debug build, each test needs a whole CPU core to
-/// compute its layouts.
+/// Serialises these tests. In a debug build, each test needs a whole CPU core to compute its layouts.
 static TURN: Mutex<()> = Mutex::new(());
 
 pub fn turn() -> MutexGuard<'static, ()> {
@@ -27,7 +26,7 @@ fn nodes(scratch: &Scratch, count: usize) -> Vec<Node> {
     (0..count).map(node).collect()
 }
 
-/// A client that switches to the next node if its current node cannot be reached.
+/// A client that fails over to the next node when its current one is unreachable.
 struct Roamer {
     nodes: Vec<SocketAddr>,
     at: usize,
@@ -43,8 +42,7 @@ impl Roamer {
         (self.at, self.client) = ((self.at + 1) % self.nodes.len(), None);
     }
 
-    /// Returns the reply of the first node that can be reached, or `None` if that node closes the connection without a
-    /// reply.
+    /// Returns the reply from the first reachable node, or `None` if that node closes the connection without replying.
     fn ask(&mut self, args: &[&str]) -> Option<Value> {
         while self.client.is_none() {
             self.client = Client::open(self.nodes[self.at]);
@@ -61,8 +59,8 @@ impl Roamer {
     }
 }
 
-/// Writes one key after another on a separate thread until `stop` is set. The thread returns the numbers of the keys
-/// whose writes were acknowledged.
+/// Writes keys sequentially on a separate thread until `stop` is set. The thread returns the numbers of the keys whose
+/// writes were acknowledged.
 fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
     let mut roamer = Roamer::new(nodes);
     thread::spawn(move || {
@@ -83,7 +81,7 @@ fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
     })
 }
 
-/// Waits until `through` reports that `members` members are up and have all their data.
+/// Waits until the node `through` reports that the given number of members are up and have all their data.
 fn await_settled(through: &Node, members: usize) {
     eventually("a settled layout", || {
         let Value::Text(status) = through.connect().call(&["KV.CLUSTER", "STATUS"]) else { return None };
@@ -92,18 +90,17 @@ fn await_settled(through: &Node, members: usize) {
         let count = all.iter().filter(|member| member["slots"].is_u64() && member["state"] == "up").count();
         let is_settled = count == members && status["changing"] == false && status["slots_short"] == 0;
         if !is_settled {
-            // In a debug build, a node takes a long time to count the slots of each member, so this test pauses between
-            // its requests.
+            // Counting each member's slots is slow in a debug build, so wait between requests.
             thread::sleep(Duration::from_millis(250));
         }
         is_settled.then_some(())
     });
 }
 
-/// Four nodes that know only one address form a cluster. One of them returns without its data, and another leaves.
-/// Every write acknowledged in the meantime can be read at the end.
+/// Four nodes form a cluster from a single seed address. One rejoins without its data, and another leaves. Every write
+/// acknowledged along the way is readable at the end.
 #[test]
-fn members_join_return_empty_and_leave_while_a_client_writes() {
+fn members_join_rejoin_without_data_and_leave_while_a_client_is_writing() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut nodes = nodes(&scratch, 4);
     nodes[0].start();
@@ -140,13 +137,13 @@ fn members_join_return_empty_and_leave_while_a_client_writes() {
     }
 }
 
-/// Returns the number of rounds in the tests below: `KVNODE_ROUNDS`, or `default` if that variable is not set.
+/// Returns the number of rounds for the tests below: `KVNODE_ROUNDS`, or `default` if it is unset.
 pub fn rounds(default: usize) -> usize {
     std::env::var("KVNODE_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(default)
 }
 
 #[test]
-fn a_value_set_through_one_node_is_read_through_another() {
+fn a_value_set_through_one_node_can_be_read_through_another() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut nodes = nodes(&scratch, 5);
     nodes.iter_mut().for_each(Node::start);
@@ -211,7 +208,7 @@ fn no_quorum_read_is_stale_while_nodes_are_killed() {
     );
 }
 
-/// The founder's list of strong prefixes applies to all nodes, whatever their own configurations contain.
+/// The founder's list of strong prefixes applies to all nodes, regardless of their own configuration.
 #[test]
 fn the_founder_decides_which_keys_are_strong() {
     let (_turn, scratch) = (turn(), Scratch::new());
@@ -233,10 +230,10 @@ fn the_founder_decides_which_keys_are_strong() {
     assert_eq!(take(&mut other, "1"), Value::from("OK"));
     assert_eq!(take(&mut founder, "2"), Value::Null);
     assert_eq!(founder.call(&["GET", "lock:a"]), Value::from("1"));
-    let Value::Text(refused) = other.call(&["SET", "cfg:a", "1", "NX"]) else { panic!("an error") };
+    let Value::Text(refused) = other.call(&["SET", "cfg:a", "1", "NX"]) else { panic!("expected an error") };
     assert!(refused.ends_with("use a key that begins with strong: or lock:"), "{refused}");
 
-    let Value::Text(status) = other.call(&["KV.CLUSTER", "STATUS"]) else { panic!("a string") };
+    let Value::Text(status) = other.call(&["KV.CLUSTER", "STATUS"]) else { panic!("expected a string") };
     let status: serde_json::Value = serde_json::from_str(&status).expect("JSON");
     assert_eq!(status["strong"], serde_json::json!(["strong:", "lock:"]));
     assert_eq!(status["strong_ignored"], true);
@@ -244,7 +241,7 @@ fn the_founder_decides_which_keys_are_strong() {
     assert_eq!(log.matches("list of strong prefixes has no effect").count(), 1, "{log}");
 }
 
-/// Runs `kvnode cluster`, and returns what it has printed.
+/// Runs `kvnode cluster` and returns its output.
 fn cluster(through: &Node, line: &str) -> String {
     let mut command = kvnode(&["cluster", "--node", &through.client.to_string()]);
     let output = command.args(line.split(' ')).stdout(Stdio::piped()).output().expect("kvnode starts");
@@ -252,7 +249,7 @@ fn cluster(through: &Node, line: &str) -> String {
 }
 
 #[test]
-fn the_command_that_status_prints_rescues_a_cluster_without_a_majority() {
+fn the_command_suggested_by_status_recovers_a_cluster_that_lost_its_majority() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut nodes = nodes(&scratch, 2);
     nodes.iter_mut().for_each(Node::start);

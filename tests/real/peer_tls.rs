@@ -6,19 +6,19 @@ use rcgen::{CertificateParams, date_time_ymd};
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
 use crate::tls::{Authority, log, run};
 
-/// Returns the content of a certificate for a peer.
+/// Returns the parameters for a peer certificate.
 fn peer() -> CertificateParams {
     CertificateParams::new(["kvnode-peer", "localhost", "127.0.0.1"].map(String::from)).expect("valid names")
 }
 
-/// Returns the settings of a node that presents the certificate `name` from `signer`, and trusts `trusted`.
+/// Returns the settings for a node that presents the certificate `name`, issued by `signer`, and trusts `trusted`.
 fn settings(signer: &Authority, name: &str, trusted: &Authority) -> String {
     let [certificate, key] = ["crt", "key"].map(|ending| signer.path(&format!("{name}.{ending}")));
     let ca = trusted.path("ca.crt");
     format!("peer_tls.certificate = '{certificate}'\npeer_tls.key = '{key}'\npeer_tls.ca = '{ca}'\n")
 }
 
-/// Starts a node that joins `seed`, or founds a cluster.
+/// Starts a node that joins the cluster via `seed`, or founds a new cluster if there is no seed.
 fn start(scratch: &Scratch, seed: Option<&Node>, more: &str) -> Node {
     let ports = free_ports(2);
     let seeds = [seed.map_or(ports[1], |seed| seed.peer.port())];
@@ -34,7 +34,7 @@ fn await_warning(node: &Node, text: &str) {
 }
 
 #[test]
-fn only_nodes_with_the_certificate_of_a_peer_can_join() {
+fn only_nodes_with_a_peer_certificate_can_join() {
     let scratch = Scratch::new();
     let [own, foreign] = ["own", "foreign"].map(|name| Authority::new(&scratch, name));
     [&own, &foreign].iter().for_each(|authority| authority.issue("node", &peer()));
@@ -48,8 +48,8 @@ fn only_nodes_with_the_certificate_of_a_peer_can_join() {
     assert!(second.connect().insist(&["GET", "k"]) == Value::from(&*value));
 
     for (more, why) in [
-        (settings(&foreign, "node", &own), "this node's certificate is from an unknown authority"),
-        (settings(&own, "node", &foreign), "the other node's certificate is from an unknown authority"),
+        (settings(&foreign, "node", &own), "this node's certificate was issued by an unknown CA"),
+        (settings(&own, "node", &foreign), "the other node's certificate was issued by an unknown CA"),
         (
             settings(&own, "client", &own) + "peer_tls.name = 'localhost'",
             "the connecting node's certificate lacks",
@@ -63,11 +63,11 @@ fn only_nodes_with_the_certificate_of_a_peer_can_join() {
     }
     let mut anonymous = own.connect(first.peer, None).expect("a handshake");
     let answer = anonymous.write_all(b"kvp\x01\x00").and_then(|()| anonymous.read_exact(&mut [0; 2]));
-    assert!(answer.is_err(), "without a certificate, the greeting is not answered");
+    assert!(answer.is_err(), "a greeting without a certificate gets no reply");
     assert_eq!(first.info("members_up"), 2);
 }
 
-/// The new certificate is from a new authority, so both nodes must read their files again.
+/// The new certificate is issued by a new CA, so both nodes must reload their files.
 #[test]
 fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {
     let scratch = Scratch::new();
@@ -90,7 +90,7 @@ fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {
     second.await_members(2);
 }
 
-/// These are the pairs that meet while a running cluster switches from a secret to certificates.
+/// These combinations occur while a live cluster migrates from a secret to certificates.
 #[test]
 fn a_node_with_a_secret_and_a_certificate_accepts_either() {
     let scratch = Scratch::new();
@@ -104,7 +104,7 @@ fn a_node_with_a_secret_and_a_certificate_accepts_either() {
 }
 
 #[test]
-fn only_the_certificate_of_a_peer_protects_the_peer_port() {
+fn only_a_peer_certificate_protects_the_peer_port() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");
     authority.issue("node", &peer());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
-/// Sends `line`, and returns the reply as one line of text.
+/// Sends `line` and returns the reply as a single line of text.
 fn say(client: &mut Client, line: &str) -> String {
     text(&client.call(&line.split(' ').collect::<Vec<_>>()))
 }
@@ -27,7 +27,7 @@ fn check(client: &mut Client, lines: &[(&str, &str)]) {
 
 const WRONG_TYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
-/// Commands and their replies, which were checked against `redis-server` 7.0.
+/// Commands and their expected replies, verified against `redis-server` 7.0.
 const AS_IN_REDIS: &[(&str, &str)] = &[
     ("DEL none", ":0"),
     ("MSET a 1 b 2", "OK"),
@@ -96,14 +96,14 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     a.insist(&["SET", "first", "v"]);
     check(&mut a, AS_IN_REDIS);
 
-    // A key expires on every node.
+    // Key expiry takes effect on every node.
     check(&mut a, &[("SET brief v PX 300", "OK")]);
     assert_eq!(say(&mut b, "GET brief"), "v");
     std::thread::sleep(Duration::from_millis(310));
     check(&mut b, &[("GET brief", "nil"), ("EXISTS brief", ":0"), ("DEL brief", ":0")]);
     every_node_lists_all_keys(&mut a, &mut b);
 
-    // The first replica that `CLUSTER SLOTS` lists for a slot must be a node that responds.
+    // The first replica that `CLUSTER SLOTS` lists for a slot must be a responsive node.
     let leads = |client: &mut Client, port: u16| say(client, "CLUSTER SLOTS").contains(&format!(":{port} "));
     eventually("addresses", || leads(&mut a, ports[2]).then_some(()));
     nodes[2].kill();

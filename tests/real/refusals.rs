@@ -16,7 +16,7 @@ fn alone(scratch: &Scratch, name: &str, more: &str) -> Node {
 }
 
 #[test]
-fn a_mistake_in_the_configuration_is_reported_with_its_position() {
+fn a_configuration_error_is_reported_with_its_position() {
     let scratch = Scratch::new();
     let path = scratch.0.join("node.toml");
     let path = path.to_str().expect("valid UTF-8");
@@ -48,7 +48,7 @@ fn a_mistake_in_the_configuration_is_reported_with_its_position() {
 }
 
 #[test]
-fn a_node_that_other_machines_can_reach_needs_a_password() {
+fn a_node_reachable_from_other_machines_requires_a_password() {
     let scratch = Scratch::new();
     let node = alone(&scratch, "n", "");
     let path = node.folder.join("node.toml");
@@ -75,8 +75,8 @@ fn a_node_whose_port_is_in_use_creates_no_data_directory() {
     drop(taken);
 }
 
-/// A node refuses a data directory that a running node uses, or that belongs to another cluster or node. Nothing in the
-/// directory changes.
+/// A node rejects a data directory that is in use by a running node or belongs to another cluster or node, and leaves
+/// it untouched.
 #[test]
 fn the_data_directory_of_another_node_is_refused_and_left_unchanged() {
     let scratch = Scratch::new();
@@ -112,7 +112,7 @@ fn a_data_directory_with_foreign_files_is_refused() {
     let scratch = Scratch::new();
     let node = alone(&scratch, "n", "");
     fs::create_dir(node.data()).expect("a new directory");
-    fs::write(node.data().join("thesis.tex"), "years of work").expect("a new file");
+    fs::write(node.data().join("thesis.tex"), "years of work").expect("the directory is writable");
     let before = contents(&node.data());
     let text = failed(&refused(&node), 1);
     assert!(text.contains("it contains thesis.tex"), "{text}");

@@ -14,7 +14,7 @@ fn secret() -> String {
     String::from_utf8(output.stdout).expect("valid UTF-8").trim_end().to_owned()
 }
 
-/// Returns two nodes that have not been started yet. They will form a cluster with the settings in `more`.
+/// Returns two nodes, not yet started, that will form a cluster with the settings in `more`.
 fn two(scratch: &Scratch, more: &str) -> [Node; 2] {
     let ports = free_ports(4);
     [0, 1].map(|number| {
@@ -23,7 +23,7 @@ fn two(scratch: &Scratch, more: &str) -> [Node; 2] {
     })
 }
 
-/// Sends `bytes` to a peer port, and returns what the node sends before it closes the connection.
+/// Sends `bytes` to a peer port and returns whatever the node sends before closing the connection.
 fn closed_after(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
@@ -35,7 +35,7 @@ fn closed_after(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_node_with_another_secret_is_refused_and_logs_the_reason() {
+fn a_node_with_the_wrong_secret_is_rejected_and_logs_the_reason() {
     let scratch = Scratch::new();
     let mut nodes = two(&scratch, &format!("secret = '{}'", secret()));
     nodes.iter_mut().for_each(Node::start);
@@ -59,10 +59,10 @@ fn a_node_with_another_secret_is_refused_and_logs_the_reason() {
         assert_eq!(stranger.info("layout"), 0);
     }
     assert_eq!(nodes[0].info("members_up"), 2);
-    assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node without a secret");
+    assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node without a secret is rejected");
 }
 
-/// Forwards all connections on `port` to `target`, and records everything except the answers from `target`.
+/// Proxies all connections on `port` to `target`, recording only the traffic sent to `target`.
 fn tap(target: SocketAddr, port: u16) -> Arc<Mutex<Vec<Vec<u8>>>> {
     let recorded = Arc::new(Mutex::new(Vec::new()));
     let (listener, all) = (TcpListener::bind(("127.0.0.1", port)).expect("a free port"), recorded.clone());
@@ -88,7 +88,7 @@ fn tap(target: SocketAddr, port: u16) -> Arc<Mutex<Vec<Vec<u8>>>> {
 }
 
 #[test]
-fn a_recorded_connection_contains_nothing_readable_and_is_refused_when_replayed() {
+fn captured_traffic_contains_no_plaintext_and_is_rejected_when_replayed() {
     let scratch = Scratch::new();
     let ports = free_ports(5);
     let more = format!("secret = '{}'", secret());
@@ -111,7 +111,7 @@ fn a_recorded_connection_contains_nothing_readable_and_is_refused_when_replayed(
         assert!(!all.windows(12).any(|some| some == b"in-the-clear" || some == b"127.0.0.1:10"));
         for connection in &recorded {
             let reply = closed_after(first.peer, connection);
-            assert_eq!(reply.len(), 2 + 49, "the answer to the first message, and then the end");
+            assert_eq!(reply.len(), 2 + 49, "only the first message is answered before disconnecting");
         }
         assert!(first.is_running());
         recorded
@@ -119,9 +119,9 @@ fn a_recorded_connection_contains_nothing_readable_and_is_refused_when_replayed(
     assert!(recorded.iter().all(|connection| connection.starts_with(b"kvp\x01\x01")));
 }
 
-/// The nodes restart one at a time, first with both secrets, and later with only the new secret.
+/// The nodes restart one at a time, first with both secrets and then with only the new one.
 #[test]
-fn the_secret_can_be_changed_without_downtime() {
+fn the_secret_can_be_rotated_without_downtime() {
     let scratch = Scratch::new();
     let (old, new) = (secret(), secret());
     let settings = [
@@ -158,7 +158,7 @@ fn clients_and_tools_need_the_password_if_one_is_set() {
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], more);
     node.start();
 
-    // Clients that have not logged in occupy all connections. The node must still accept a client that arrives later.
+    // Unauthenticated clients tie up every connection. The node must still accept a new client.
     let idle: Vec<Client> = (0..8).map(|_| node.connect()).collect();
     let mut client = node.connect();
     assert_eq!(client.call(&["SET", "k", "v"]), Value::from("-NOAUTH Authentication required."));
@@ -192,7 +192,7 @@ fn clients_and_tools_need_the_password_if_one_is_set() {
 }
 
 #[test]
-fn a_user_with_prefixes_can_neither_use_nor_list_other_keys() {
+fn a_user_restricted_to_prefixes_can_neither_access_nor_list_other_keys() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let more = "password = 'p'\nusers.shop = { password = 's', rights = 'write', prefixes = ['shop:', 'strong:shop:'] }";

@@ -13,7 +13,7 @@ use crate::kit::{Client, Node, PATIENCE, Scratch, Value, eventually, free_ports,
 
 type Secure = StreamOwned<ClientConnection, TcpStream>;
 
-/// A certificate authority. All its files are in one directory.
+/// A certificate authority, with all its files in one directory.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
@@ -38,7 +38,7 @@ impl Authority {
         self.issue(name, &CertificateParams::new(names).expect("valid names"));
     }
 
-    /// Creates the certificate `{name}.crt` with the content `params`, and its key `{name}.key`.
+    /// Creates the certificate `{name}.crt` from `params`, and its key `{name}.key`.
     pub fn issue(&self, name: &str, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
@@ -50,8 +50,7 @@ impl Authority {
         self.folder.join(name).to_str().expect("valid UTF-8").to_owned()
     }
 
-    /// Connects to a port, and trusts only certificates that this authority has signed. Presents the certificate
-    /// `identity`, if any.
+    /// Connects to a port, trusting only certificates signed by this CA. Presents the certificate `identity`, if any.
     pub fn connect(&self, address: SocketAddr, identity: Option<&str>) -> io::Result<Secure> {
         let read = |purpose, name: &str| Pem::read(purpose, Path::new(&self.path(name))).expect("a file");
         let identity = identity.map(|name| {
@@ -73,17 +72,15 @@ impl Authority {
     }
 }
 
-/// Returns this machine's address on its network. A node treats connections to this address as connections from another
-/// machine.
+/// Returns this machine's network address. A node treats connections to this address as remote.
 fn outside() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
-    // This sends nothing. It only makes the system choose an address.
+    // This sends nothing; it just makes the OS pick a source address.
     socket.connect("192.0.2.1:9").expect("this test needs a network");
     socket.local_addr().expect("it is connected").ip()
 }
 
-/// Returns a node that has not been started yet. It listens for clients on all interfaces, and has the certificate
-/// `node.crt`.
+/// Returns a node, not yet started, that listens for clients on all interfaces and uses the certificate `node.crt`.
 fn node(scratch: &Scratch, authority: &Authority, more: &str) -> (Node, SocketAddr) {
     let ports = free_ports(2);
     let more = format!(
@@ -111,7 +108,7 @@ pub fn run(args: &[&str]) -> Output {
 }
 
 #[test]
-fn other_machines_need_a_certificate_if_clients_ca_is_set() {
+fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");
     ["node", "client"].iter().for_each(|name| authority.sign(name));
@@ -119,23 +116,23 @@ fn other_machines_need_a_certificate_if_clients_ca_is_set() {
     let more = format!("tls.clients_ca = '{}'\nhttp = '0.0.0.0:{}'", authority.path("ca.crt"), http.port());
     let (mut node, address) = node(&scratch, &authority, &more);
     node.start();
-    // This connects through loopback, where a node accepts connections without TLS.
+    // This connects over loopback, where a node accepts plaintext connections.
     node.await_members(1);
 
     let ping = &["PING"][..];
     let mut plain = Client::open(address).expect("it listens");
-    let refusal = "-DENIED this node accepts connections from other machines only with TLS";
+    let refusal = "-DENIED this node requires TLS for remote connections";
     assert_eq!(plain.call(ping), Value::from(refusal));
-    assert!(plain.receive().is_err(), "the connection must end");
+    assert!(plain.receive().is_err(), "the connection must close");
     let mut anonymous = authority.client(address, None).expect("a handshake");
-    let refusal = "-DENIED this node accepts only clients that present a certificate";
+    let refusal = "-DENIED this node requires a client certificate";
     assert_eq!(anonymous.call(ping), Value::from(refusal));
     let mut local = authority.client(node.client, None).expect("a handshake");
-    assert_eq!(local.call(ping), Value::from("PONG"), "programs on the same machine need no certificate");
+    assert_eq!(local.call(ping), Value::from("PONG"), "local clients do not need a certificate");
     let stranger = Authority::new(&scratch, "stranger");
     stranger.sign("client");
     fs::copy(authority.path("ca.crt"), stranger.path("ca.crt")).expect("the file is writable");
-    // In TLS 1.3, the client learns only after its handshake that the node refuses its certificate.
+    // In TLS 1.3, the client does not learn that its certificate was rejected until after its handshake completes.
     let reply = stranger.client(address, Some("client")).and_then(|mut client| {
         client.send(ping);
         client.receive()
@@ -143,7 +140,8 @@ fn other_machines_need_a_certificate_if_clients_ca_is_set() {
     let error = reply.expect_err("a refusal").to_string();
     assert!(error.contains("UnknownCA"), "{error}");
 
-    // The replies are far larger than all buffers, and the client does not read them until it has sent all requests.
+    // The replies are far larger than all the buffers, and the client does not read them until it has sent all
+    // requests.
     let mut client = authority.client(address, Some("client")).expect("a handshake");
     let value = "v".repeat(100_000);
     assert_eq!(client.insist(&["SET", "key", &value]), Value::from("OK"));
@@ -181,7 +179,7 @@ fn all_tools_can_use_tls() {
         let plain = [tool, &["--node", &address]].concat();
         let output = run(&plain);
         assert!(
-            String::from_utf8_lossy(&output.stderr).contains("only with TLS: see the options"),
+            String::from_utf8_lossy(&output.stderr).contains("remote connections: see the --tls"),
             "{output:?}"
         );
         let tls = ["--tls-ca", &ca, "--tls-certificate", &certificate, "--tls-key", &key];
@@ -192,7 +190,7 @@ fn all_tools_can_use_tls() {
 }
 
 #[test]
-fn a_node_without_a_certificate_logs_that_a_client_wants_tls() {
+fn a_node_without_a_certificate_logs_tls_connection_attempts() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");
     let ports = free_ports(2);
@@ -201,7 +199,7 @@ fn a_node_without_a_certificate_logs_that_a_client_wants_tls() {
     node.await_members(1);
     assert!(authority.connect(node.client, None).is_err(), "the node must close the connection");
     let log = log(&node);
-    assert!(log.contains("which wants to use TLS: set `tls.certificate` and `tls.key`"), "{log}");
+    assert!(log.contains("which attempted TLS: set `tls.certificate` and `tls.key`"), "{log}");
 }
 
 #[test]
@@ -217,14 +215,14 @@ fn renewed_certificates_are_used_without_a_restart() {
         Ok::<_, io::Error>(client)
     };
     let mut first = eventually("a connection", || log_in(&old).ok());
-    let error = log_in(&new).map(|_| ()).expect_err("another authority signed this certificate").to_string();
+    let error = log_in(&new).map(|_| ()).expect_err("the certificate is from a different CA").to_string();
     assert!(error.contains("UnknownIssuer"), "{error}");
 
     // The new certificate is already in place, but its key is not.
     fs::copy(new.path("node.crt"), old.path("node.crt")).expect("the file is writable");
     eventually("a warning", || {
         log_in(&old).expect("the previous certificate");
-        log(&node).contains("clients still receive the previous certificate").then_some(())
+        log(&node).contains("will keep receiving the previous certificate").then_some(())
     });
     fs::copy(new.path("node.key"), old.path("node.key")).expect("the file is writable");
     eventually("the new certificate", || log_in(&new).ok());
@@ -233,7 +231,7 @@ fn renewed_certificates_are_used_without_a_restart() {
 }
 
 #[test]
-fn a_node_refuses_unsuitable_certificate_and_key_files() {
+fn a_node_rejects_invalid_certificate_and_key_files() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");
     ["node", "other"].iter().for_each(|name| authority.sign(name));
@@ -251,10 +249,10 @@ fn a_node_refuses_unsuitable_certificate_and_key_files() {
     for (tls, place, said) in [
         (format!("certificate = '{certificate}'"), "5:1", "missing field `key`"),
         (files.replace("node.crt", "none.crt"), "6:15", "none.crt: No such file"),
-        (files.replace("node.crt", "node.key"), "6:15", "there is no certificate in this file"),
-        (files.replace("node.key", "node.crt"), "7:7", "there is no private key in this file"),
-        (files.replace(&key, &other), "7:7", "this key does not belong to the certificate in"),
-        (format!("{files}\nclients_ca = '{key}'"), "8:14", "there is no certificate in this file"),
+        (files.replace("node.crt", "node.key"), "6:15", "no certificate found in this file"),
+        (files.replace("node.key", "node.crt"), "7:7", "no private key found in this file"),
+        (files.replace(&key, &other), "7:7", "this private key does not match the certificate in"),
+        (format!("{files}\nclients_ca = '{key}'"), "8:14", "no certificate found in this file"),
     ] {
         let (code, report) = check(&tls);
         assert_eq!(code, Some(2), "{report}");

@@ -15,7 +15,7 @@ fn top(node: &Node, how: &str) -> String {
 }
 
 #[test]
-fn top_shows_the_load_of_each_node_and_which_node_is_down() {
+fn top_shows_the_load_on_each_node_and_which_node_is_down() {
     let scratch = Scratch::new();
     let ports = free_ports(4);
     let mut nodes = [0, 1].map(|number| {

@@ -22,8 +22,8 @@ fn error(client: &mut Client, words: &[&str]) -> String {
     }
 }
 
-/// Checks that a client sees its own edits through any node, in both versions of the Redis protocol. The reply to an
-/// edit with `FULL` contains a context, and a read that sends this context returns the edited value.
+/// Checks that a client can read its own edits through any node, in both Redis protocol versions. The reply to an edit
+/// with `FULL` contains a context, and a read that sends this context returns the edited value.
 fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client) {
     for dialect in ["2", "3"] {
         a.call(&["HELLO", dialect]);
@@ -35,7 +35,7 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         let (Value::Text(dot), context) = (full.at("dot").clone(), full.at("context").bytes()) else {
             panic!("{full:?}")
         };
-        // On disk, the write has the same dot.
+        // The write stored on disk has the same dot.
         let peeked = format!("{:?}", b.call(&["KV.PEEK", &key]));
         assert!(peeked.contains(&dot), "{dot}: {peeked}");
 
@@ -64,12 +64,12 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         assert_eq!(
             a.insist(&["KV.WITH", "W", "all", "DO", "INCR", &key]),
             Value::Integer(5),
-            "the reply is the same as in Redis"
+            "the reply must match Redis"
         );
         let nothing = "-ERR option 'W' has no effect on SMEMBERS; allowed: \
                        CONSISTENCY, CONTEXT, FULL, R, PR, ZONES, SLOPPY, STRICT, TIMEOUT";
         assert_eq!(error(a, &["KV.WITH", "W", "all", "DO", "SMEMBERS", "tags"]), nothing);
-        let never = "-ERR r = 5 is not possible with n = 3; \
+        let never = "-ERR r = 5 is not valid with n = 3; \
                      allowed: 1 to 3, one, quorum, all, local-quorum or each-quorum";
         assert_eq!(error(a, &["KV.DEFAULTS", "R", "5"]), never);
         assert_eq!(b.call(&["KV.DEFAULTS", "ZONES", "2"]).at("zones"), &Value::from("2"));
@@ -92,8 +92,7 @@ fn counters_sets_and_maps_work_through_any_node() {
     assert_eq!(a.call(&["INCR", "hits"]), Value::Integer(1));
     assert_eq!(a.call(&["DECRBY", "hits", "4"]), Value::Integer(-3));
     assert_eq!(b.call(&["GET", "hits"]), Value::from("-3"));
-    // A request that is repeated through every node counts only once. A request with the next ID counts as a new
-    // request.
+    // A request retried through every node is applied only once. A request with the next ID is treated as new.
     for client in [&mut a, &mut b, &mut c] {
         let named = ["KV.WITH", "W", "all", "ID", "77", "1", "DO", "INCRBY", "hits", "10"];
         assert_eq!(client.insist(&named), Value::Integer(7));
@@ -157,7 +156,7 @@ fn counters_sets_and_maps_work_through_any_node() {
 
     a_client_reads_its_own_edits_through_any_node(&mut a, &mut b);
 
-    // A counter survives even if all nodes are killed, and starts at zero again after a delete.
+    // A counter survives even if all nodes are killed, and restarts from zero after a delete.
     nodes.iter_mut().for_each(Node::kill);
     nodes.iter_mut().for_each(Node::start);
     nodes.iter().for_each(|node| node.await_members(3));

@@ -1,4 +1,4 @@
-//! Tests for the command line of `kvsim`.
+//! Tests for the `kvsim` command line.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ impl Folder {
         Folder(path)
     }
 
-    /// Writes the small scenario to a file, with some strings replaced.
+    /// Writes the small scenario to a file, applying the given substitutions.
     pub fn scenario(&self, name: &str, replaced: &[(&str, &str)]) -> PathBuf {
         let mut text = fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
         for (from, to) in replaced {
@@ -64,7 +64,7 @@ pub fn run(scenario: &Path, more: &[&str]) -> Output {
 }
 
 pub fn code(output: &Output) -> i32 {
-    output.status.code().expect("kvsim must end with an exit code")
+    output.status.code().expect("kvsim must return an exit code")
 }
 
 pub fn out(output: &Output) -> String {
@@ -77,7 +77,7 @@ pub fn json(output: &Output) -> Value {
 
 pub const SMALL: &str = "tests/sim/small.toml";
 
-/// A scenario that fails because quorums do not provide linearizability, although the store works as intended.
+/// A scenario that fails because quorums do not provide linearizability, even though the store is working as intended.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
                           [network]\nloss = \"0.1%\"\n\n\
                           [clients]\ncount = 4\nkeys = 2\nthink = { min = \"1ms\", max = \"10ms\" }\n\
@@ -85,10 +85,10 @@ pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run
                           [expect]\nholds = [\"linearizable\"]\n\n\
                           [[fault]]\npause = { at = \"2s\", for = \"100ms\", node = \"n3\" }\n";
 
-/// The replacement that gives the small scenario strict quorums, in which only replicas count.
+/// The substitution that switches the small scenario to strict quorums, in which only replicas count.
 const QUORUM: (&str, &str) = ("nodes = 5", "nodes = 5\nconsistency = \"quorum\"");
 
-/// Patterns for values that depend on the machine, and their replacements.
+/// Patterns for machine-dependent values, and their replacements.
 const WALL_CLOCK: [(&str, &str); 2] = [
     (r"simulated in \S+ \(\d+ : 1\), \d+ events/s", "simulated in [wall clock]"),
     (r#""wall_ns": \d+"#, r#""wall_ns": "[wall clock]""#),
@@ -102,7 +102,7 @@ fn a_report_shows_what_happened() {
 }
 
 #[test]
-fn the_report_of_a_failed_run_begins_with_what_went_wrong() {
+fn the_report_for_a_failed_run_starts_with_what_went_wrong() {
     let folder = Folder::new("failed");
     let scenario = folder.0.join("broken.toml");
     fs::write(&scenario, BROKEN).expect("a file");
@@ -128,7 +128,7 @@ fn the_report_of_a_failed_run_begins_with_what_went_wrong() {
 }
 
 #[test]
-fn a_short_report_fits_on_the_screen_and_has_colours() {
+fn a_short_report_fits_on_the_screen_and_uses_colour() {
     let folder = Folder::new("screen");
     let pauses: String = (10..30)
         .map(|at| {
@@ -150,7 +150,7 @@ fn a_short_report_fits_on_the_screen_and_has_colours() {
     }
 }
 
-/// With strict quorums, there are times during the partition at which all clients wait and no operation begins.
+/// With strict quorums, there are times during the partition when all clients are waiting and no operation starts.
 #[test]
 fn availability_has_no_gaps_while_clients_wait() {
     let folder = Folder::new("gaps");
@@ -163,7 +163,7 @@ fn availability_has_no_gaps_while_clients_wait() {
 }
 
 #[test]
-fn a_scenario_is_found_by_its_name_and_gets_a_seed() {
+fn a_scenario_is_found_by_name_and_assigned_a_seed() {
     let folder = Folder::new("named");
     fs::create_dir(folder.0.join("scenarios")).expect("a directory");
     folder.scenario("scenarios/little.toml", &[]);
@@ -173,7 +173,7 @@ fn a_scenario_is_found_by_its_name_and_gets_a_seed() {
 }
 
 #[test]
-fn the_json_object_is_the_same_for_the_same_seed() {
+fn the_same_seed_gives_the_same_json_output() {
     let output = run(Path::new(SMALL), &["--json", "--check-determinism"]);
     assert_eq!(code(&output), 0);
     insta::with_settings!({ filters => WALL_CLOCK }, { insta::assert_snapshot!(out(&output)) });
@@ -206,7 +206,7 @@ fn every_field_that_tools_rely_on_exists() {
 }
 
 #[test]
-fn each_verdict_has_its_exit_code() {
+fn each_verdict_maps_to_the_correct_exit_code() {
     let folder = Folder::new("verdicts");
     let short = ("duration = \"10s\"", "duration = \"10s\"\nevents_max = 5000");
     // The partition lasts until the end of the run, and the cluster has no time to recover.
@@ -232,7 +232,7 @@ fn each_verdict_has_its_exit_code() {
         );
         assert_ne!(object["reasons"], serde_json::json!([]), "{name}");
         if verdict == "liveness" {
-            // Depending on the run, the `heal` check finds either replicas that differ or requests that are still open.
+            // Depending on the run, the `heal` check finds either diverged replicas or outstanding requests.
             let is_located = |finding: &Value| {
                 ["converge", "stuck"].iter().any(|check| finding["check"] == *check)
                     && finding["nodes"][0].is_u64()
@@ -244,7 +244,7 @@ fn each_verdict_has_its_exit_code() {
 
 /// The partition lasts until the end of the run, so some acknowledged writes exist only as hints.
 #[test]
-fn a_write_that_exists_only_as_hints_is_late_but_not_lost() {
+fn a_write_that_exists_only_as_hints_is_delayed_but_not_lost() {
     let folder = Folder::new("late");
     let hasty = [("settle = \"30s\"", "settle = \"1ms\"\nheal_every = \"0s\""), ("for = \"3s\", ", "")];
     let object = json(&run(&folder.scenario("late.toml", &hasty), &["--json"]));
@@ -301,7 +301,7 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let lines = history.lines().count();
     assert!(lines > 500 && out(&checked).contains(&format!("{lines} operations")), "{}", out(&checked));
 
-    // The forged history lacks the puts of client 0, but other clients still read the values of these puts.
+    // The forged history omits client 0's puts, but other clients still read the values they wrote.
     let is_put = |line: &&str| line.starts_with(r#"{"client":0,"op":"put""#);
     let doctored: Vec<&str> = history.lines().filter(|line| !is_put(line)).collect();
     fs::write(&path, doctored.join("\n")).expect("a file");
@@ -316,10 +316,10 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     assert!(finding["text"].as_str().is_some_and(|text| text.ends_with("which was never written")));
 }
 
-/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other side. The
-/// scenario allows this, and `kvsim check` finds the scenario in the directory of the history.
+/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other. The
+/// scenario allows this, and `kvsim check` finds the scenario in the history's directory.
 #[test]
-fn a_history_is_checked_against_the_promises_of_its_scenario() {
+fn a_history_is_checked_against_the_guarantees_of_its_scenario() {
     let folder = Folder::new("sloppy");
     let output = run(Path::new(SMALL), &["--out", folder.0.to_str().expect("valid UTF-8")]);
     assert_eq!(code(&output), 0);
@@ -332,7 +332,7 @@ fn a_history_is_checked_against_the_promises_of_its_scenario() {
     assert_eq!(found(&object, "recency")[0]["kind"], "stale-read");
 }
 
-/// Returns the findings of a failed check in a JSON report.
+/// Extracts a failed check's findings from a JSON report.
 fn found<'a>(object: &'a Value, check: &str) -> &'a Vec<Value> {
     let mut checks = object["checks"].as_array().expect("a list").iter();
     let check = checks.find(|of| of["name"] == check).expect("this check was run");
@@ -340,9 +340,9 @@ fn found<'a>(object: &'a Value, check: &str) -> &'a Vec<Value> {
     check["findings"].as_array().expect("a list")
 }
 
-/// The history comes from a register in another store. It contains neither contexts nor nodes.
+/// The history comes from a register in a different store, so it has no contexts or nodes.
 #[test]
-fn a_history_of_another_store_can_be_checked() {
+fn a_history_from_another_store_can_be_checked() {
     let folder = Folder::new("elsewhere");
     let path = folder.0.join("history.jsonl");
     let good = [
@@ -379,12 +379,12 @@ fn a_history_of_another_store_can_be_checked() {
     );
 }
 
-/// The HTML page works in a browser without a network connection, and has the same content as the report.
+/// The HTML page works offline and has the same content as the report.
 #[test]
 fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
     let folder = Folder::new("page");
-    // No healed copies of the world are made during the run, because the first copy that did not recover would end the
-    // run.
+    // No healed copies of the world are made during the run, because the first copy that failed to recover would end
+    // the run.
     let hasty = [("settle = \"30s\"", "settle = \"1ms\"\nheal_every = \"0s\""), ("for = \"3s\", ", "")];
     let failing = folder.scenario("hasty <&>.toml", &[&[QUORUM], &hasty[..]].concat());
     for (scenario, verdict) in [(PathBuf::from(SMALL), "pass"), (failing, "liveness")] {
@@ -402,7 +402,7 @@ fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
             .filter(|node| node.attribute("class").is_some_and(|class| class.starts_with("bar ")))
             .map(|node| node.first_element_child().and_then(|title| title.text()).expect("a title"))
             .collect();
-        // The drawing shows the partition, the period during which n2 is down, and the calm phase if there is one.
+        // The diagram shows the partition, the period during which n2 is down, and the calm phase if there is one.
         assert!(bars[0].starts_with("partition 4.0s to ") && bars[1].starts_with("n2 down "), "{bars:?}");
         let calm = bars.iter().filter(|bar| bar.starts_with("calm ")).count();
         let failures = bars.iter().filter(|bar| bar.starts_with("failure at ")).count();

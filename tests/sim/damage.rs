@@ -1,4 +1,4 @@
-//! Tests in which bits flip in the tables of nodes while clients use the cluster. The cluster must repair these tables.
+//! Tests that flip bits in nodes' tables under client load. The cluster must repair the tables.
 
 use std::sync::Arc;
 
@@ -15,14 +15,15 @@ fn count(world: &World, fact: Fact) -> u64 {
     world.facts().find(|(name, _)| *name == fact).expect("every fact is counted").1
 }
 
-/// Flips one bit in the data of each table of a node. Returns the number of tables.
+/// Flips one bit in the data section of each table on a node. Returns the number of tables.
 fn rot(world: &mut World, node: usize) -> usize {
     let disk = &mut world.host_mut(node).disk;
     let files = disk.list().expect("the disk works").into_iter().filter(|file| file.kind == FileKind::Table);
     files.filter(|&file| disk.flip_bit(file, 1600)).collect::<Vec<_>>().len()
 }
 
-/// Returns a run in which bits flip in the tables of `nodes` while clients write and frames are lost.
+/// Returns a run in which bits are flipped in the tables on `nodes` while clients are writing and frames are being
+/// dropped.
 fn run_with_rot(nodes: &[usize], seed: u64) -> Simulation {
     let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
     let mut scenario = Scenario::read(&text, "small").expect("a scenario");
@@ -57,7 +58,7 @@ fn replicas_repair_the_tables_of_a_node_under_load() {
     for seed in [42, 43] {
         let Simulation { world, judge } = run_with_rot(&[1], seed);
         let (probe, mut ghost) = (probe(&world), judge.ghost().clone());
-        // The bits were not flipped by a fault, so the judge does not know of them.
+        // The bits were flipped directly rather than by a fault, so the judge is unaware of the damage.
         ghost.note_bad_disk(1);
         let mut checks = check::safety(world.scenario(), world.history(), &probe, judge.violations(), &ghost);
         checks.extend(check::liveness(world.scenario(), &probe));

@@ -10,7 +10,7 @@ use crate::command::{Folder, SMALL, code, json, kvsim, out};
 const FAILURE: &str = "tests/sim/small-failure.toml";
 const PASSES: &str = "\nwith the changes\nPASS: ";
 
-/// Returns the output of the debugger for these commands.
+/// Returns the debugger's output for the given commands.
 fn debug(scenario: &str, seed: &str, commands: &str) -> String {
     let output = kvsim(["debug", scenario, "--seed", seed, "-x", commands]);
     assert_eq!(code(&output), 0, "{output:?}");
@@ -24,10 +24,9 @@ fn an_explanation_shows_the_events_that_a_failure_needs() {
     insta::assert_snapshot!(out(&output));
 }
 
-/// The explanation is correct: if any one of the marked events is omitted, or any one of the reported delays is added,
-/// the run passes.
+/// The explanation is correct: omitting any marked event, or adding any reported delay, makes the run pass.
 #[test]
-fn without_a_needed_event_the_run_passes() {
+fn omitting_a_required_event_makes_the_run_pass() {
     let folder = Folder::new("explain");
     let drawing = folder.0.join("drawing.svg");
     let drawing = drawing.to_str().expect("valid UTF-8");
@@ -62,7 +61,7 @@ fn without_a_needed_event_the_run_passes() {
     assert_eq!(needed, explained["needed"]["marks"].as_object().expect("a map").len());
 }
 
-/// A replica misses a write, and the copy has too little time to repair it.
+/// A replica misses a write, and the healed copy of the world does not have enough time to repair it.
 #[test]
 fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
     let folder = Folder::new("explain-healed");
@@ -76,7 +75,7 @@ fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
     fs::write(&path, text).expect("a file");
     let output = kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1"]);
     let told = out(&output).split_whitespace().collect::<Vec<_>>().join(" ");
-    for part in ["n3 has stopped", "n3 starts again, and the checks then fail (in a copy)", " in the end "] {
+    for part in ["n3 has stopped", "n3 restarts, and the checks then fail (in a copy)", " in the end "] {
         assert!(told.contains(part), "{part}: {output:?}");
     }
 }
@@ -97,7 +96,7 @@ fn the_debugger_explains_where_data_and_beliefs_come_from() {
 }
 
 #[test]
-fn the_debugger_goes_back_to_the_moment_at_which_something_happened() {
+fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
     let told = debug(SMALL, "42", "until fact hint_stored; goto 6s; since fact member_down; next n2; back 2");
     let moments: Vec<u64> =
         told.lines().filter_map(|line| line.strip_prefix('#')?.split(' ').next()?.parse().ok()).collect();
@@ -110,7 +109,7 @@ fn the_debugger_reports_what_it_cannot_do() {
     for (commands, complaint) in [
         ("dance", "unknown command: dance"),
         ("until n9 has k1", "n9 is not a node: expected a name from n1 to n5"),
-        ("until fact magic", "there is no fact magic: expected one of cluster_founded"),
+        ("until fact magic", "unknown fact magic: expected one of cluster_founded"),
         ("fault crash = { node = \"n7\" }", "n7"),
         ("fault crash", "expected a fault such as"),
         ("goto yesterday", "expected #120, 1.5s or end"),
@@ -128,7 +127,7 @@ fn the_debugger_reports_what_it_cannot_do() {
     assert_eq!((&object["event"], &object["error"]), (&5.into(), &Value::Null));
 }
 
-/// A fault that is injected in the debugger has the same effect as a fault in the scenario.
+/// A fault injected in the debugger has the same effect as one declared in the scenario.
 #[test]
 fn a_fault_injected_in_the_debugger_changes_the_run() {
     let told = debug(
@@ -139,7 +138,7 @@ fn a_fault_injected_in_the_debugger_changes_the_run() {
     assert!(told.contains("n3   not running") && told.contains(PASSES), "{told}");
 }
 
-/// Opens an address in the small failure, and returns the answer to one command as JSON.
+/// Opens the small failing scenario in the debugger at the given address, and returns one command's output as JSON.
 fn answer_at(address: &str, command: &str) -> Value {
     json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))
 }
@@ -149,7 +148,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
-fn a_verdict_shows_both_ends_even_before_the_change() {
+fn a_verdict_shows_both_outcomes_even_before_the_change() {
     let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json"]));
     let answer = answer_at(&format!("{}; 0", text(&explained["nearest"]["address"])), "verdict");
     let told = text(&answer["text"]);
@@ -157,7 +156,7 @@ fn a_verdict_shows_both_ends_even_before_the_change() {
 }
 
 #[test]
-fn an_address_opens_the_same_moment_and_only_in_the_same_run() {
+fn an_address_reopens_the_same_moment_but_only_in_the_same_run() {
     let changes = "100ms; delay 1234567ns; omit; 101ms; fault crash = { node = 'n2', on = 'now', for = \"20ms\" }; 110ms";
     let there = answer_at(changes, "show");
     assert!(text(&there["text"]).contains("n2   not running"), "{there}");
@@ -168,7 +167,7 @@ fn an_address_opens_the_same_moment_and_only_in_the_same_run() {
 
     let other = kvsim(["debug", FAILURE, "--seed", "2", "--at", text(&there["address"])]);
     let complaint = String::from_utf8_lossy(&other.stderr);
-    assert!(code(&other) == 2 && complaint.contains("comes from another run"), "{complaint}");
+    assert!(code(&other) == 2 && complaint.contains("from a different run"), "{complaint}");
 }
 
 #[test]
@@ -192,7 +191,7 @@ fn a_frame_is_in_flight_until_it_arrives() {
 }
 
 #[test]
-fn the_debugger_knows_operations_by_their_numbers_in_the_report() {
+fn the_debugger_identifies_operations_by_their_report_numbers() {
     let report = json(&kvsim(["run", FAILURE, "--seed", "1", "--json"]));
     for place in 0..3 {
         let line = text(&report["summary"]["context"][place][1]);

@@ -12,7 +12,7 @@ use kvsim::sim::world::World;
 use kvsim::sim::world::fault::{Aim, Fault, FaultKind};
 use kvsim::sim::world::operation::End;
 
-/// A scenario in which five nodes run for ten seconds without any fault.
+/// A scenario in which five nodes run for ten seconds with no faults.
 const CALM: &str = r#"
 [cluster]
 nodes = 5
@@ -54,7 +54,7 @@ fn effective(more: &str) -> Ended {
     assert_eq!(ended.verdict, Verdict::Pass, "{more}: {:?}", ended.reasons);
     let effects = ended.world.faults().iter().zip(ended.world.effects());
     for (fault, effect) in effects {
-        // If everything is already synced, a crash or a stop loses nothing that could be counted.
+        // If everything is already synced, a crash or shutdown causes no measurable data loss.
         let counted = effect.amount > 0
             || matches!(fault.action.kind(), FaultKind::Crash | FaultKind::Stop | FaultKind::Restart);
         assert!(effect.effective && counted, "{fault:?}: {effect:?}");
@@ -63,14 +63,14 @@ fn effective(more: &str) -> Ended {
 }
 
 /// Simulates several faults in a single run, to save time. The faults occur at different times or on different nodes,
-/// and the effect of each is counted separately.
+/// and each one's effect is measured separately.
 fn family(faults: &[&str]) -> Ended {
     let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}")).collect();
     effective(&faults.join("\n"))
 }
 
 #[test]
-fn partitions() {
+fn partitions_take_effect_and_are_tolerated() {
     family(&[
         r#"partition = { at = "2s", for = "1s", zones = [["b"]] }"#,
         r#"partition = { at = "3s", for = "1s", groups = [["n1"]], one_way = true }"#,
@@ -81,7 +81,7 @@ fn partitions() {
 }
 
 #[test]
-fn links() {
+fn link_faults_take_effect_and_are_tolerated() {
     let ended = family(&[
         r#"delay = { at = "2s", for = "1s", from = ["n1"], by = { min = "50ms", max = "200ms" } }"#,
         r#"loss = { at = "3s", for = "1s", to = ["n1"], share = "50%" }"#,
@@ -96,7 +96,7 @@ fn links() {
 }
 
 #[test]
-fn crashes() {
+fn crashes_take_effect_and_are_tolerated() {
     family(&[
         r#"crash = { at = "3s", for = "1s", node = "n1", on = "event", lose = "torn" }"#,
         r#"crash = { at = "3s", for = "1s", node = "n2", on = "disk", lose = "nothing" }"#,
@@ -106,9 +106,9 @@ fn crashes() {
     ]);
 }
 
-/// A node that is stopped cleanly answers its open requests first, so no client waits for a reply that never arrives.
+/// On a clean shutdown, a node first answers its pending requests, so no client is left waiting for a reply.
 #[test]
-fn clean_stops() {
+fn clean_shutdowns_leave_no_request_unanswered() {
     let ended = family(&[
         r#"stop = { at = "3s", for = "1s", node = "n1" }"#,
         r#"stop = { at = "3s", node = "n2" }"#,
@@ -121,9 +121,9 @@ fn clean_stops() {
     assert_eq!(silent, 0, "every request must be answered");
 }
 
-/// A paused node cannot shut down, so it stops only once the pause has ended.
+/// A paused node cannot shut down, so it stops only after it resumes.
 #[test]
-fn a_stop_waits_for_the_end_of_a_pause() {
+fn a_paused_node_stops_only_after_it_resumes() {
     let ended = family(&[
         r#"pause = { at = "3s", for = "2s", node = "n1" }"#,
         r#"stop = { at = "4s", for = "1s", node = "n1" }"#,
@@ -133,7 +133,7 @@ fn a_stop_waits_for_the_end_of_a_pause() {
 }
 
 #[test]
-fn slow_nodes() {
+fn node_slowdowns_take_effect_and_are_tolerated() {
     family(&[
         r#"pause = { at = "3s", for = "3s", node = "n1" }"#,
         r#"slow = { at = "4s", for = "4s", node = "n2", factor = 2000 }"#,
@@ -144,7 +144,7 @@ fn slow_nodes() {
 }
 
 #[test]
-fn failing_disks() {
+fn disk_failures_take_effect_and_are_tolerated() {
     let ended = family(&[
         r#"error = { at = "3s", for = "2s", node = "n1", on = "write", share = "5%" }"#,
         r#"error = { at = "5s", for = "2s", node = "n2", on = "sync", share = "30%" }"#,
@@ -156,7 +156,7 @@ fn failing_disks() {
 }
 
 #[test]
-fn lost_disks() {
+fn disk_losses_take_effect_and_are_tolerated() {
     family(&[
         r#"wipe = { at = "4s", for = "1s", node = "n2" }"#,
         r#"restore = { at = "8s", for = "1s", node = "n3", age = "3s" }"#,
@@ -164,7 +164,7 @@ fn lost_disks() {
 }
 
 #[test]
-fn clocks() {
+fn clock_faults_take_effect_and_are_tolerated() {
     family(&[
         r#"clock = { at = "3s", for = "3s", node = "n1", offset = "-90s" }"#,
         r#"clock = { at = "3s", for = "3s", node = "n2", drift_ppm = 100000 }"#,
@@ -173,9 +173,9 @@ fn clocks() {
     ]);
 }
 
-/// No read returns damaged data, and the damage is repaired with data from other replicas.
+/// Reads never return corrupt data, and the damage is repaired from other replicas.
 #[test]
-fn damage_is_found_and_repaired_and_never_served() {
+fn damage_is_detected_and_repaired_and_never_served() {
     for damage in [
         r#"rot = { at = "7s", node = "n2", bits = 200 }"#,
         r#"lost_write = { at = "7s", node = "n2", sectors = 20 }"#,
@@ -197,16 +197,16 @@ fn damage_is_found_and_repaired_and_never_served() {
     }
 }
 
-/// A clock jump has no countable effect, so `effective` cannot check it.
+/// A clock jump has no measurable effect, so `effective` cannot check it.
 #[test]
-fn clock_jumps() {
+fn clock_jumps_are_tolerated() {
     for jump in ["jump = \"+2m\"", "jump = \"-2m\"", "clock = \"mono\", jump = \"+5s\""] {
         let ended = ended(&format!("[[fault]]\nclock = {{ at = \"4s\", node = \"n2\", {jump} }}"));
         assert_eq!(ended.verdict, Verdict::Pass, "{jump}: {:?}", ended.reasons);
     }
 }
 
-/// Until a fault begins, the world is the same as it would be without that fault.
+/// Until a fault starts, the world is identical to one without that fault.
 #[test]
 fn a_fault_changes_nothing_before_it_begins() {
     let until = |more: &str| {
@@ -252,7 +252,7 @@ fn an_additional_fault_rate_does_not_change_other_faults() {
 }
 
 #[test]
-fn a_swarm_draws_different_kinds_for_different_seeds_and_reports_them() {
+fn a_swarm_picks_different_fault_kinds_for_different_seeds_and_reports_them() {
     let scenario = scenario("[swarm]\nwithout = [\"wipe\"]");
     let drawn = |seed| plan(&scenario, seed).drawn;
     assert_eq!(drawn(1), drawn(1));
@@ -262,9 +262,9 @@ fn a_swarm_draws_different_kinds_for_different_seeds_and_reports_them() {
     assert!((1..50).map(on).all(|on| (3..21).contains(&on)));
 }
 
-/// Every aim of the adversary finds a target in at least one of the runs, and each run stays equal to its twin.
+/// Each of the adversary's aims finds a target in at least one run, and every run stays identical to its twin.
 #[test]
-fn an_adversary_strikes_with_every_aim() {
+fn every_adversary_aim_finds_a_target() {
     let text = CALM.replace("duration = \"10s\"", "duration = \"20s\"");
     let text = text + "[adversary]\nevery = \"200ms\"\nfor = { min = \"200ms\", max = \"2s\" }\n";
     let scenario = Arc::new(Scenario::read(&text, "faults").expect("a scenario"));
@@ -282,8 +282,8 @@ fn an_adversary_strikes_with_every_aim() {
     assert_ne!(plan(&scenario, 7).faults, plan(&scenario, 8).faults);
 }
 
-/// Settings for a single replica of each key. With these settings, each disk has the only copy of some data, so the
-/// budget spares every disk.
+/// Settings for a single replica per key. Each disk then holds the only copy of some data, so the fault budget protects
+/// every disk.
 const ALONE: &str = "w = 1\nr = 1\nn = 1\nsloppy = false";
 
 fn alone(more: &str) -> Ended {
@@ -295,7 +295,7 @@ fn alone(more: &str) -> Ended {
 }
 
 #[test]
-fn the_budget_spares_the_last_copy() {
+fn the_fault_budget_protects_the_last_copy() {
     let ended = alone("");
     assert_eq!(ended.verdict, Verdict::Vacuous, "{:?}", ended.reasons);
     assert!(ended.reasons[0].contains("refused by the budget"), "{:?}", ended.reasons);

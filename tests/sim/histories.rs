@@ -1,5 +1,5 @@
-//! Tests that run the checks on small histories for which the correct answers are known. The first lines of each file
-//! in `histories/` state what the checks must find, and which guarantees are broken.
+//! Runs the checks on small histories with known answers. The header of each file in `histories/` states what the
+//! checks must find and which guarantees are violated.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,14 +13,14 @@ use kvsim::sim::judge::ghost::Ghost;
 use kvsim::sim::judge::history::read;
 use kvsim::sim::scenario::CLUSTER;
 
-/// Returns the words after `# title: `, or no words if the only word is `nothing`.
+/// Returns the words after `# title: `, or an empty set if the only word is `nothing`.
 fn stated<'a>(text: &'a str, title: &str) -> BTreeSet<&'a str> {
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("# {title}: ")));
     line.expect("a stated answer").split(' ').filter(|word| *word != "nothing").collect()
 }
 
 #[test]
-fn each_small_history_gets_its_known_answer() {
+fn each_small_history_produces_its_expected_result() {
     let files = fs::read_dir(crate::file("histories")).expect("the directory exists");
     let mut count = 0;
     for path in files.map(|file| file.expect("a file").path()) {

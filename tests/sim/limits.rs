@@ -1,4 +1,4 @@
-//! Checks that a cluster works with the smallest and the largest value of every limit that may differ between nodes.
+//! Checks that a cluster works at the minimum and maximum values of every limit that can differ between nodes.
 
 use std::fs;
 

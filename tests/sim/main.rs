@@ -1,5 +1,5 @@
-//! Tests for the simulator from its users' point of view: reproducible worlds, errors in scenario files, and the
-//! command line.
+//! Tests for the simulator from the user's perspective: reproducible worlds, errors in scenario files, and the command
+//! line.
 
 mod command;
 mod damage;
@@ -20,7 +20,7 @@ mod worlds;
 
 use std::path::PathBuf;
 
-/// Returns the path of a file in the directory of these tests.
+/// Returns the path of a file in this test directory.
 fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/sim").join(name)
 }

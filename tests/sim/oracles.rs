@@ -1,8 +1,8 @@
-//! Tests that compare the checks of contexts and visibility with an exhaustive search.
+//! Tests that compare the context and visibility checks with an exhaustive search.
 //!
-//! A tiny store with two replicas produces random histories of up to six operations on one key. In half of the
-//! histories, one response is then changed at random. The model below knows nothing about clocks or the checks: a copy
-//! of the key is a set of writes, and a read returns the values that no other write in that set has replaced.
+//! A tiny store with two replicas produces random histories of up to six operations on one key. In half of them, one
+//! response is then randomly altered. The model below knows nothing about clocks or the checks: a copy of the key is a
+//! set of writes, and a read returns the values that no other write in that set has replaced.
 
 use std::collections::BTreeSet;
 
@@ -26,19 +26,19 @@ struct Op {
     start: u64,
     end: u64,
     what: What,
-    /// The writes that the context of the response covers, or `None` for a write with an unknown outcome.
+    /// The writes that the response's context covers, or `None` for a write with an unknown outcome.
     told: Option<Set>,
 }
 
 #[derive(Clone, Debug)]
 enum What {
-    /// A write. The set contains the writes that its context covers. `None` means that the write has no context.
+    /// A write, with the set of writes that its context covers, or `None` if it has no context.
     Write(Option<Set>),
-    /// A read. The set contains the writes whose values the read returned.
+    /// A read, with the set of writes whose values it returned.
     Read(Set),
 }
 
-/// For each write, the set of writes that it replaced if it was applied.
+/// For each write, the set of writes that it replaced, assuming it was applied.
 type Replaced = Vec<Set>;
 
 fn standing(copy: &Set, replaced: &Replaced) -> Set {
@@ -48,7 +48,7 @@ fn standing(copy: &Set, replaced: &Replaced) -> Set {
         .collect()
 }
 
-/// Draws a correct history. Also returns the replica that handled each operation.
+/// Generates a valid history. Also returns the replica that handled each operation.
 fn draw(draws: &mut Stream) -> (Vec<Op>, Vec<u64>) {
     let (mut ops, mut nodes): (Vec<Op>, Vec<u64>) = Default::default();
     let mut copies = [Set::new(), Set::new()];
@@ -88,7 +88,7 @@ fn draw(draws: &mut Stream) -> (Vec<Op>, Vec<u64>) {
     (ops, nodes)
 }
 
-/// Adds a write to the set that one response reported, or removes a write from that set.
+/// Adds a write to, or removes one from, the set reported by one response.
 fn tamper(ops: &mut [Op], draws: &mut Stream) {
     let writes: Vec<usize> = (0..ops.len()).filter(|one| matches!(ops[*one].what, What::Write(_))).collect();
     let at = draws.below(ops.len() as u64) as usize;
@@ -105,7 +105,7 @@ fn tamper(ops: &mut [Op], draws: &mut Stream) {
     }
 }
 
-/// Returns whether the store could have given these responses. A write that has neither a response nor a context may
+/// Returns whether the store could have produced these responses. A write that has neither a response nor a context may
 /// have replaced any set of other writes, so this function tries up to 2^18 combinations of such sets.
 fn is_possible(ops: &[Op]) -> bool {
     let free: Vec<usize> = (0..ops.len())
@@ -120,7 +120,7 @@ fn is_possible(ops: &[Op]) -> bool {
             What::Read(_) => Set::new(),
         })
         .collect();
-    // `choice` has one bit for each pair of a write in `free` and a write that it may have replaced.
+    // `choice` has one bit for each pair consisting of a write in `free` and a write that it may have replaced.
     let bits = free.len() * ops.len();
     (0..1u64 << bits.min(18)).any(|choice| {
         for (place, &number) in free.iter().enumerate() {
@@ -137,12 +137,12 @@ fn explains(ops: &[Op], number: usize, op: &Op, replaced: &Replaced) -> bool {
         && match &op.what {
             What::Write(Some(given)) => *told == given.iter().copied().chain([number]).collect::<Set>(),
             What::Write(None) => told.contains(&number),
-            // Another check tests whether a read returns a replaced value.
+            // A separate check tests whether a read returns an overwritten value.
             What::Read(values) => values.is_subset(told) && standing(told, replaced).is_subset(values),
         }
 }
 
-/// Returns the history as clients record it.
+/// Returns the history as recorded by clients.
 fn record(ops: &[Op], nodes: &[u64]) -> Vec<Operation> {
     let dot = |number: usize| {
         let counter = (0..=number).filter(|one| nodes[*one] == nodes[number]);
@@ -198,7 +198,7 @@ fn record(ops: &[Op], nodes: &[u64]) -> Vec<Operation> {
 }
 
 #[test]
-fn the_checks_of_contexts_and_visibility_agree_with_an_exhaustive_search() {
+fn the_context_and_visibility_checks_agree_with_an_exhaustive_search() {
     let (mut right, mut wrong, mut missed) = (0, [0, 0], [0, 0]);
     for seed in 0..20_000 {
         let mut draws = Stream::new(seed, "oracles", 0);
@@ -212,10 +212,10 @@ fn the_checks_of_contexts_and_visibility_agree_with_an_exhaustive_search() {
         let checks = [context::check(CLUSTER, &history), visibility::check(CLUSTER, &history)];
         let (passes, possible) = (checks.iter().all(|check| check.ok), is_possible(&ops));
         assert!(possible || is_tampered, "seed {seed}: {ops:#?}");
-        assert!(passes || !possible, "seed {seed}: a false alarm: {checks:#?} {ops:#?}");
+        assert!(passes || !possible, "seed {seed}: false positive: {checks:#?} {ops:#?}");
         // The checks consider each write with an unknown outcome separately, so they may miss a contradiction between
         // two responses.
-        assert!(!passes || possible || !is_known, "seed {seed}: nothing was found: {ops:#?}");
+        assert!(!passes || possible || !is_known, "seed {seed}: false negative: {ops:#?}");
         // A plain write may get two dots. The checks can therefore attribute an unexplained dot to a plain write with
         // an unknown outcome, but this search cannot.
         let takes_two = ops.iter().any(|op| matches!(op.what, What::Write(None)) && op.told.is_none());

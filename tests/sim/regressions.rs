@@ -9,7 +9,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("valid UTF-8")
 }
 
-/// Writes the small scenario to a file, as a regression.
+/// Writes the small scenario to a regression file.
 fn regression(folder: &Folder, name: &str, seed: u64, verdict: &str, more: &str) {
     let table = format!(
         "[regression]\nseed = {seed}\nverdict = \"{verdict}\"\n{more}\nstory = \"An example.\"\n\n[storage]"
@@ -45,13 +45,13 @@ fn a_regression_must_end_with_its_recorded_verdict() {
     let told = out(&output);
     assert!(told.contains("regressions: 3; unexpected verdicts: 1"), "{told}");
     assert!(told.contains("expected safety, got pass: if the cause is fixed"), "{told}");
-    assert!(told.contains("check converge: failed then, passes now"), "{told}");
+    assert!(told.contains("check converge: previously failed, now passes"), "{told}");
     assert!(told.contains(&format!("events: 1 then, {} now", object["events"])), "{told}");
 }
 
-/// Replaying a saved run reproduces it exactly, even if the file has a different name.
+/// Replaying a saved run reproduces it exactly, even if the file has been renamed.
 #[test]
-fn a_saved_failure_is_replayed_as_the_same_run() {
+fn replaying_a_saved_failure_reproduces_the_same_run() {
     let folder = Folder::new("saved");
     let hasty = [("settle = \"30s\"", "settle = \"1ms\""), ("for = \"3s\", ", "")];
     let hasty = folder.scenario("hasty.toml", &hasty);
@@ -65,7 +65,7 @@ fn a_saved_failure_is_replayed_as_the_same_run() {
     let told = out(&replayed);
     assert!(told.contains("still failing (liveness), and the run is identical\nregressions: 1;"), "{told}");
 
-    // If the failure no longer occurs, the replay reports this.
+    // If the failure no longer occurs, the replay says so.
     let mended =
         fs::read_to_string(&saved).expect("the file").replace("settle = \"1ms\"", "settle = \"30s\"");
     fs::write(&saved, mended).expect("a file");
@@ -73,9 +73,9 @@ fn a_saved_failure_is_replayed_as_the_same_run() {
     assert_eq!(code(&replayed), 1);
     let told = out(&replayed);
     assert!(told.contains("expected liveness, got pass"), "{told}");
-    assert!(told.contains("check heal: failed then, passes now"), "{told}");
+    assert!(told.contains("check heal: previously failed, now passes"), "{told}");
 
-    // A sweep saves one failure of each kind, and never replaces an existing file.
+    // A sweep saves one failure of each kind, and never overwrites an existing file.
     let sweep = inside(&["sweep", text(&hasty), "--seeds", "7..9", "--save"]);
     let complaint = String::from_utf8_lossy(&sweep.stderr).into_owned();
     assert!(complaint.contains("hasty-seed7-liveness.toml already exists"), "{complaint}");

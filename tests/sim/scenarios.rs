@@ -1,4 +1,4 @@
-//! Tests for the commands that help authors of scenarios: `kvsim new`, `kvsim list` and `kvsim schema`.
+//! Tests for the scenario-authoring commands: `kvsim new`, `kvsim list` and `kvsim schema`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ fn schema() -> Schema {
 /// Converts the text of a TOML file to the JSON value that an editor's validator would check.
 fn value(text: &str) -> Value {
     let table: toml::Table = toml::from_str(text).expect("TOML");
-    serde_json::to_value(table).expect("it has no dates")
+    serde_json::to_value(table).expect("the file has no dates")
 }
 
 fn shipped() -> Vec<PathBuf> {
@@ -40,9 +40,9 @@ fn every_shipped_scenario_matches_the_schema() {
     }
 }
 
-/// Both the parser and the schema reject a file with an invalid structure.
+/// Both the parser and the schema reject a structurally invalid file.
 #[test]
-fn a_file_that_the_parser_rejects_does_not_match_the_schema() {
+fn a_file_rejected_by_the_parser_does_not_match_the_schema() {
     let schema = schema();
     let good = fs::read_to_string(SMALL).expect("the scenario exists");
     assert!(schema.accepts(&value(&good)));
@@ -105,7 +105,7 @@ fn the_list_shows_what_each_shipped_scenario_proves() {
     for scenario in listed {
         let (name, proves) = (scenario["scenario"].as_str(), scenario["proves"].as_str());
         let first = proves.and_then(|text| text.split(' ').next()).expect("a word");
-        // The spaces exclude lines of text that happen to begin with the name.
+        // The surrounding spaces prevent matches with prose lines that happen to start with the name.
         let start = format!(" {} ", name.expect("a name"));
         let row = told.lines().find(|line| line.starts_with(&start)).expect("a row");
         assert!(row.contains(first), "{row}");

@@ -1,5 +1,5 @@
-//! A validator for the subset of JSON Schema that `kvsim schema` uses. A complete validator would add thirty crates to
-//! the dependencies.
+//! A validator for the subset of JSON Schema that `kvsim schema` uses. A complete validator would pull in thirty more
+//! crates.
 
 use regex::Regex;
 use serde_json::Value;
@@ -12,7 +12,7 @@ impl Schema {
         self.fits(&self.0, value)
     }
 
-    /// Returns whether `value` satisfies every keyword of `schema`. Panics on a keyword that is unknown or malformed.
+    /// Returns whether `value` satisfies every keyword of `schema`. Panics on an unknown or malformed keyword.
     fn fits(&self, schema: &Value, value: &Value) -> bool {
         if let Some(all) = schema.as_bool() {
             return all;
@@ -63,7 +63,7 @@ fn is_a(kind: &str, value: &Value) -> bool {
         "integer" => value.is_i64() || value.is_u64(),
         "number" => value.is_number(),
         "null" => value.is_null(),
-        unknown => panic!("there is no type {unknown}"),
+        unknown => panic!("unknown type {unknown}"),
     }
 }
 

@@ -1,8 +1,8 @@
-//! Compares the simulator's linearizability checker with an independent checker from the `todc-utils` crate. Both
-//! checkers judge histories of simulated clients that used strong keys while nodes and links failed. They must find
-//! these histories linearizable, and must also agree on copies into which a random error was introduced.
+//! Cross-checks the simulator's linearizability checker against an independent one from the `todc-utils` crate. Both
+//! check histories from simulated clients that used strong keys during node and link failures. They must find these
+//! histories linearizable, and must also agree on randomly corrupted copies.
 //!
-//! The behaviour of strong keys is specified here again, based only on `src/manual/replication.md`.
+//! The behaviour of strong keys is specified here independently, based only on `src/manual/replication.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use todc_utils::specifications::Specification;
 
 const SCENARIOS: [&str; 5] =
     ["strong-blackouts", "strong-duels", "strong-keys", "strong-lost-disks", "strong-moves"];
-/// The number of corrupted copies that are made of each history.
+/// The number of corrupted copies made of each history.
 const COPIES: usize = 5;
 
-/// What a response shows: the value of a key, and its revision. Revision 0 means that the key has no value.
+/// A key's value and revision, as reported in a response. Revision 0 means that the key has no value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Seen {
     value: Option<Bytes>,
@@ -37,8 +37,8 @@ struct Seen {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     now: Seen,
-    /// Whether the last change had no response. In that case, the actual revision is unknown, but higher than the one
-    /// in `now`.
+    /// Whether the last update got no response. If so, the actual revision is unknown, but higher than the one in
+    /// `now`.
     is_higher: bool,
 }
 
@@ -50,7 +50,7 @@ enum Act {
     Write {
         change: Change,
         condition: Option<Seen>,
-        /// The result of the change, or `None` if there was no response.
+        /// The result of the update, or `None` if there was no response.
         after: Option<Seen>,
     },
 }
@@ -125,7 +125,7 @@ fn number(text: &Bytes) -> i64 {
     str::from_utf8(text).expect("ASCII").parse().expect("a number")
 }
 
-/// Returns what the response to an operation shows, and the context in the response.
+/// Returns the state reported in an operation's response, along with the response's context.
 fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     let (context, value) = match &operation.result {
         End::Found { values, context, .. } => (context, values.first().cloned()),
@@ -139,10 +139,9 @@ fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     Some((context.clone(), Seen { value, revision }))
 }
 
-/// Returns the operations on a key as calls and responses. `contexts` maps each context to what the response with that
-/// context showed.
+/// Returns the operations on a key as calls and responses. `contexts` maps each context to the state reported with it.
 fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> History<Act> {
-    // All attempts at a request count as one change. Only the last attempt can have been acknowledged.
+    // All attempts at a request count as a single update. Only the last attempt can have been acknowledged.
     let mut attempts: BTreeMap<RequestId, (Instant, usize)> = BTreeMap::new();
     for (place, operation) in operations.iter().enumerate() {
         if let Some(id) = operation.request.filter(|_| operation.class() != Class::Rejected) {
@@ -168,7 +167,7 @@ fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> His
                     }
                     start = first;
                 }
-                // Without a response, the write may take effect at any later time, or never. Taking effect after all
+                // A write that got no response may take effect at any later time, or never. Taking effect after all
                 // other operations is equivalent to never taking effect.
                 end = end.filter(|_| after.is_some());
                 let change = match &operation.value {
@@ -181,13 +180,13 @@ fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> His
         events.push((start, false, place, Action::Call(act.clone())));
         events.push((end.unwrap_or(Instant(u64::MAX)), true, place, Action::Response(act)));
     }
-    // If one operation starts at the moment when another ends, the two overlap.
+    // If one operation starts at the instant another ends, the two overlap.
     events.sort_by_key(|&(time, is_end, ..)| (time, is_end));
     History::from_actions(events.into_iter().map(|(_, _, place, action)| (place, action)).collect())
 }
 
-/// Makes a random change to a history: a read returns an earlier result, an acknowledged write is removed, or two
-/// results are swapped.
+/// Randomly corrupts a history: a read returns an earlier result, an acknowledged write is removed, or two results are
+/// swapped.
 fn corrupt(history: &mut Vec<Operation>, draws: &mut Stream) {
     loop {
         let one = draws.below(history.len() as u64) as usize;
@@ -234,7 +233,7 @@ fn recorded(name: &str, seed: u64) -> BTreeMap<Bytes, Vec<Operation>> {
     keys
 }
 
-/// `KVSIM_OPINIONS` sets the number of seeds for each scenario.
+/// `KVSIM_OPINIONS` sets the number of seeds per scenario.
 #[test]
 fn an_independent_checker_reaches_the_same_verdicts() {
     let seeds: u64 = std::env::var("KVSIM_OPINIONS").map_or(1, |text| text.parse().expect("a number"));
@@ -264,8 +263,5 @@ fn an_independent_checker_reaches_the_same_verdicts() {
     println!(
         "{histories} histories with {operations} operations are linearizable; {broken} of {copies} copies are not"
     );
-    assert!(
-        broken * 4 > copies * 3,
-        "only {broken} of {copies} histories with an error were found to be broken"
-    );
+    assert!(broken * 4 > copies * 3, "only {broken} of {copies} corrupted histories were rejected");
 }

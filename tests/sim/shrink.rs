@@ -37,7 +37,7 @@ fn a_failure_shrinks_to_a_few_operations_whatever_the_number_of_threads() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "takes long in a debug build")]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
     let folder = Folder::new("run-shrink");
     fs::write(folder.0.join("small.toml"), include_str!("small-failure.toml")).expect("a file");

@@ -20,8 +20,8 @@ fn sweep(folder: &Folder, results: &str, arguments: &[&str]) -> (i32, String) {
     (code(&output), out(&output))
 }
 
-/// Writes two scenarios that last three seconds each. The simulator makes no healed copies of the cluster during their
-/// runs. The second scenario is vacuous, because it restarts a node that is already running.
+/// Writes two three-second scenarios that run without healed copies of the cluster. The second scenario is vacuous,
+/// because it restarts a node that is already running.
 fn scenarios(folder: &Folder) -> [PathBuf; 2] {
     let short = [
         ("duration = \"10s\"", "duration = \"3s\"\nheal_every = \"0s\""),
@@ -39,7 +39,7 @@ fn scenarios(folder: &Folder) -> [PathBuf; 2] {
 }
 
 #[test]
-fn a_sweep_has_the_same_result_with_any_number_of_threads() {
+fn a_sweep_gives_the_same_result_with_any_number_of_threads() {
     let folder = Folder::new("threads");
     let [good, idle] = scenarios(&folder);
     let sweep =
@@ -78,7 +78,7 @@ fn a_sweep_ends_with_a_table_and_a_replay_command_for_each_failure() {
 }
 
 #[test]
-fn a_sweep_that_fails_fast_ends_at_the_same_failure_with_any_number_of_threads() {
+fn a_fail_fast_sweep_stops_at_the_same_failure_with_any_number_of_threads() {
     let folder = Folder::new("fast");
     let [good, idle] = scenarios(&folder);
     for jobs in ["1", "3"] {
@@ -91,17 +91,17 @@ fn a_sweep_that_fails_fast_ends_at_the_same_failure_with_any_number_of_threads()
 }
 
 #[test]
-fn a_sweep_without_time_runs_nothing_and_is_vacuous() {
+fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     let folder = Folder::new("time");
     let (code, told) = sweep(&folder, "r.jsonl", &[SMALL, "--seeds", "1..3", "--time", "0s"]);
     assert_eq!(code, 4, "{told}");
     assert!(told.contains("0 of 2 runs"), "{told}");
 }
 
-/// The process is killed in the middle of the sweep, and the last line of its ledger is torn. The resumed sweep has the
-/// same result as a sweep that was never interrupted.
+/// The process is killed mid-sweep, leaving a torn last line in its ledger. The resumed sweep produces the same result
+/// as an uninterrupted one.
 #[test]
-fn a_resumed_sweep_ends_like_an_uninterrupted_one() {
+fn a_resumed_sweep_gives_the_same_result_as_an_uninterrupted_one() {
     let folder = Folder::new("resume");
     let [good, idle] = scenarios(&folder);
     let plain = [text(&good), text(&idle), "--seeds", "1..4", "--json"];
@@ -119,7 +119,7 @@ fn a_resumed_sweep_ends_like_an_uninterrupted_one() {
     child.kill().expect("it runs");
     child.wait().expect("it ends");
     let written = fs::read_to_string(&path).expect("the ledger");
-    assert!(written.lines().count() < 7, "it was killed too late");
+    assert!(written.lines().count() < 7, "the sweep was killed too late");
     fs::write(&path, &written[..written.len() - 7]).expect("a torn line");
 
     let resumed = [&plain[..], &["--resume"]].concat();
@@ -129,12 +129,12 @@ fn a_resumed_sweep_ends_like_an_uninterrupted_one() {
     assert!(before.starts_with(written.lines().next().expect("the head")));
     assert_eq!(sweep(&folder, "killed.jsonl", &resumed), whole);
     assert_eq!(fs::read_to_string(&path).expect("the ledger"), before);
-    // Here, the process was killed before it had written the whole header.
+    // Here, the process was killed before it finished writing the header.
     for bytes in [0, 20] {
         fs::write(&path, &before[..bytes]).expect("a torn head");
         assert_eq!(sweep(&folder, "killed.jsonl", &resumed), whole);
     }
-    // A sweep with a changed scenario is a different sweep, so it cannot continue the old ledger.
+    // Changing a scenario results in a different sweep, which cannot resume from the old ledger.
     let changed = fs::read_to_string(&good).expect("the scenario") + "\n# changed\n";
     fs::write(&good, changed).expect("a file");
     assert_eq!(sweep(&folder, "killed.jsonl", &resumed).0, 2);
@@ -158,7 +158,7 @@ fn merged_shards_equal_the_whole_sweep_and_a_missing_one_is_reported() {
     let merged = merge(&paths);
     assert_eq!((code(&merged), out(&merged)), whole);
     assert!(merged.stderr.is_empty());
-    // Merging a shard twice changes nothing.
+    // Merging a shard twice has no effect.
     assert_eq!(out(&merge(&[&paths[..], &paths[..1]].concat())), whole.1);
 
     let xml = fs::read_to_string(&junit).expect("the file");
@@ -175,7 +175,8 @@ fn merged_shards_equal_the_whole_sweep_and_a_missing_one_is_reported() {
     let doctored = folder.0.join("doctored");
     let shard = fs::read_to_string(&paths[0]).expect("a shard");
     let (hash, other) = (json(&merged)["runs"][0]["trace_hash"].clone(), "0123456789abcdef");
-    fs::write(&doctored, shard.replace(hash.as_str().expect("a hash"), other)).expect("a file");
+    fs::write(&doctored, shard.replace(hash.as_str().expect("it is a string"), other))
+        .expect("it is writable");
     let parted = merge(&[&paths[..], &[doctored]].concat());
     assert_eq!((code(&parted), &json(&parted)["verdicts"]["nondeterminism"]), (3, &Value::from(1)));
 }

@@ -1,4 +1,4 @@
-//! Tests for determinism. A shortened version of each shipped scenario runs alongside a twin, and the two must be equal
+//! Determinism tests. A shortened version of each shipped scenario runs alongside a twin, and the two must be identical
 //! after every event.
 
 use std::fs;
@@ -10,23 +10,23 @@ use kvsim::sim::drive::run;
 use kvsim::sim::scenario::verdict::Verdict;
 use kvsim::sim::scenario::{Scenario, swarm};
 
-/// The divisor for the durations of the scenarios and for the start times of their faults.
+/// The factor by which scenario durations and fault start times are divided.
 const HURRY: u64 = 5;
-/// The time that the cluster needs to form.
+/// How long the cluster takes to form.
 const FORMING: Duration = Duration::from_secs(2);
 
-/// Returns a shortened version of a scenario. Runs of this version might not meet the scenario's expectations, but
-/// these tests do not check them.
+/// Returns a shortened version of a scenario. It might not meet the scenario's expectations, but these tests do not
+/// check them.
 fn hurried(path: &Path) -> Arc<Scenario> {
     let text = fs::read_to_string(path).expect("a scenario is readable");
-    // A drawn scenario is replaced by one scenario with many clients, in which any kind of fault can occur.
+    // A generated scenario is replaced by a single scenario with many clients, in which any kind of fault can occur.
     let busy = || format!("{text}\n[run]\nduration = \"60s\"\n[clients]\n[swarm]\n");
     let text = if swarm::is_drawn(&text) { swarm::draw(&busy(), 1).expect("a valid file") } else { text };
     let mut scenario = Scenario::read(&text, "hurried").expect("a shipped scenario is valid");
     scenario.duration = Duration(scenario.duration.divided(HURRY).0 + FORMING.0);
     scenario.settle = Duration::from_secs(2);
     scenario.heal.every = Duration::ZERO;
-    // Faults take up most of a shortened run, so the required availability does not apply.
+    // Faults take up most of a shortened run, so the availability requirement does not apply.
     scenario.expect.availability = None;
     for group in &mut scenario.clients {
         group.start = group.start.min(Instant::ZERO + Duration::from_millis(1_500));
@@ -37,7 +37,7 @@ fn hurried(path: &Path) -> Arc<Scenario> {
     Arc::new(scenario)
 }
 
-/// Shortens each scenario in a directory, and runs it alongside a twin. `KVSIM_TWIN_SEEDS` sets the number of seeds
+/// Shortens each scenario in a directory and runs it alongside a twin. `KVSIM_TWIN_SEEDS` sets the number of seeds
 /// (default: 50).
 fn run_with_twins(folder: &str) {
     let seeds = std::env::var("KVSIM_TWIN_SEEDS").map_or(50, |text| text.parse().expect("a number"));

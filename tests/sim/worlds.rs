@@ -31,7 +31,7 @@ fn hashes(seed: u64) -> (u64, u64) {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_world_and_another_seed_a_different_one() {
+fn worlds_are_identical_for_the_same_seed_and_differ_across_seeds() {
     let (trace, state) = hashes(42);
     assert_eq!(hashes(42), (trace, state));
     let (other_trace, other_state) = hashes(43);
@@ -39,17 +39,17 @@ fn the_same_seed_gives_the_same_world_and_another_seed_a_different_one() {
     assert_ne!(other_state, state);
 }
 
-/// Clones the world at a difficult moment: a storage job is in progress, frames and syncs are in flight, and the
-/// network is partitioned.
+/// Clones the world at an awkward moment: a storage job is in progress, frames and syncs are in flight, and the network
+/// is partitioned.
 #[test]
-fn a_clone_taken_during_a_job_and_a_partition_ends_like_the_original() {
+fn a_clone_taken_during_a_job_and_a_partition_ends_in_the_same_state_as_the_original() {
     let mut world = World::new(small(), 42);
     while world.jobs() == 0 || world.network().is_whole() {
-        world.step().expect("there is a job while the network is cut");
+        world.step().expect("a job runs during the partition");
     }
     let mut clone = world.clone();
     assert_eq!(clone.state_hash(), world.state_hash());
-    // The original continues first. This must not change the clone.
+    // The original runs first, which must not affect the clone.
     let before = clone.state_hash();
     let end = Instant::ZERO + Duration::from_secs(12);
     run_until(&mut world, end);
@@ -88,7 +88,7 @@ fn a_whole_run_passes_alongside_its_twin() {
 }
 
 #[test]
-fn additional_clients_do_not_affect_the_first_ones() {
+fn adding_clients_does_not_affect_the_existing_ones() {
     let first_of_client_0 = |count: u32| {
         let mut scenario = Scenario::clone(&small());
         scenario.clients[0].count = count;
@@ -120,9 +120,9 @@ fn clients_with_sessions_see_their_own_writes() {
     assert_eq!(judged(true), [Held::Holds, Held::Holds]);
 }
 
-/// Each group of clients works at its own rate, and clients are numbered consecutively across all groups.
+/// Each client group runs at its own rate, and clients are numbered consecutively across all groups.
 #[test]
-fn groups_of_clients_work_independently() {
+fn client_groups_run_independently() {
     let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
     let groups = "[[clients]]\ncount = 2\nrate = 50\nmix = { get = 1 }\n\n[[clients]]\nmix = { put = 1 }";
     let scenario = Scenario::read(&text.replacen("[clients]", groups, 1), "groups").expect("two groups");
@@ -131,8 +131,8 @@ fn groups_of_clients_work_independently() {
     run_until(&mut world, Instant::ZERO + Duration::from_secs(10));
     let of = |kind| world.history().iter().filter(move |operation| operation.kind == kind);
     assert!(of(Kind::Get).all(|one| one.client < 2) && of(Kind::Put).all(|one| (2..6).contains(&one.client)));
-    // The clients read for seven seconds, at a rate of 50 reads per second. This gives 350 reads on average, with a
-    // standard deviation of 19.
+    // The clients read for seven seconds at 50 reads per second, giving 350 reads on average, with a standard deviation
+    // of 19.
     let gets = of(Kind::Get).count();
     assert!((290..410).contains(&gets), "{gets}");
     assert!(of(Kind::Put).count() > 500 && of(Kind::Get).any(|one| one.due < one.start));

@@ -1,4 +1,4 @@
-//! Checks that documents refer only to files, tests and scenarios that exist.
+//! Checks that the documentation refers only to files, tests and scenarios that exist.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::finish;
 use crate::source::collect;
 
-/// Returns the Markdown files of the project: the README and the manual.
+/// Returns the project's Markdown files: the README and the manual.
 fn documents() -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let manual = fs::read_dir(root.join("src/manual")).expect("the manual exists");
@@ -19,7 +19,7 @@ fn documents() -> Vec<(PathBuf, String)> {
     documents.collect()
 }
 
-/// Returns the anchor of a heading, as used in links.
+/// Returns a heading's link anchor.
 fn slug(line: &str) -> String {
     line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-")
 }
@@ -27,9 +27,9 @@ fn slug(line: &str) -> String {
 /// All links in documents (`[text](target)` or `[label]: target`), and all paths in code spans, refer to files that
 /// exist.
 #[test]
-fn documents_name_only_files_that_exist() {
+fn documents_refer_only_to_files_that_exist() {
     const ROOTS: [&str; 6] = ["src/", "tests/", "benches/", "scenarios/", "sim-results/", "deploy/"];
-    // This directory does not exist until a user's first run writes results there.
+    // This directory is only created when a user's first run writes its results.
     const CREATED: &str = "sim-results/runs/";
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut findings = Vec::new();
@@ -47,22 +47,22 @@ fn documents_name_only_files_that_exist() {
                 fs::read_to_string(&linked).is_ok_and(|text| text.lines().any(|line| slug(line) == heading))
             };
             if !linked.exists() || !heading.is_empty() && !has_heading() {
-                findings.push(format!("{}: the link to {target} is broken", path.display()));
+                findings.push(format!("{}: broken link to {target}", path.display()));
             }
         }
         let spans = text.split('`').skip(1).step_by(2);
         let spans = spans.filter(|span| ROOTS.iter().any(|root| span.starts_with(root)));
         for span in spans.filter(|span| !span.contains([' ', '*']) && *span != CREATED) {
             if !root.join(span).exists() {
-                findings.push(format!("{}: there is no {span}", path.display()));
+                findings.push(format!("{}: {span} does not exist", path.display()));
             }
         }
     }
-    assert!(links > 30, "links were not recognised");
+    assert!(links > 30, "too few links were recognised");
     finish(findings);
 }
 
-/// Every page of the manual is listed in `mod.rs`, and is therefore part of the documentation.
+/// Every manual page is listed in `mod.rs`, and is therefore part of the documentation.
 #[test]
 fn every_page_of_the_manual_is_in_the_documentation() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual");
@@ -82,10 +82,10 @@ fn every_page_of_the_manual_is_in_the_documentation() {
     finish(findings);
 }
 
-/// For each pitfall, the manual lists tests, scenarios or regressions, or marks the pitfall as `next`. Everything that
-/// it lists must exist.
+/// For each pitfall, the manual lists tests, scenarios or regressions, or marks the pitfall as `next`. Everything
+/// listed must exist.
 #[test]
-fn everything_named_in_the_table_of_pitfalls_exists() {
+fn everything_listed_in_the_pitfall_table_exists() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut texts = String::new();
     for folder in ["src", "tests"] {
@@ -114,6 +114,6 @@ fn everything_named_in_the_table_of_pitfalls_exists() {
             }
         }
     }
-    assert_eq!(rows.len(), 31, "one row for each pitfall");
+    assert_eq!(rows.len(), 31, "one row per pitfall");
     finish(findings);
 }

@@ -1,18 +1,18 @@
-//! Notices every change to a type that nodes encode. Recorded frames and files cannot reveal a new variant of an enum,
-//! but the previous version fails to decode it.
+//! Detects any change to a type that nodes encode. Recorded frames and files cannot reveal a new enum variant, yet the
+//! previous version would fail to decode it.
 
 use crate::source::sources;
 
 const ADVICE: &str = "A type that is part of a frame or a file has changed. Follow the rules for developers in \
-                      src/manual/upgrades.md, unless the encoding is the same as before. Then accept this snapshot.";
+                      src/manual/upgrades.md, unless the encoding is unchanged. Then accept this snapshot.";
 
-/// Returns the definitions of the types that derive `Encode`, each on one line. `knobs!` defines such a type.
+/// Returns the definitions of the types that derive `Encode`, one per line. This includes the type defined by `knobs!`.
 fn definitions(code: &str) -> Vec<String> {
     let (mut lines, mut found) = (code.lines(), Vec::new());
     while lines.any(|line| line.starts_with("#[derive(") && line.contains("Encode") || line == "knobs! {") {
         let mut words = Vec::new();
         for line in lines.by_ref().filter(|line| !line.trim_start().starts_with('#')) {
-            // The default value of a knob is not part of the format.
+            // A knob's default value is not part of the format.
             let line = line.split(" = ").next().filter(|_| line.starts_with(' ')).unwrap_or(line);
             let line = line.replace("pub(in crate::node) ", "");
             words.extend(line.split_whitespace().filter(|word| !word.starts_with("pub")).map(String::from));
@@ -26,7 +26,7 @@ fn definitions(code: &str) -> Vec<String> {
 }
 
 #[test]
-fn encoded_types_change_only_on_purpose() {
+fn encoded_types_do_not_change_accidentally() {
     let mut types: Vec<String> = sources().iter().flat_map(|source| definitions(&source.code)).collect();
     types.sort();
     insta::with_settings!({ description => ADVICE, omit_expression => true }, {

@@ -1,6 +1,6 @@
-//! Tests for house rules that the compiler does not check. Each finding reports the file, the line and the rule.
+//! Tests for house rules that the compiler does not enforce. Each finding reports the file, line and rule.
 //!
-//! The rules about code ignore comments and string literals.
+//! The code rules ignore comments and string literals.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ mod documents;
 mod encoded;
 mod source;
 
-/// The top-level modules of `src` (`src/NAME` or `src/NAME.rs`): the name of each module, its layer, and the other
-/// modules in that layer that it may import. Every module may import all modules in lower layers.
+/// The top-level modules of `src` (`src/NAME` or `src/NAME.rs`): each module's name, its layer, and the other modules
+/// in that layer that it may import. Every module may import all modules in lower layers.
 const LAYERS: &[(&str, u8, &[&str])] = &[
     ("base", 0, &[]),
     ("disk", 1, &[]),
@@ -59,17 +59,17 @@ const BANS: &[(&str, &str)] = &[
     (concat!("FIX", "ME"), "finished code, or a note in the manual"),
 ];
 
-/// Words that only the given file may contain. Outside the core, this applies only to `bincode`.
+/// Words that are allowed only in the given file. Outside the core, only `bincode` is restricted.
 const DOORS: &[(&str, &str)] = &[("bincode", "src/base/codec.rs"), ("HashMap", "src/base/map.rs")];
 
-/// Type names that several modules may define, because the module is part of their meaning.
+/// Type names that several modules may define, because the module name disambiguates them.
 const SHARED_NAMES: &[&str] = &["Config", "OpenError"];
 
 const FILE_LINES_MAX: usize = 800;
 const FUNCTION_LINES_MAX: usize = 70;
 const LINE_MAX: usize = 120;
 
-/// Returns the line at which the unit tests of a file start.
+/// Returns the line at which a file's unit tests start.
 fn tests_begin(code: &str) -> usize {
     code.lines().position(|line| line.trim() == "#[cfg(test)]").unwrap_or(usize::MAX)
 }
@@ -139,9 +139,9 @@ fn the_core_is_pure() {
     finish(findings);
 }
 
-/// Type names in the core are unique, so that a reader can search for them.
+/// Type names in the core are unique, so that they are easy to search for.
 #[test]
-fn type_names_of_the_core_are_unique() {
+fn core_type_names_are_unique() {
     let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for source in sources() {
         let in_core = layer(&source.room).is_some_and(|layer| layer <= CORE);
@@ -188,24 +188,24 @@ fn banned_words_do_not_occur() {
 }
 
 #[test]
-fn files_and_functions_and_lines_stay_short() {
+fn files_functions_and_lines_stay_within_length_limits() {
     let mut findings = Vec::new();
     for source in sources() {
         let file = source.path.display();
         let count = source.text.lines().count();
         if count > FILE_LINES_MAX {
-            findings.push(format!("{file}: {count} lines, at most {FILE_LINES_MAX}: split it by mechanism"));
+            findings.push(format!("{file}: {count} lines (limit {FILE_LINES_MAX}): split it by mechanism"));
         }
         for (index, line) in source.text.lines().enumerate() {
-            // A row of a table cannot be wrapped.
+            // A table row cannot be wrapped.
             if line.chars().count() > LINE_MAX && !line.starts_with("//! |") {
-                findings.push(format!("{file}:{}: the line is longer than {LINE_MAX} characters", index + 1));
+                findings.push(format!("{file}:{}: line exceeds {LINE_MAX} characters", index + 1));
             }
         }
         for (line, name, length) in functions(&source.code) {
             if length > FUNCTION_LINES_MAX {
                 findings.push(format!(
-                    "{file}:{line}: fn {name} has {length} lines, at most {FUNCTION_LINES_MAX}"
+                    "{file}:{line}: fn {name} has {length} lines (limit {FUNCTION_LINES_MAX})"
                 ));
             }
         }
@@ -213,8 +213,8 @@ fn files_and_functions_and_lines_stay_short() {
     finish(findings);
 }
 
-/// Returns the line, the name and the length of each function. Relies on the formatting of rustfmt: the closing brace
-/// has the same indentation as the `fn`.
+/// Returns the line, name and length of each function. Relies on rustfmt's formatting: the closing brace has the same
+/// indentation as the `fn`.
 fn functions(code: &str) -> Vec<(usize, String, usize)> {
     let lines: Vec<&str> = code.lines().collect();
     let mut found = Vec::new();

@@ -1,15 +1,15 @@
-//! Functions that read the source files and blank out their comments and literals.
+//! Helpers for reading source files and blanking out their comments and literals.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 pub(crate) struct Source {
     pub(crate) path: PathBuf,
-    /// The top-level directory in `src` that contains the file. For a file directly in `src`, its name without the
-    /// extension.
+    /// The top-level directory in `src` that contains the file. For a file directly in `src`, this is the file name
+    /// without its extension.
     pub(crate) room: String,
     pub(crate) text: String,
-    /// The text without comments and literals, with the same line numbers.
+    /// The text with comments and literals blanked out, preserving line numbers.
     pub(crate) code: String,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn collect(folder: &Path, paths: &mut Vec<PathBuf>) {
     }
 }
 
-/// Replaces comments, strings and character literals with spaces. Keeps line breaks.
+/// Replaces comments, strings and character literals with spaces, preserving line breaks.
 pub(crate) fn blank(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();
     let mut out = String::with_capacity(text.len());
@@ -107,7 +107,7 @@ pub(crate) fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-/// All rules about code rely on the `blank` function.
+/// All code rules rely on the `blank` function.
 #[test]
 fn blanking_removes_comments_and_literals_and_nothing_else() {
     let text =

@@ -1,4 +1,4 @@
-"""Real nodes on loopback, and a minimal client."""
+"""Helpers for running real nodes on the loopback interface, and a minimal client."""
 import json
 import os
 import re
@@ -11,7 +11,7 @@ PORT = int(os.environ.get("KVNODE_TEST_PORT", 7700))
 
 
 class Failed(Exception):
-    """A node has replied with an error, or not at all."""
+    """Raised when a node returns an error or does not reply."""
 
 
 class Node:
@@ -29,16 +29,16 @@ class Node:
         env = {f"KVNODE_{name.upper()}": str(value) for name, value in self.settings.items()}
         with open(self.log, "a") as log:
             self.process = subprocess.Popen([program, "serve"], env=env, stderr=log)
-        until("a started node", self.status)
+        until("a node to start", self.status)
 
     def end(self, how="terminate"):
         getattr(self.process, how)()
         code, self.process = self.process.wait(), None
         if how == "terminate" and code != 0:
-            sys.exit(f"a node ended with code {code}:\n{open(self.log).read()}")
+            sys.exit(f"a node exited with code {code}:\n{open(self.log).read()}")
 
     def ask(self, *lines):
-        """Sends commands in a pipeline, and returns their replies."""
+        """Pipelines the commands and returns their replies."""
         try:
             with socket.create_connection(("127.0.0.1", self.client), timeout=30) as connection:
                 connection.sendall("".join(f"{line}\r\n" for line in lines).encode())
@@ -68,7 +68,7 @@ def read(replies):
 
 
 def until(what, condition):
-    """Returns the first true result of `condition`. Requests may fail meanwhile."""
+    """Returns the first truthy result of `condition`. Requests may fail in the meantime."""
     deadline, error = time.monotonic() + 120, None
     while time.monotonic() < deadline:
         try:
@@ -77,11 +77,11 @@ def until(what, condition):
         except Failed as failed:
             error = failed
         time.sleep(0.1)
-    sys.exit(f"timed out while waiting for {what}; the last error was: {error}")
+    sys.exit(f"timed out waiting for {what}; last error: {error}")
 
 
 def settle(nodes):
-    """Waits until all nodes are members, and each of them has compared its data with that of the others."""
+    """Waits until all nodes are members and each has compared its data with the others."""
     began = time.monotonic()
 
     def is_settled(status):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records the frames and the files of a build in tests/upgrade/VERSION, for the tests in tests/node/formats.rs.
+"""Records a build's frames and files in tests/upgrade/VERSION, for the tests in tests/node/formats.rs.
 
     tests/upgrade/record.py KVNODE
 """
@@ -15,7 +15,7 @@ import threading
 from cluster import PORT, Node, kill_all, settle, until
 
 GREETING, HEADER = 5, 48
-# The number of `Message::Exchange`, whose next byte is a kind too, and the number of samples of each kind.
+# The tag of `Message::Exchange` (which is followed by a second kind byte), and the number of samples per kind.
 EXCHANGE, SAMPLES = 14, 6
 WRITES = [
     "SET plain value", "SET expiring value EXAT 4000000000", "SET strong:key value", "INCRBY counter 4",
@@ -26,7 +26,7 @@ frames = {}
 
 
 class Tap(socketserver.StreamRequestHandler):
-    """Passes frames on to a node, and keeps one frame of each kind and length."""
+    """Proxies frames to a node, keeping one frame of each kind and length."""
 
     def handle(self):
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.node.peer)) as node:
@@ -50,7 +50,7 @@ def tapped(folder, number):
 
 
 def record_files(program, nodes, copy):
-    """Leaves a data directory with a table, a log, a floor, a hint and a tombstone."""
+    """Produces a data directory with a table, a log, a floor, a hint and a tombstone."""
     for node in nodes:
         node.start(program)
     settle(nodes)
@@ -103,6 +103,6 @@ with tempfile.TemporaryDirectory() as folder:
         file.writelines(chosen)
     target = f"{os.path.dirname(__file__)}/{max(chosen[0][6:8])}"
     if os.path.exists(target):
-        sys.exit(f"{target} exists, and the formats of a version must never change")
+        sys.exit(f"{target} already exists; a version's formats must never change")
     shutil.copytree(f"{folder}/record", target)
     print(f"{target}: {len(chosen)} frames of {len(frames)} kinds")

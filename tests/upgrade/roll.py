@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Upgrades a cluster one node at a time, and then takes it back, while clients write.
+"""Upgrades a cluster one node at a time, then rolls it back, while clients are writing.
 
     tests/upgrade/roll.py OLD_KVNODE NEW_KVNODE
 
@@ -19,7 +19,7 @@ REFUSALS = "the peer has version|frame version|no correct node sends|checksum do
 
 
 class Writer(threading.Thread):
-    """Writes through random nodes, and records which reply each read has to get."""
+    """Writes through random nodes, and records the expected reply to each read."""
 
     def __init__(self, name, nodes):
         super().__init__(name=name, daemon=True)
@@ -67,7 +67,7 @@ def check(step, nodes, writers):
 
 
 def replace(node, program, how, nodes, writer):
-    """Restarts a node with another program. The node misses more writes than the others keep hints for."""
+    """Restarts a node with a different binary. The node misses more writes than the others can store as hints."""
     node.end(how)
     others = [other for other in nodes if other.process]
     keys = [f"missed:{len(writer.expected)}:{number}" for number in range(1000)]

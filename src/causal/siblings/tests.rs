@@ -1,4 +1,4 @@
-//! Tests of sibling sets: examples, regressions, and checks of the merge laws on random histories.
+//! Tests for sibling sets: examples, regressions, and checks of the merge laws on random histories.
 
 use super::*;
 use crate::base::id::{NodeId, RequestId};
@@ -28,7 +28,7 @@ fn values(siblings: &Siblings) -> Vec<&[u8]> {
 
 /// The example from the Dynamo paper (section 4.4, figure 3). The nodes Sx, Sy and Sz are called n1, n2 and n3 here.
 #[test]
-fn the_example_in_the_dynamo_paper() {
+fn versions_evolve_as_in_the_dynamo_paper() {
     let (x, y, z) = (1, 2, 3);
     let d1 = put(&Siblings::default(), x, &Clock::EMPTY, "D1");
     assert_eq!(d1.clock().to_string(), "{n1/0:1}");
@@ -45,12 +45,12 @@ fn the_example_in_the_dynamo_paper() {
     let d5 = put(&both, x, both.clock(), "D5");
     assert_eq!(d5.clock().to_string(), "{n1/0:3 n2/0:1 n3/0:1}");
     assert_eq!(values(&d5), [b"D5"]);
-    assert_eq!(merged(&d5, &merged(&d3, &d4)), d5, "the reconciled version replaces both");
+    assert_eq!(merged(&d5, &merged(&d3, &d4)), d5, "the reconciled version replaces both siblings");
 }
 
-/// Each client has seen only its own last write. With one version vector per value and one actor per server, the
-/// siblings would multiply. With a clock that cannot distinguish "saw (a,3)" from "saw everything up to (a,3)", updates
-/// would be lost.
+/// Each client has seen only its own last write. With one version vector per value and one actor per server, siblings
+/// would proliferate. With a clock that cannot distinguish "saw (a,3)" from "saw everything up to (a,3)", updates would
+/// be lost.
 #[test]
 fn stale_contexts_do_not_multiply_siblings() {
     let mut stored = Siblings::default();
@@ -63,19 +63,19 @@ fn stale_contexts_do_not_multiply_siblings() {
         }
         let mut values = values(&stored);
         values.sort_unstable();
-        assert_eq!(values, [b"0", b"1", b"2"], "the last write of each client");
+        assert_eq!(values, [b"0", b"1", b"2"], "each client's last write survives");
     }
 }
 
-/// A replica compares each write that it receives with the data that it has stored.
+/// A replica compares each incoming write with its stored data.
 #[test]
 fn a_replica_returns_stored_data_that_a_write_does_not_cover() {
     let old = put(&Siblings::default(), 1, &Clock::EMPTY, "old");
     let write = put(&old, 1, old.clock(), "write");
     assert_eq!(old.beside(&write), None, "the write covers the old value");
-    assert_eq!(write.beside(&write), None, "the write arrives twice");
+    assert_eq!(write.beside(&write), None, "a duplicate write covers itself");
     let newer = put(&write, 2, write.clock(), "newer");
-    assert_eq!(newer.beside(&write), None, "the write was replaced");
+    assert_eq!(newer.beside(&write), None, "the write has already been superseded");
     let unknown = put(&old, 2, old.clock(), "unknown");
     for stored in [unknown.clone(), merged(&unknown, &write)] {
         let beside = stored.beside(&write).expect("the write does not cover the unknown value");
@@ -91,11 +91,11 @@ fn concurrent_writes_survive_a_delete() {
     let written = put(&base, 2, base.clock(), "concurrent");
     assert_eq!(values(&merged(&deleted, &written)), [b"concurrent"]);
     assert_eq!(merged(&deleted, &written).versions().len(), 2);
-    assert_eq!(values(&merged(&deleted, &base)), Vec::<&[u8]>::new(), "what was deleted stays deleted");
+    assert_eq!(values(&merged(&deleted, &base)), Vec::<&[u8]>::new(), "deleted values stay deleted");
 }
 
 #[test]
-fn the_last_writer_does_not_depend_on_the_order_of_merges() {
+fn the_last_writer_does_not_depend_on_merge_order() {
     let written = |by: u64, stamp: u64, value: Option<&str>| {
         let mut siblings = Siblings::default();
         let value = value.map(Bytes::from);
@@ -104,7 +104,7 @@ fn the_last_writer_does_not_depend_on_the_order_of_merges() {
     };
     let (a, b) = (written(1, 7, Some("a")), written(2, 7, Some("b")));
     let last = |siblings: &Siblings| siblings.last_written().and_then(|version| version.value.clone());
-    assert_eq!(last(&merged(&a, &b)), Some(Bytes::from("b")), "with equal stamps, the larger dot wins");
+    assert_eq!(last(&merged(&a, &b)), Some(Bytes::from("b")), "if stamps tie, the larger dot wins");
     assert_eq!(last(&merged(&b, &a)), Some(Bytes::from("b")));
     let later = merged(&b, &written(1, 8, Some("later")));
     assert_eq!(last(&later), Some(Bytes::from("later")), "the stamp takes precedence over the dot");
@@ -133,8 +133,7 @@ fn merged_siblings_are_valid_up_to_the_combined_limits_of_all_replicas() {
     assert!(with(count, &large).is_valid() && !with(count + 1, &large).is_valid());
 }
 
-/// The decoder reserves memory for all parts at once. Parts with little content need the most memory relative to their
-/// size.
+/// The decoder reserves memory for all parts at once. The smallest parts need the most memory relative to their size.
 #[test]
 fn the_largest_set_of_small_members_can_be_decoded() {
     let part = |counter| TypedPart {
@@ -153,8 +152,8 @@ fn named(node: u64, number: u64) -> Write {
     Write { actor: actor(node), above: 0, stamp: WallTime(0), id }
 }
 
-/// Regression: only a partitioned replica kept the result of the first attempt at a write. The second attempt was
-/// acknowledged, and its result was then replaced.
+/// Regression: the first attempt at a write survived only on a partitioned replica. The second attempt was acknowledged
+/// and then overwritten.
 #[test]
 fn a_retried_write_does_not_reappear_after_it_was_replaced() {
     let value = |value: &str| Some(Bytes::from(value));
@@ -168,17 +167,15 @@ fn a_retried_write_does_not_reappear_after_it_was_replaced() {
     others.write(actor(1), &seen, WallTime(0), value("newer"));
     assert_eq!(values(&merged(&alone, &others)), [b"newer"]);
     assert_eq!(merged(&alone, &others), merged(&others, &alone));
-    // The same holds if a client that has seen only the second attempt writes to a replica that has the results of both
-    // attempts.
+    // The same holds if a client that has seen only the second attempt writes to a replica that holds both attempts.
     let mut met = both;
     met.write(actor(1), &seen, WallTime(0), value("newer"));
     assert_eq!(values(&met), [b"newer"]);
 }
 
-/// The client learned the dot of its first attempt, and sent this dot as the context of the second attempt. So the
-/// second attempt replaced the first.
+/// The client sent the first attempt's dot as the context of the second attempt, so the second replaced the first.
 #[test]
-fn a_retry_that_replaces_its_first_attempt_stays() {
+fn a_retry_that_replaces_its_first_attempt_is_kept() {
     let mut alone = Siblings::default();
     let first = alone.put(named(0, 1), Some(&Clock::EMPTY), Some(Bytes::from("v")));
     let mut seen = Clock::EMPTY;
@@ -188,11 +185,10 @@ fn a_retry_that_replaces_its_first_attempt_stays() {
     assert_eq!(values(&merged(&alone, &others)), [b"v"]);
 }
 
-/// The retry had no context, and its coordinator did not know of the first attempt. So the retry replaced the newer
-/// value, which had itself replaced the result of the first attempt. If the retry were dropped together with the first
-/// attempt, no value would be left.
+/// The retry had no context and its coordinator had not seen the first attempt, so it replaced the newer value, which
+/// had itself replaced the first attempt. Dropping the retry along with the first attempt would leave no value at all.
 #[test]
-fn a_retry_that_replaced_a_newer_value_stays() {
+fn a_retry_that_replaced_a_newer_value_is_kept() {
     let value = |value: &str| Some(Bytes::from(value));
     let mut alone = Siblings::default();
     let first = alone.put(named(0, 1), None, value("twice"));
@@ -222,8 +218,8 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
     proptest::collection::vec(act, 0..30)
 }
 
-/// The result of a sequence of actions: the replicas, and a record of each write. The record contains the number of the
-/// request, the clock of all writes that this write superseded, and whether the client sent that clock.
+/// The result of a sequence of actions: the replicas and a record of each write. Each record contains the request
+/// number, the clock of the writes that it superseded, and whether the client sent that clock.
 struct Played {
     replicas: [Siblings; 3],
     writes: BTreeMap<Dot, (u64, Clock, bool)>,
@@ -248,11 +244,11 @@ fn played(acts: &[Act]) -> Played {
         };
         let mut write = named(at as u64, number.unwrap_or(100 + step) as u64);
         let replica = &mut played.replicas[at];
-        if replica.coordinated(write.id.expect("the write has an ID")).is_some() {
+        if replica.coordinated(write.id.expect("the write should have an ID")).is_some() {
             continue;
         }
         let seen = context.clone().unwrap_or_else(|| replica.clock().clone());
-        let request = write.id.expect("the write has an ID").number;
+        let request = write.id.expect("the write should have an ID").number;
         write.id = write.id.filter(|_| number.is_some());
         let dot = replica.put(write, context.as_ref(), Some(Bytes::from("v")));
         played.writes.insert(dot, (request, seen, context.is_some()));
@@ -261,7 +257,7 @@ fn played(acts: &[Act]) -> Played {
 }
 
 impl Played {
-    /// Returns whether `by` knows of a write that covered `dot` and belongs to another request.
+    /// Returns whether `by` has seen a write that covered `dot` and belongs to a different request.
     fn is_replaced(&self, dot: Dot, by: &Siblings) -> bool {
         let request = self.writes[&dot].0;
         let known = self.writes.iter().filter(|(other, _)| by.clock().covers(**other));
@@ -269,8 +265,8 @@ impl Played {
     }
 }
 
-/// Generates histories of three replicas. Each step either writes to one replica, with the context of any replica, or
-/// merges one replica into another.
+/// Generates three-replica histories. Each step either writes to one replica using any replica's context or merges one
+/// replica into another.
 fn histories() -> impl Strategy<Value = Vec<(bool, usize, usize)>> {
     proptest::collection::vec((any::<bool>(), 0usize..3, 0usize..3), 0..24)
 }
@@ -301,8 +297,8 @@ proptest! {
         prop_assert!(both.is_valid());
     }
 
-    /// The result of at least one attempt at a request is present until a write replaces the result of one of the
-    /// attempts. After that, no result of the request is present if the client sent a context.
+    /// At least one attempt's result remains present until a write replaces the result of any attempt at that request.
+    /// After that, if the client sent a context, none of the request's results remain.
     #[test]
     fn a_request_is_present_until_one_of_its_attempts_is_replaced(acts in acts()) {
         let played = played(&acts);
@@ -329,7 +325,7 @@ proptest! {
         prop_assert_eq!(merged(&a, &a), a);
     }
 
-    /// Siblings behave identically regardless of whether they borrow or own their values.
+    /// Siblings behave the same whether they borrow or own their values.
     #[test]
     fn borrowed_siblings_behave_like_owned_ones(acts in acts(), number in 0usize..4) {
         let played = played(&acts);

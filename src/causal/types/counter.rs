@@ -1,24 +1,24 @@
-//! The counter type, which is a PN counter. Each actor keeps one part with the sum of everything that it has ever
-//! counted. The value of the counter is the sum of these parts.
+//! The counter type: a PN counter. Each actor keeps one part holding the sum of all the increments (positive or
+//! negative) that it has ever applied. The counter's value is the sum of these parts.
 //!
-//! *Deletes.* A delete cannot simply drop the parts, because an actor that has not yet received the delete continues to
-//! count. The actor's next part contains its whole history, and survives because the delete did not cover that part. So
-//! the deleted count would reappear (the anomaly of embedded counters described by Baquero, Almeida and Lerche, PaPoC
+//! *Deletes.* A delete cannot simply drop the parts, because an actor that has not yet received the delete keeps
+//! incrementing. Its next part carries its entire running total and survives, because the delete did not cover it. The
+//! deleted count would then reappear (the anomaly of embedded counters described by Baquero, Almeida and Lerche, PaPoC
 //! 2016). To prevent this, a delete records the total that each actor had reached, and the value includes only what
 //! each actor has counted since then. Totals are never reset to zero, so after several deletes, only the latest
 //! recorded total of each actor matters.
 //!
-//! *Retries.* A client that receives no reply retries its request, perhaps through another coordinator that does not
-//! know of the first attempt. Two actors then count the same step. To detect this, each actor keeps the request IDs of
-//! its latest steps, and a step that several actors have counted is included in the value only once. The actor with the
-//! larger identifier subtracts the step from its own total the next time it counts. Until then, both actors keep the
-//! ID.
+//! *Retries.* A client that receives no reply retries its request, possibly through a different coordinator that has
+//! not seen the first attempt. Two actors then apply the same increment. To detect this, each actor keeps the request
+//! IDs of its most recent increments, and an increment applied by several actors counts towards the value only once.
+//! The actor with the larger identifier subtracts the duplicate from its own total on its next increment. Until then,
+//! both actors keep the ID.
 //!
-//! *Limits.* An actor keeps the IDs of only its latest [`RECENT_MAX`] steps, so there are two cases in which a retried
-//! step is still counted twice. In the first case, the first coordinator counts [`RECENT_MAX`] further steps before the
-//! client retries, and the coordinator of the retry has not learned of the first attempt. In the second case, the step
-//! is counted on both sides of a partition, and one of the two actors counts [`RECENT_MAX`] further steps before the
-//! partition ends.
+//! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so a retried increment can still be
+//! double-counted in two cases. In the first, the original coordinator applies [`RECENT_MAX`] more increments before
+//! the client retries, and the coordinator of the retry has not learned of the first attempt. In the second, the
+//! increment is applied on both sides of a partition, and one of the two actors applies [`RECENT_MAX`] more increments
+//! before the partition heals.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -35,7 +35,7 @@ pub struct Counter<'a> {
 }
 
 impl<'a> Counter<'a> {
-    /// Assembles a counter from `parts`, which all belong to one field. Ignores parts of other types.
+    /// Assembles a counter from `parts`, which must all belong to the same field. Ignores parts of other types.
     pub fn of(parts: impl Iterator<Item = &'a TypedPart>) -> Counter<'a> {
         let mut counter = Counter::default();
         for part in parts {
@@ -61,8 +61,9 @@ impl<'a> Counter<'a> {
         }
     }
 
-    /// Returns the value, or `None` if nothing has been counted since the last delete. Coordinators reject a step that
-    /// would overflow an `i64`. Concurrent steps can still do so together, and the value then saturates.
+    /// Returns the value, or `None` if nothing has been counted since the last delete. Coordinators reject an increment
+    /// that would overflow an `i64`. Concurrent increments can still overflow when combined, in which case the value
+    /// saturates.
     pub fn value(&self) -> Option<i64> {
         let live: Vec<(&Actor, &Counted)> = self.live().collect();
         if live.is_empty() {
@@ -75,12 +76,12 @@ impl<'a> Counter<'a> {
         Some(i64::try_from(value).expect("clamped"))
     }
 
-    /// Returns the part that `dot.actor` contributes after one more step, or `None` if the value would overflow.
+    /// Returns the part that `dot.actor` contributes after one more increment, or `None` if the value would overflow.
     pub fn count(&self, dot: Dot, by: i64, id: Option<RequestId>) -> Option<Counted> {
         self.value().unwrap_or(0).checked_add(by)?;
         let own = self.counted.get(&dot.actor);
         let mut next = own.map_or_else(Counted::default, |(_, counted)| (*counted).clone());
-        // If the actor's part was deleted, the new part continues from the total that the delete recorded.
+        // If the actor's part was deleted, the new part resumes from the total recorded by the delete.
         if own.is_none() {
             next.total = self.cleared_total(&dot.actor);
         }
@@ -93,7 +94,7 @@ impl<'a> Counter<'a> {
         (-TOTAL_MAX..=TOTAL_MAX).contains(&next.total).then_some(next)
     }
 
-    /// Returns the totals that a delete of this counter has to record, sorted by actor.
+    /// Returns the totals that must be recorded when this counter is deleted, sorted by actor.
     pub fn cleared(&self) -> Vec<Cleared> {
         let mut all = Counter { counted: BTreeMap::new(), cleared: self.cleared.clone() };
         for (&actor, &(upto, counted)) in &self.counted {
@@ -102,7 +103,7 @@ impl<'a> Counter<'a> {
         all.cleared.into_values().collect()
     }
 
-    /// Returns the actors that have counted since the last delete, with their steps.
+    /// Returns the actors that have incremented the counter since the last delete, with their increments.
     fn live(&self) -> impl Iterator<Item = (&Actor, &Counted)> {
         let since =
             |actor: &Actor, upto: u64| self.cleared.get(actor).is_none_or(|cleared| cleared.upto < upto);
@@ -114,15 +115,15 @@ impl<'a> Counter<'a> {
         self.cleared.get(actor).map_or(0, |cleared| cleared.total)
     }
 
-    /// Returns those steps since the last delete that `actor` has counted and whose IDs are still stored.
+    /// Returns the increments that `actor` has applied since the last delete and whose IDs are still stored.
     fn steps(&self, actor: &Actor) -> impl Iterator<Item = &Step> {
         let since = self.cleared.get(actor).map_or(0, |cleared| cleared.upto);
         let recent = self.counted.get(actor).map_or(&[][..], |(_, counted)| &counted.recent);
         recent.iter().filter(move |step| step.counter > since)
     }
 
-    /// Returns the steps of `actor` that an actor with a smaller identifier also counted. The value must not include
-    /// these steps a second time, so `actor` has to subtract them from its total.
+    /// Returns the increments by `actor` that were also applied by an actor with a smaller identifier. To avoid
+    /// double-counting, `actor` must subtract them from its total.
     fn counted_by_others(&self, actor: &Actor) -> Vec<Step> {
         let smaller = || self.counted.keys().take_while(|&other| other < actor);
         let elsewhere =
@@ -130,8 +131,8 @@ impl<'a> Counter<'a> {
         self.steps(actor).filter(elsewhere).copied().collect()
     }
 
-    /// Drops the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of steps that another actor also
-    /// counted, as long as the total number of IDs is at most twice this limit.
+    /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. IDs of increments that another actor also applied
+    /// are kept, as long as the total does not exceed twice that limit.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
         let others = || self.counted.keys().filter(|&other| other != actor);
         let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));

@@ -29,7 +29,7 @@ pub enum Update {
     Assign(Bytes),
     /// Deletes the field, regardless of its type.
     Clear,
-    /// Sets the time at which the key expires; `None` means never. This also works for keys with plain values.
+    /// Sets the key's expiry time; `None` means never. This also works for keys with plain values.
     Expire(Option<WallTime>),
 }
 
@@ -37,15 +37,15 @@ pub enum Update {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Edited {
     pub dot: Dot,
-    /// For a counter step, the new value of the counter. For any other edit, the number of members or fields that were
-    /// added or removed.
+    /// For an increment, the counter's new value. For any other edit, the number of members or fields that were added
+    /// or removed.
     pub result: i64,
 }
 
-/// The reason why an edit was rejected. A rejected edit changes nothing.
+/// Why an edit was rejected. A rejected edit has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EditError {
-    /// The key or the field has a different type.
+    /// The key or field holds a different type.
     Type { holds: Holds },
     /// The counter would overflow an `i64`.
     Overflow,
@@ -71,7 +71,7 @@ impl Update {
 }
 
 impl Edit {
-    /// Returns whether the edit is a counter step.
+    /// Returns whether the edit is a counter increment.
     pub fn counts(&self) -> bool {
         matches!(self.update, Update::Count(_))
     }
@@ -82,8 +82,8 @@ impl Edit {
     }
 }
 
-/// Returns whether a correct node could have sent these edits, if all nodes limit the total size of a key's values to
-/// `bytes_max`.
+/// Returns whether a correct node could have sent these edits, assuming that all nodes limit the total size of a key's
+/// values to `bytes_max`.
 pub fn edits_are_valid(edits: &[Edit], bytes_max: usize) -> bool {
     let fits = |edit: &Edit| {
         edit.update.bytes() <= VALUE_MAX
@@ -97,13 +97,13 @@ pub fn edits_are_valid(edits: &[Edit], bytes_max: usize) -> bool {
 }
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns the dot of the write that resulted from this request, or `None` if the key has no record of the request.
+    /// Returns the dot of the write produced by this request, or `None` if the key has no record of the request.
     pub fn coordinated(&self, id: RequestId) -> Option<Dot> {
         let counted = || self.parts().iter().find_map(|part| part.step(id));
         self.done().find(id).or_else(counted)
     }
 
-    /// Returns the value of the counter that `edit` changes, or zero if the edit does not change a counter.
+    /// Returns the value of the counter targeted by `edit`, or zero if the edit does not target a counter.
     pub fn counted(&self, edit: &Edit) -> i64 {
         match edit.update {
             Update::Count(_) => self.integer_at(edit.field.as_ref()),
@@ -111,8 +111,7 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the integer to which a counter step would be added: the value of the counter, or an integer that a
-    /// client assigned.
+    /// Returns the base value for an increment: either the counter's value or an integer assigned by a client.
     fn integer_at(&self, field: Option<&Bytes>) -> i64 {
         let numbers = self.leaves(field).into_iter().filter_map(|leaf| match leaf {
             Leaf::Counter(value) => Some(value),
@@ -125,26 +124,28 @@ impl<V: Value> SiblingsOf<V> {
 }
 
 impl Siblings {
-    /// Applies either all edits or none. Edits replace only parts that are stored here, so they need no context.
+    /// Applies the edits atomically: either all of them take effect or none does. Edits replace only locally stored
+    /// parts, so they need no context.
     pub fn edit(&mut self, write: Write, edits: &[Edit]) -> Result<Edited, EditError> {
         assert!(!edits.is_empty(), "a request must have at least one edit");
         let mut next = self.clone();
         if next.holds_all().is_empty() {
             // The key does not exist, perhaps because the last member of a set was removed. The old lifetime must not
-            // apply to the new value.
+            // carry over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
         let mut dot = Dot::default();
-        // Assigning a value to a field that held only a counter does not add a field, so these fields are subtracted.
+        // Assigning a value to a field that held only a counter does not add a field, so such fields are subtracted
+        // from the count.
         let mut result = -next.clear_counters(write, edits);
         for (at, edit) in edits.iter().enumerate() {
-            // An edit with the same field and type as the previous edit needs no check of its own.
+            // An edit with the same field and type as the previous edit needs no separate check.
             if at == 0 || !edit.is_like(&edits[at - 1]) {
                 next.admit(edit)?;
             }
             let (left, changed) = next.apply(write, edit)?;
-            // A removal adds no part, but it still gets a dot, which is recorded only in the clock. So in all attempts
-            // at a request, the n-th dot belongs to the n-th edit.
+            // A removal adds no part, but it still gets a dot, which is recorded only in the clock. This ensures that
+            // the nth dot corresponds to the nth edit in every attempt at a request.
             dot = left.unwrap_or_else(|| next.number(write));
             result = if matches!(edit.update, Update::Count(_)) { changed } else { result + changed };
         }
@@ -159,7 +160,7 @@ impl Siblings {
         Ok(Edited { dot, result })
     }
 
-    /// Deletes the counters that the edits replace with assigned values, and returns the number of fields that held
+    /// Deletes the counters that the edits overwrite with assigned values and returns the number of fields that held
     /// only a counter. Must be called before the first edit is applied, so that each edit still gets exactly one dot.
     fn clear_counters(&mut self, write: Write, edits: &[Edit]) -> i64 {
         let counts =
@@ -175,7 +176,7 @@ impl Siblings {
         cleared
     }
 
-    /// Rejects an edit whose type differs from that of the key or the field.
+    /// Rejects an edit whose type does not match that of the key or field.
     fn admit(&self, edit: &Edit) -> Result<(), EditError> {
         let kind = match edit.update {
             Update::Expire(_) => return Ok(()),
@@ -202,7 +203,7 @@ impl Siblings {
         }
     }
 
-    /// Applies an edit. Returns the dot of the new part, if there is one, and the [result](Edited::result) of the edit.
+    /// Applies an edit. Returns the dot of the new part, if any, and the edit's [result](Edited::result).
     fn apply(&mut self, write: Write, edit: &Edit) -> Result<(Option<Dot>, i64), EditError> {
         let (field, by) = (&edit.field, write.actor);
         match &edit.update {
@@ -248,7 +249,7 @@ impl Siblings {
         }
     }
 
-    /// Removes and returns those parts of `field` for which `meant` returns true.
+    /// Removes and returns the parts of `field` for which `meant` returns true.
     pub(in crate::causal) fn take_parts(
         &mut self,
         field: &Option<Bytes>,

@@ -10,21 +10,21 @@ use crate::base::limits::{KEY_MAX, VALUE_MAX};
 use crate::base::time::WallTime;
 use crate::causal::dot::{Actor, Dot};
 
-/// The maximum number of request IDs that an actor normally keeps for one counter. If other actors counted some of the
-/// same steps, the actor also keeps the IDs of these steps, up to twice this number of IDs in total.
+/// The maximum number of request IDs that an actor normally keeps per counter. If other actors applied some of the same
+/// increments, the actor keeps those IDs as well, up to twice this limit in total.
 pub const RECENT_MAX: usize = 128;
-/// The maximum absolute value of a total. This is 2^37 times the largest step, so no real sum of steps comes near this
-/// value. The sum of the totals of all actors of a key fits into an `i128`.
+/// The maximum magnitude of a total. This is 2^37 times the largest increment, so no realistic sum comes close. The sum
+/// of all actors' totals for a key fits in an `i128`.
 pub(super) const TOTAL_MAX: i128 = 1 << 100;
 
-/// The part that one write added to a value of a convergent type, identified by the dot of the write.
+/// The contribution of one write to a value of a convergent type, identified by the write's dot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TypedPart {
     pub dot: Dot,
-    /// The time of the write on the coordinator's hybrid clock. It determines which assignment to a register, or which
-    /// change to the key's lifetime, counts as the last.
+    /// The write's timestamp, from the coordinator's hybrid clock. It determines which register assignment, or which
+    /// change to the key's lifetime, wins.
     pub stamp: WallTime,
-    /// The map field to which the part belongs; `None` if the part belongs to the key itself.
+    /// The map field that the part belongs to, or `None` if it belongs to the key itself.
     pub field: Option<Bytes>,
     pub content: PartContent,
 }
@@ -32,32 +32,32 @@ pub struct TypedPart {
 /// The content of a part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum PartContent {
-    /// A member of a set.
+    /// A set member.
     Member(Bytes),
-    /// The value of a register.
+    /// A register value.
     Assigned(Bytes),
-    /// The steps that one actor has counted.
+    /// The increments that one actor has applied.
     Counted(Counted),
     /// The totals that the actors had reached when the counter was deleted, sorted by actor.
     Cleared(Vec<Cleared>),
-    /// A change to the time at which the key expires; `None` if the key no longer expires. Such a part never belongs to
-    /// a field.
+    /// A change to the key's expiry time; `None` if the key no longer expires. This kind of part never belongs to a
+    /// field.
     Expires(Option<WallTime>),
 }
 
-/// The steps of a counter that one actor has counted.
+/// The increments that one actor has applied to a counter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Counted {
-    /// The sum of all steps that the actor has ever counted, including steps from before the counter was deleted.
+    /// The sum of all increments that the actor has ever applied, including those from before the counter was deleted.
     pub total: i128,
-    /// The actor's latest steps that have a request ID, oldest first.
+    /// The actor's most recent increments that have a request ID, oldest first.
     pub recent: Vec<Step>,
 }
 
-/// A counted step with a request ID.
+/// An applied increment with a request ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Step {
-    /// The counter in the step's dot. The actor of this dot is the actor of the part.
+    /// The counter component of the increment's dot. The dot's actor is the same as the part's.
     pub counter: u64,
     pub id: RequestId,
     pub by: i64,
@@ -67,12 +67,12 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Cleared {
     pub actor: Actor,
-    /// The counter in the dot of the deleted part.
+    /// The counter component of the deleted part's dot.
     pub upto: u64,
     pub total: i128,
 }
 
-/// The type of one field, or of a key that is not a map.
+/// The type of a map field, or of a key that is not a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Kind {
     Counter,
@@ -80,16 +80,16 @@ pub enum Kind {
     Register,
 }
 
-/// The type of a key.
+/// The type of value that a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Holds {
-    /// Plain values. Only clients can merge them.
+    /// Plain values, which only clients can merge.
     Plain,
     Leaf(Kind),
     Map,
 }
 
-/// The maximum number of bytes that a part needs for its dot, stamp, tags and lengths, in addition to its field and
+/// The maximum number of bytes that a part needs for its dot, timestamp, tags and lengths, excluding its field and
 /// content.
 pub const OVERHEAD: usize = 64;
 
@@ -102,20 +102,20 @@ impl TypedPart {
         if let PartContent::Assigned(value) = &self.content { Some(value) } else { None }
     }
 
-    /// Returns whether the part belongs to a value. Other parts only set the lifetime of the key.
+    /// Returns whether the part belongs to a value. Other parts only set the key's lifetime.
     pub fn is_typed(&self) -> bool {
         !matches!(self.content, PartContent::Expires(_))
     }
 
-    /// Returns the dot of the step that resulted from this request, if the part contains that step.
+    /// Returns the dot of the increment made by this request, if the part contains it.
     pub fn step(&self, id: RequestId) -> Option<Dot> {
         let PartContent::Counted(counted) = &self.content else { return None };
         let step = counted.recent.iter().find(|step| step.id == id)?;
         Some(Dot { actor: self.dot.actor, counter: step.counter })
     }
 
-    /// Returns an upper bound on the encoded size of the part, in bytes. The weights of all parts count towards the
-    /// limits on the size of a key's data.
+    /// Returns an upper bound on the part's encoded size, in bytes. Every part's weight counts towards the key's size
+    /// limits.
     pub fn weight(&self) -> usize {
         let content = match &self.content {
             PartContent::Member(bytes) | PartContent::Assigned(bytes) => bytes.len(),
@@ -126,8 +126,8 @@ impl TypedPart {
         OVERHEAD + self.field.as_ref().map_or(0, |field| field.len()) + content
     }
 
-    /// Returns whether a correct node could have created this part. Parts that were decoded from untrusted bytes must
-    /// be checked with this function.
+    /// Returns whether a correct node could have created this part. Parts decoded from untrusted bytes must be checked
+    /// with this function.
     pub fn is_valid(&self) -> bool {
         let content = match &self.content {
             PartContent::Member(bytes) | PartContent::Assigned(bytes) => bytes.len() <= VALUE_MAX,

@@ -1,4 +1,4 @@
-//! [`View`]: the value that results from the parts of a key.
+//! [`View`]: the value computed from a key's parts.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -9,11 +9,11 @@ use crate::causal::siblings::{SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{Holds, Kind, TypedPart};
 
-/// The value of one field, or of a key that is not a map.
+/// The value of a map field, or of a key that is not a map.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Leaf {
     Counter(i64),
-    /// The members, sorted by their bytes.
+    /// The members of a set, in byte order.
     Set(Vec<Bytes>),
     Register(Bytes),
 }
@@ -22,7 +22,8 @@ pub enum Leaf {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum View {
     Leaf(Leaf),
-    /// The fields, sorted by name. A field that clients concurrently created with two types appears once for each type.
+    /// The fields of a map, sorted by name. A field that clients concurrently created with two different types appears
+    /// once per type.
     Map(Vec<(Bytes, Leaf)>),
 }
 
@@ -62,15 +63,14 @@ impl Leaf {
         }
     }
 
-    /// Returns the values that result from the parts of one field, or of the key itself. In the latter case, `assigned`
-    /// is the plain value of the key.
+    /// Returns the values computed from the parts of one field, or of the key itself. In the latter case, `assigned` is
+    /// the key's plain value.
     ///
-    /// A client may increment an integer that was assigned. The stored integer does not change, and the value is the
-    /// sum of this integer and the counter. If one client assigned text while another incremented the counter, the
-    /// value is the text.
+    /// A client may increment an assigned integer. The stored integer does not change; the value is the sum of that
+    /// integer and the counter. If one client assigns text while another increments the counter, the text wins.
     fn all(parts: &[&TypedPart], assigned: Option<&[u8]>) -> Vec<Leaf> {
         let parts = || parts.iter().copied();
-        // If clients add the same member concurrently, each addition leaves its own part. The set removes duplicates.
+        // Concurrent additions of the same member each leave their own part, so the set deduplicates them.
         let members: BTreeSet<&Bytes> = parts().filter_map(TypedPart::member).collect();
         let mut all = Vec::new();
         if !members.is_empty() {
@@ -88,7 +88,7 @@ impl Leaf {
     }
 }
 
-/// Returns the integer that `text` represents. Accepts only the form in which a counter is printed.
+/// Parses `text` as an integer. Accepts only the canonical form used to print counters.
 pub fn integer(text: &[u8]) -> Option<i64> {
     let number: i64 = core::str::from_utf8(text).ok()?.parse().ok()?;
     let is_plain = match text {
@@ -103,15 +103,15 @@ impl<V: Value> SiblingsOf<V> {
         self.parts().iter().filter(move |part| part.field.as_ref() == field)
     }
 
-    /// Returns the plain value that was written last. Ignores deletes.
+    /// Returns the most recently written plain value, ignoring deletes.
     pub(super) fn assigned(&self) -> Option<&[u8]> {
         let values = self.versions().iter().filter(|version| version.value.is_some());
         let last = values.max_by_key(|version| (version.stamp, version.dot))?;
         last.value.as_deref()
     }
 
-    /// Returns all types of the key. If the key does not exist, the result is empty. If clients concurrently created
-    /// the key with different types, the result contains all of these types.
+    /// Returns all of the key's types: none if the key does not exist, and several if clients concurrently created it
+    /// with different types.
     pub fn holds_all(&self) -> BTreeSet<Holds> {
         let (assigned, mut all) = (self.assigned(), BTreeSet::new());
         for (field, parts) in self.fields() {
@@ -121,14 +121,15 @@ impl<V: Value> SiblingsOf<V> {
                 None => all.extend(Leaf::all(&parts, assigned).iter().map(|leaf| Holds::Leaf(leaf.kind()))),
             }
         }
-        // If a client has incremented an assigned integer, the integer is part of the counter and not a plain value.
+        // If a client has incremented an assigned integer, the integer is treated as part of the counter rather than as
+        // a plain value.
         if assigned.is_some() && !all.contains(&Holds::Leaf(Kind::Counter)) {
             all.insert(Holds::Plain);
         }
         all
     }
 
-    /// Returns the convergent type of the key, regardless of any plain values.
+    /// Returns the key's convergent type, ignoring any plain values.
     pub fn holds_parts(&self) -> Option<Holds> {
         let live = self.fields().into_iter().filter_map(|(field, parts)| {
             let leaf = Leaf::all(&parts, None).pop()?;
@@ -143,7 +144,7 @@ impl<V: Value> SiblingsOf<V> {
         Leaf::all(&self.field(field).collect::<Vec<_>>(), assigned)
     }
 
-    /// Returns the value of a key that has only one type, `holds`. Returns `None` for plain values.
+    /// Returns the value of a key whose only type is `holds`. Returns `None` for plain values.
     pub fn view(&self, holds: Holds) -> Option<View> {
         match holds {
             Holds::Plain => None,

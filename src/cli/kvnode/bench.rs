@@ -19,8 +19,8 @@ pub struct Bench {
     /// The mix of requests to send.
     #[arg(long, value_enum, default_value = "a")]
     mix: Mix,
-    /// The host and port of a node, or of a Redis server. Can be given several times: the connections are distributed
-    /// among all nodes.
+    /// The host and port of a node, or of a Redis server. Can be repeated to spread the connections across several
+    /// nodes.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
     node: Vec<String>,
     #[command(flatten)]
@@ -28,17 +28,17 @@ pub struct Bench {
     /// The number of connections.
     #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     connections: u64,
-    /// How many requests each connection sends before it waits for a reply.
+    /// The number of requests that each connection sends before waiting for a reply.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     pipeline: u16,
-    /// Send this many requests per second, however fast the replies arrive. The latency of each request is measured
-    /// from the time at which it was due [default: send the next request after each reply].
+    /// Send this many requests per second, regardless of how quickly replies arrive. Latency is measured from each
+    /// request's scheduled send time [default: send the next request after each reply].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     rate: Option<u64>,
-    /// How long to measure.
+    /// How long to run the benchmark.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = span)]
     duration: Duration,
-    /// The number of keys.
+    /// The number of distinct keys to use.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     keys: u64,
     /// The size of each value, in bytes.
@@ -47,10 +47,10 @@ pub struct Bench {
     /// The number of threads [default: half the number of cores].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     threads: Option<u64>,
-    /// Skip writing the keys, because an earlier run has already written them.
+    /// Skip preloading the keys. Use this if an earlier run has already written them.
     #[arg(long)]
     loaded: bool,
-    /// Print one JSON object instead of a table.
+    /// Print a single JSON object instead of a table.
     #[arg(long)]
     pub json: bool,
 }

@@ -12,7 +12,7 @@ use crate::real::tools::remote::Tls;
 
 #[derive(Debug, Args)]
 pub struct Cluster {
-    /// The host and the client port of any node in the cluster.
+    /// The host and client port of any node in the cluster.
     #[arg(long, global = true, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = host)]
     node: String,
     #[command(flatten)]
@@ -26,45 +26,45 @@ pub struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Change {
-    /// List the nodes, their state and their share of the data.
+    /// List the nodes, with each one's state and share of the data.
     Status,
-    /// Make a node a member. Only needed with `join = "manual"`.
+    /// Add a node as a member. Only needed with `join = "manual"`.
     Add(Subject),
     /// Remove a member. Its data moves to the other members.
     Remove {
         #[command(flatten)]
         subject: Subject,
-        /// Remove the member even if it is down and has data that no other member has. This data is lost.
+        /// Remove the member even if it is down and holds data that no other member has. That data will be lost.
         #[arg(long)]
         force: bool,
     },
-    /// Change the number of replicas of each key.
+    /// Change the number of replicas per key.
     Replicas {
         /// The new number of replicas, from 1 to 7.
         n: u8,
-        /// Show what would move, without changing anything.
+        /// Show what data would move, without changing anything.
         #[arg(long)]
         plan: bool,
     },
-    /// Show what several changes in one step would move, without changing anything.
+    /// Show what data would move if several changes were made in one step, without changing anything.
     Plan(Edits),
-    /// Make several changes in one step. This moves less data than one change after another.
+    /// Apply several changes in one step. This moves less data than applying them one at a time.
     Commit(Edits),
-    /// Undo the change in progress: return to the earlier members and number of replicas.
+    /// Roll back the change in progress, restoring the previous membership and replica count.
     Abort {
-        /// Show the result, without changing anything.
+        /// Show the result without changing anything.
         #[arg(long)]
         plan: bool,
     },
-    /// Rescue a cluster that has lost half of its members or more for good.
+    /// Recover a cluster that has permanently lost half or more of its members.
     ///
-    /// Writes that only the lost nodes had are lost, including changes to strong keys. Make sure that these nodes no
-    /// longer run: if they are only cut off, everything that clients write to them is lost too.
+    /// Writes held only by the missing nodes are lost, including changes to strong keys. Make sure that these nodes are
+    /// no longer running: if they are merely partitioned, anything that clients write to them will be lost too.
     Force {
-        /// All nodes that do not respond, as `status` prints them.
+        /// The complete list of unresponsive nodes, as shown by `status`.
         #[arg(value_name = "NODE")]
         gone: Vec<String>,
-        /// Show what would be lost, without changing anything.
+        /// Show what data would be lost, without changing anything.
         #[arg(long)]
         plan: bool,
     },
@@ -72,10 +72,10 @@ enum Change {
 
 #[derive(Debug, Args)]
 struct Subject {
-    /// The identifier or the address of the node, as `status` prints it.
+    /// The node's ID or address, as listed by `status`.
     #[arg(value_name = "NODE")]
     name: String,
-    /// Show what would move, without changing anything.
+    /// Show what data would move, without changing anything.
     #[arg(long)]
     plan: bool,
 }
@@ -83,13 +83,13 @@ struct Subject {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 struct Edits {
-    /// Make this node a member. Can be repeated.
+    /// Add this node as a member. Can be repeated.
     #[arg(long, value_name = "NODE")]
     add: Vec<String>,
     /// Remove this member. Can be repeated.
     #[arg(long, value_name = "NODE")]
     remove: Vec<String>,
-    /// Change the number of replicas of each key.
+    /// Change the number of replicas per key.
     #[arg(long, value_name = "N")]
     replicas: Option<u8>,
 }
@@ -107,7 +107,7 @@ impl Edits {
 }
 
 impl Cluster {
-    /// Carries out the command, and returns the text to print.
+    /// Runs the command and returns the text to print.
     pub fn run(&self) -> io::Result<String> {
         let task = |plan, change| if plan { Task::Plan(change) } else { Task::Change(change) };
         let task = match &self.change {

@@ -1,4 +1,4 @@
-//! The command-line arguments that select the configuration of a node, and the commands of `kvnode config`.
+//! The command-line arguments that select a node's configuration, and the `kvnode config` subcommands.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,21 +25,21 @@ pub struct Settings {
     /// The data directory. Overrides the configuration file.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The address for clients. Overrides the configuration file.
+    /// The address to listen on for clients. Overrides the configuration file.
     #[arg(long, value_name = "IP:PORT", value_parser = listen)]
     listen_client: Option<SocketAddr>,
-    /// The address for peers. Overrides the configuration file.
+    /// The address to listen on for peers. Overrides the configuration file.
     #[arg(long, value_name = "IP:PORT", value_parser = listen)]
     listen_peer: Option<SocketAddr>,
-    /// The address of a seed node. Overrides the configuration file. Can be given several times.
+    /// The address of a seed node. Overrides the configuration file. Can be repeated.
     #[arg(long, value_name = "HOST:PORT", value_parser = host)]
     seed: Vec<String>,
 }
 
-/// The settings, with the configuration file also accepted as a positional argument.
+/// The configuration arguments, for commands that also accept the file as a positional argument.
 #[derive(Debug, Args)]
 pub struct Given {
-    /// The configuration file; the same as --config FILE.
+    /// The configuration file; equivalent to --config FILE.
     #[arg(value_name = "FILE", conflicts_with = "config")]
     file: Option<PathBuf>,
     #[command(flatten)]
@@ -54,9 +54,9 @@ impl From<Given> for Settings {
 
 #[derive(Debug, Subcommand)]
 pub enum Question {
-    /// Check a configuration without starting a node. The exit code is 2 if the configuration is invalid.
+    /// Validate a configuration without starting a node. Exits with code 2 if it is invalid.
     Check(Shown),
-    /// List all settings in effect, and where each of them was set. Confidential values are hidden.
+    /// List the effective settings and where each was set. Sensitive values are redacted.
     Explain(Shown),
 }
 
@@ -78,12 +78,12 @@ pub fn host(text: &str) -> Result<String, &'static str> {
 }
 
 fn listen(text: &str) -> Result<SocketAddr, &'static str> {
-    config::listen_address(text).ok_or("expected an IP address and a port, such as 127.0.0.1:6379")
+    config::listen_address(text).ok_or("expected an IP address and port, such as 127.0.0.1:6379")
 }
 
 impl Settings {
-    /// Passes the text of the configuration and the overrides to `read`. Returns an error message if the configuration
-    /// cannot be read or is invalid.
+    /// Passes the configuration text and the overrides to `read`. Returns an error message if the configuration cannot
+    /// be read or is invalid.
     pub fn load<T>(self, read: impl Fn(&str, &Overrides) -> Result<T, Problem>) -> Result<T, String> {
         let Settings { config: path, data, listen_client, listen_peer, seed } = self;
         let overrides = Overrides { data, client: listen_client, peer: listen_peer, seeds: seed };
@@ -99,17 +99,17 @@ impl Settings {
     }
 }
 
-/// Returns the settings in the environment, in the format of the configuration file.
+/// Returns the settings from the environment in configuration-file format.
 fn from_environment() -> String {
     let variables = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let Environment { text, unknown } = Environment::of(variables);
-    unknown.iter().for_each(|variable| warn!("there is no setting for the environment variable {variable}"));
+    unknown.iter().for_each(|variable| warn!("no setting matches the environment variable {variable}"));
     text
 }
 
-/// Prints the answer to a question about a configuration, and returns the exit code.
-#[allow(clippy::print_stdout, reason = "the answer is the output of the command")]
+/// Runs a configuration query, prints the result and returns the exit code.
+#[allow(clippy::print_stdout, reason = "the answer is the command's output")]
 pub fn answer(question: Question) -> ExitCode {
     let (Shown { given, json }, all) = match question {
         Question::Check(shown) => (shown, false),

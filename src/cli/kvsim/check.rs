@@ -1,4 +1,4 @@
-//! `kvsim check`: runs the checks that need only a history of operations.
+//! `kvsim check`: runs the checks that need only an operation history.
 
 use std::format;
 use std::path::Path;
@@ -30,7 +30,7 @@ struct Object<'a> {
 #[derive(Serialize)]
 struct Line<'a> {
     name: &'static str,
-    /// `ok` or `FAIL` for a check; `holds`, `broken` or `undecided` for a guarantee.
+    /// The outcome: `ok` or `FAIL` for a check; `holds`, `broken` or `undecided` for a guarantee.
     result: String,
     detail: &'a str,
     #[serde(flatten)]
@@ -68,8 +68,8 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
     Ok(verdict.exit_code())
 }
 
-/// Reads the scenario that `kvsim run --out` has written into the directory of the history. The scenario determines
-/// whether stand-ins may take the place of replicas, in which case a read may miss a write.
+/// Reads the scenario that `kvsim run --out` wrote next to the history. It determines whether stand-ins may substitute
+/// for replicas, in which case a read may miss a write.
 fn beside(history: &Path) -> Result<Option<Loaded>, String> {
     let path = history.with_file_name("scenario.toml");
     path.exists().then(|| load::scenario(&path)).transpose()

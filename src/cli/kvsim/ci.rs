@@ -1,4 +1,4 @@
-//! Prints the results of a sweep in formats that CI systems read: JUnit XML, and annotations for GitHub workflows.
+//! Prints sweep results in CI-friendly formats: JUnit XML and GitHub workflow annotations.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ use super::summary::Summary;
 /// step.
 const ANNOTATIONS: usize = 10;
 
-/// Writes a JUnit file with one suite for each scenario and one case for each seed.
+/// Writes a JUnit file with one suite per scenario and one test case per seed.
 pub(super) fn write_junit(path: &Path, summary: &Summary) -> Result<(), String> {
     fs::write(path, junit(summary)).map_err(|error| load::complain(path, &error))
 }
@@ -35,7 +35,7 @@ fn junit(summary: &Summary) -> String {
         suites => suites,
     };
     let xml = environment.render_named_str("junit.xml", include_str!("junit.xml"), context);
-    xml.expect("the template gets every value that it uses") + "\n"
+    xml.expect("all template variables should be defined") + "\n"
 }
 
 fn suite(summary: &Summary, source: &Source) -> Value {
@@ -66,7 +66,7 @@ fn plain(text: &str) -> String {
         .collect()
 }
 
-/// Prints failures as annotations if this process runs in a GitHub workflow.
+/// Prints failures as annotations when running in a GitHub workflow.
 pub(super) fn annotate(summary: &Summary) {
     if env::var_os("GITHUB_ACTIONS").is_some() {
         summary.failures().take(ANNOTATIONS).for_each(|record| say!("{}", annotation(record)));

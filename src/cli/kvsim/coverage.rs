@@ -1,9 +1,9 @@
-//! The coverage of a sweep: the facts that occurred in its runs, and the pairs of a fact and a kind of fault that
-//! coincided.
+//! Sweep coverage: the facts that occurred in the sweep's runs, and the (fact, fault kind) pairs that occurred
+//! together.
 //!
-//! A sweep that no longer reaches a rare code path still passes, but proves less. Therefore, CI runs a fixed range of
-//! seeds and compares the coverage of these runs with the coverage recorded in a committed file. CI fails if a fact or
-//! a pair that is common in that file no longer occurs at all.
+//! A sweep that no longer reaches a rare code path still passes but proves less. CI therefore runs a fixed range of
+//! seeds and compares the resulting coverage with a checked-in baseline. It fails if a fact or pair that is common in
+//! the baseline no longer occurs at all.
 
 use std::collections::BTreeMap;
 use std::eprintln;
@@ -20,10 +20,10 @@ use super::record::Record;
 use crate::node::fact::Fact;
 use crate::sim::world::fault::FaultKind;
 
-/// A fact or a pair is common if it occurred in at least this many runs. If a fact is expected to occur in 16 runs of a
-/// sweep, the probability that it does not occur at all is about one in ten million.
+/// A fact or pair is common if it occurred in at least this many runs. If a fact is expected in 16 runs of a sweep, the
+/// probability of it never occurring is about one in ten million.
 const COMMON: u64 = 16;
-/// The maximum number of lost facts and pairs to print.
+/// The maximum number of facts and pairs to print when reporting lost coverage.
 const TOLD: usize = 20;
 
 /// The number of runs in which each fact and each pair occurred.
@@ -31,7 +31,7 @@ const TOLD: usize = 20;
 pub(super) struct Coverage {
     runs: u64,
     facts: BTreeMap<String, u64>,
-    /// The number of runs in which each pair occurred, by kind of fault and then by fact.
+    /// The number of runs in which each pair occurred, keyed by fault kind and then by fact.
     pairs: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -55,7 +55,7 @@ impl Coverage {
         Fact::ALL.iter().map(|fact| fact.name()).filter(|name| !self.facts.contains_key(*name)).collect()
     }
 
-    /// Returns, for each kind of fault, the facts that never occurred together with such a fault.
+    /// Returns, for each kind of fault, the facts that never coincided with it.
     pub fn pairs_missed(&self) -> BTreeMap<&'static str, Vec<&'static str>> {
         let missed = |kind: FaultKind| {
             let met = self.pairs.get(kind.name());
@@ -65,14 +65,14 @@ impl Coverage {
         FaultKind::DRAWN.into_iter().map(missed).collect()
     }
 
-    /// Returns a summary of the pairs, as lines of text.
+    /// Returns a summary of pair coverage, as lines of text.
     pub fn told(&self) -> Vec<String> {
         if self.pairs.is_empty() {
             return Vec::new();
         }
         let reached: usize = self.pairs.values().map(BTreeMap::len).sum();
         let all = Fact::ALL.len() * FaultKind::DRAWN.len();
-        Vec::from([format!("{reached} of {all} reached; --json lists the others")])
+        Vec::from([format!("{reached} of {all} reached; use --json to list the rest")])
     }
 
     /// Returns the facts and pairs that are common in `self` but do not occur at all in `now`.
@@ -94,8 +94,8 @@ impl Coverage {
     }
 }
 
-/// Compares the coverage of a sweep with the coverage recorded in the file at `path`. Returns false if a fact or a pair
-/// that is common in the file no longer occurs. If the file does not exist, creates it.
+/// Compares a sweep's coverage with the baseline at `path`. Returns false if a fact or pair that is common in the
+/// baseline no longer occurs. Creates the file if it does not exist.
 pub(super) fn compare(path: &Path, now: &Coverage) -> Result<bool, String> {
     if !path.exists() {
         let text = serde_json::to_string_pretty(now).expect("all keys are strings") + "\n";
@@ -103,12 +103,13 @@ pub(super) fn compare(path: &Path, now: &Coverage) -> Result<bool, String> {
         eprintln!("wrote {}", path.display());
         return Ok(true);
     }
-    let before: Coverage = serde_json::from_str(&load::text(path)?)
-        .map_err(|error| format!("kvsim: {}: {error}; delete the file to recreate it", path.display()))?;
+    let before: Coverage = serde_json::from_str(&load::text(path)?).map_err(|error| {
+        format!("kvsim: {}: {error}; delete the file and rerun the sweep", path.display())
+    })?;
     if before.runs != now.runs {
         let (path, before, now) = (path.display(), before.runs, now.runs);
         return Err(format!(
-            "kvsim: {path} describes {before} runs, not {now}: use the same seeds, or delete the file"
+            "kvsim: {path} covers {before} runs, not {now}: use the same seeds or delete the file"
         ));
     }
     let lost = before.lost(now);
@@ -117,7 +118,7 @@ pub(super) fn compare(path: &Path, now: &Coverage) -> Result<bool, String> {
     }
     eprintln!("Common facts and pairs that are no longer reached ({}):", lost.len());
     lost.iter().take(TOLD).for_each(|lost| eprintln!("  {lost}"));
-    eprintln!("If this is intended, delete {} and run the sweep again.", path.display());
+    eprintln!("If this is expected, delete {} and rerun the sweep.", path.display());
     Ok(false)
 }
 

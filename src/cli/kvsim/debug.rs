@@ -1,4 +1,4 @@
-//! `kvsim debug`: a prompt for moving through a run in both directions.
+//! `kvsim debug`: an interactive prompt for stepping forwards and backwards through a run.
 
 use std::io::{self, BufRead, IsTerminal};
 use std::string::{String, ToString};
@@ -21,7 +21,7 @@ use crate::sim::debug::address;
 use crate::sim::debug::command::{COMMANDS, Debugger};
 use crate::sim::debug::session::Session;
 
-/// The exit code if a command in a script fails.
+/// The exit code when a scripted command fails.
 const FAILED: u8 = 1;
 
 pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
@@ -95,7 +95,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     }
 }
 
-/// Completes the names of commands and facts.
+/// Provides completion for command and fact names.
 struct Words;
 
 impl Completer for Words {

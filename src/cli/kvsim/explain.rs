@@ -1,4 +1,4 @@
-//! `kvsim explain`: shows which events led to a failure, and which of them were necessary for it.
+//! `kvsim explain`: shows which events led to a failure and which of them were necessary to cause it.
 
 use std::path::Path;
 use std::string::String;
@@ -26,8 +26,8 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     });
     let Some(explanation) = found else {
         return Err(format!(
-            "kvsim: nothing to explain, because the verdict is {}: only runs with the verdict safety or liveness can \
-             be explained. `kvsim debug` answers questions about any run",
+            "kvsim: nothing to explain, because the verdict is {}: only safety and liveness failures can \
+             be explained. Use `kvsim debug` to inspect any run",
             ended.verdict
         ));
     };
@@ -45,14 +45,14 @@ pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     Ok(0)
 }
 
-/// Returns the run to explain. If the given run fails and draws many operations, returns the smallest run that fails in
-/// the same way, and the command that repeats the given run.
+/// Returns the run to explain. If the given run fails and generates many operations, returns the smallest run that
+/// fails in the same way, along with the command that reproduces the original.
 fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String> {
     let loaded = load::scenario(&typed.scenario)?;
     let seed = loaded.seed(typed.seed).ok_or_else(|| {
         format!(
-            "kvsim: which run do you want to explain? Add the seed of a run that fails, such as --seed 42\n\n    \
-             kvsim sweep {} --seeds 0..100    # finds seeds that fail",
+            "kvsim: which run do you want to explain? Add the seed of a failing run, such as --seed 42\n\n    \
+             kvsim sweep {} --seeds 0..100    # finds failing seeds",
             load::quoted(&loaded.path)
         )
     })?;

@@ -1,9 +1,9 @@
-//! The ledger of a sweep: a file of JSON lines. The first line describes the sweep; each run adds a line when it ends.
+//! A sweep's ledger: a JSON Lines file. The first line describes the sweep; one line is appended for each finished run.
 //!
-//! If a sweep was killed, the last line of its ledger may be incomplete. When the sweep is resumed, the incomplete line
-//! is dropped, and all runs that are missing from the ledger are performed. The result is the same as without the
-//! interruption, because a run depends only on its scenario and its seed. If `kvsim` or a scenario has changed in the
-//! meantime, the first line no longer describes the sweep, and the ledger is refused.
+//! If a sweep was killed, the last line of its ledger may be incomplete. On resume, that line is discarded and the
+//! missing runs are executed. The result is the same as for an uninterrupted sweep, because a run depends only on its
+//! scenario and its seed. If `kvsim` or a scenario has changed in the meantime, the first line no longer matches the
+//! sweep and the ledger is rejected.
 
 use core::ops::Range;
 use std::fs::{self, File};
@@ -27,7 +27,7 @@ pub(super) struct Head {
     pub build: String,
     pub scenarios: Vec<Source>,
     pub seeds: Range<u64>,
-    /// The number of this shard, counted from 1, and the total number of shards.
+    /// This shard's 1-based index and the total number of shards.
     pub shard: (u64, u64),
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Source {
     pub text: String,
 }
 
-/// The result of a run, and the real time that the run took.
+/// A run's result and wall-clock duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Line {
     #[serde(flatten)]
@@ -59,8 +59,8 @@ impl Head {
         Ok(Head { build: build()?, scenarios, seeds, shard })
     }
 
-    /// Returns the default path of the ledger. The path does not depend on the build of `kvsim`, so a different build
-    /// finds the same ledger and refuses it.
+    /// Returns the ledger's default path. The path does not depend on the `kvsim` build, so a different build will find
+    /// the same ledger and reject it.
     pub fn default_path(&self) -> PathBuf {
         let swept = Head { build: String::new(), ..self.clone() };
         let name = format!("sweep-{}.jsonl", json::hash(checksum(0, to_line(&swept).as_bytes())));
@@ -71,7 +71,7 @@ impl Head {
 /// Returns the checksum of the running executable.
 fn build() -> Result<String, String> {
     let path = env::current_exe()
-        .map_err(|error| format!("kvsim: cannot find the executable of this program: {error}"))?;
+        .map_err(|error| format!("kvsim: cannot locate the current executable: {error}"))?;
     let mut program = Vec::new();
     let read = File::open(&path).and_then(|file| BufReader::new(file).read_to_end(&mut program));
     read.map_err(|error| load::complain(&path, &error))?;
@@ -82,20 +82,20 @@ fn to_line(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all keys are strings") + "\n"
 }
 
-/// A ledger that is being written.
+/// A ledger open for writing.
 pub(super) struct Ledger {
     path: PathBuf,
     file: File,
 }
 
 impl Ledger {
-    /// Creates a ledger at `path`. Replaces an existing ledger, but no other file.
+    /// Creates a ledger at `path`. Overwrites an existing ledger, but never any other kind of file.
     pub fn create(path: &Path, head: &Head) -> Result<Ledger, String> {
         let is_other = |text: &str| !text.is_empty() && !text.starts_with("{\"build\":");
         if path.is_file() && load::text(path).map_or(true, |text| is_other(&text)) {
             let path = path.display();
             return Err(format!(
-                "kvsim: {path}: not replaced, because it does not contain the results of a sweep"
+                "kvsim: {path}: refusing to overwrite a file that does not contain sweep results"
             ));
         }
         let begin = || {
@@ -109,10 +109,10 @@ impl Ledger {
         begin().map_err(|error| load::complain(path, &error))
     }
 
-    /// Continues the ledger at `path` and returns its runs, or creates the ledger if it is missing.
+    /// Reopens the ledger at `path` and returns its runs, or creates the ledger if it does not exist.
     pub fn resume(path: &Path, head: &Head) -> Result<(Ledger, Vec<Line>), String> {
-        // If a sweep was killed right after its start, even the first line of its ledger may be incomplete. The ledger
-        // is then created again.
+        // If a sweep was killed just after it started, even the first line of its ledger may be incomplete, in which
+        // case the ledger is recreated.
         if !path.exists() || to_line(head).starts_with(&load::text(path)?) {
             return Ok((Ledger::create(path, head)?, Vec::new()));
         }
@@ -120,7 +120,7 @@ impl Ledger {
         let rebuilt = (theirs.build != head.build).then_some("it was written by a different build of kvsim");
         if let Some(what) = rebuilt.or(difference(&theirs, head)) {
             let path = path.display();
-            return Err(format!("kvsim: {path}: {what}; to replace it, leave out --resume"));
+            return Err(format!("kvsim: {path}: {what}; to replace it, omit --resume"));
         }
         let open = || {
             let file = File::options().append(true).open(path)?;
@@ -136,8 +136,8 @@ impl Ledger {
     }
 }
 
-/// Returns the reason why two ledgers cannot belong to the same sweep, or `None` if they can. The builds of `kvsim` may
-/// differ, because shards may run on different machines. If the builds behave differently, a run that is in both
+/// Returns the reason two ledgers cannot belong to the same sweep, or `None` if they can. The `kvsim` builds may
+/// differ, because shards may run on different machines. If the builds behave differently, a run that appears in both
 /// ledgers can have two different results.
 pub(super) fn difference(theirs: &Head, ours: &Head) -> Option<&'static str> {
     if theirs.scenarios != ours.scenarios {
@@ -149,7 +149,7 @@ pub(super) fn difference(theirs: &Head, ours: &Head) -> Option<&'static str> {
     }
 }
 
-/// Reads a ledger. The last value returned is the total length of the complete lines, in bytes.
+/// Reads a ledger. The last element of the returned tuple is the total length of the complete lines, in bytes.
 pub(super) fn read(path: &Path) -> Result<(Head, Vec<Line>, u64), String> {
     let text = load::text(path)?;
     let whole = text.rfind('\n').map_or(0, |at| at + 1);

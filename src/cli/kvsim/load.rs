@@ -15,11 +15,11 @@ use crate::sim::report::Setting;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::scenario::{Regression, Scenario, swarm};
 
-/// The text of the built-in scenario file. Its cluster, clients and faults are drawn from the seed. On the command
-/// line, `swarm` refers to this text, unless there is a file with that name.
+/// The built-in scenario file, whose cluster, clients and faults are generated from the seed. On the command line,
+/// `swarm` refers to this scenario unless a file with that name exists.
 const SWARM: &str = include_str!("../../../scenarios/swarm.toml");
 
-/// The directories in which a scenario can be found by its name.
+/// The directories searched when a scenario is given by name.
 const FOLDERS: [&str; 4] =
     ["scenarios", "scenarios/large", "sim-results/regressions", "sim-results/regressions/large"];
 
@@ -28,12 +28,12 @@ const FOLDERS: [&str; 4] =
 pub(super) struct Loaded {
     pub path: PathBuf,
     pub text: String,
-    /// The scenario without its `regression` table, which must not influence the run or its hashes.
+    /// The scenario without its `regression` table, which must not affect the run or its hashes.
     pub scenario: Arc<Scenario>,
     pub regression: Option<Regression>,
 }
 
-/// Returns the contents of the scenario file at `path`, or an error message. `path` may also be the name of a scenario.
+/// Returns the contents of the scenario file at `path`, or an error message. `path` may also be a scenario name.
 pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     let path = &named(path).unwrap_or_else(|| path.into());
     let text = match is_swarm(path) {
@@ -46,12 +46,12 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     if !swarm::is_drawn(&text) {
         return read(path, text);
     }
-    // Drawing a scenario for a single seed is enough to show whether the file is valid.
+    // Generating a scenario for a single seed is enough to validate the file.
     Ok(Loaded { text: text.clone(), ..read(path, draw(path, &text, 0)?)? })
 }
 
 /// Returns the path of the scenario called `name`. Returns `None` if there is no such scenario, or if `name` is already
-/// the path of a file.
+/// a file path.
 fn named(name: &Path) -> Option<PathBuf> {
     let is_bare = name.extension().is_none() && name.components().count() == 1;
     let is_name = is_bare && !name.exists() && !is_swarm(name);
@@ -59,7 +59,7 @@ fn named(name: &Path) -> Option<PathBuf> {
     files.into_iter().find(|file| is_name && file.exists())
 }
 
-/// Returns the name of the scenario that is most similar to the mistyped name `path`, if there is a similar one.
+/// Returns the scenario name closest to the mistyped name `path`, if any is close enough.
 fn similar(path: &Path) -> Option<String> {
     let typed = path.file_stem()?.to_string_lossy().to_string();
     let files = fs::read_dir(FOLDERS[0]).ok()?.filter_map(|file| Some(file.ok()?.path()));
@@ -73,7 +73,7 @@ fn is_swarm(path: &Path) -> bool {
     path == Path::new("swarm") && !path.exists()
 }
 
-/// Interprets `text` as the contents of the scenario file at `path`.
+/// Parses `text` as the contents of the scenario file at `path`.
 pub(super) fn read(path: &Path, text: String) -> Result<Loaded, String> {
     let name = path.file_stem().map(|stem| stem.to_string_lossy().to_string()).unwrap_or_default();
     let mut scenario =
@@ -87,18 +87,18 @@ fn draw(path: &Path, text: &str, seed: u64) -> Result<String, String> {
 }
 
 impl Loaded {
-    /// Returns the seed given on the command line or, if there is none, the seed of the regression in the file.
+    /// Returns the seed given on the command line, falling back to the file's regression seed.
     pub fn seed(&self, typed: Option<u64>) -> Option<u64> {
         typed.or(self.regression.as_ref().map(|regression| regression.seed))
     }
 
-    /// Returns the setting for the report on a run that has just ended.
+    /// Returns the report context (replay command, wall-clock time and line width) for a run that has just finished.
     pub fn setting(&self, ended: &Ended, began: RealInstant) -> Setting {
         let wall_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
         Setting { replay: replay_line(&self.path, ended), wall_ns, width: terminal::width() }
     }
 
-    /// Returns the scenario for a seed. Only a file with `draw = true` describes a different scenario for each seed.
+    /// Returns the scenario for a seed. Only a file with `draw = true` yields a different scenario for each seed.
     pub fn for_seed(&self, seed: u64) -> Result<Cow<'_, Loaded>, String> {
         if !swarm::is_drawn(&self.text) {
             return Ok(Cow::Borrowed(self));
@@ -119,12 +119,12 @@ pub(super) fn complain(path: &Path, error: &std::io::Error) -> String {
 
 /// Returns the command line that reproduces a run.
 pub(super) fn replay_line(path: &Path, ended: &Ended) -> String {
-    // Only a run that is checked for determinism can end with this verdict, so the command needs the same option.
+    // Only a determinism check can produce this verdict, so the replay command needs the same option.
     let twin = if ended.verdict == Verdict::Nondeterminism { " --check-determinism" } else { "" };
     format!("kvsim run {} --seed {}{twin}", quoted(path), ended.seed)
 }
 
-/// Returns a path for a command line. The path is in quotes if a shell would otherwise misread it.
+/// Formats a path for a command line, quoting it if it contains characters special to the shell.
 pub(super) fn quoted(path: &Path) -> String {
     address::quoted(&path.display().to_string())
 }
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_quoted_for_a_shell() {
+    fn paths_are_shell_quoted() {
         assert_eq!(quoted(Path::new("scenarios/partition.toml")), "scenarios/partition.toml");
         assert_eq!(quoted(Path::new("my dir/it's.toml")), r"'my dir/it'\''s.toml'");
     }

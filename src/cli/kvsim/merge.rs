@@ -27,11 +27,15 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
             ));
         }
         if head.build != first.build {
-            eprintln!("kvsim: {}: not from the same build as {}", path.display(), typed.files[0].display());
+            eprintln!(
+                "kvsim: {}: written by a different build than {}",
+                path.display(),
+                typed.files[0].display()
+            );
         }
         lines.into_iter().for_each(|line| add(&mut runs, line));
     }
-    let head = first.expect("the command line has at least one file");
+    let head = first.expect("at least one file is required");
     let planned = (head.seeds.end - head.seeds.start).saturating_mul(head.scenarios.len() as u64);
     let lines: Vec<Line> = runs.into_values().collect();
     let missing = planned - lines.len() as u64;
@@ -49,19 +53,18 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
     if missing > 0 {
         eprintln!("kvsim: missing runs: {missing} of {planned}; a shard is missing or did not finish");
     }
-    // If some runs failed and other runs are missing, the exit code reports the failures.
+    // If some runs failed and others are missing, the failures determine the exit code.
     Ok(if missing > 0 && code == 0 { BAD_INPUT } else { code })
 }
 
-/// Adds a run. If two files contain different results for the same run, the verdict on this run becomes
-/// `nondeterminism`.
+/// Adds a run. If two files contain different results for the same run, its verdict becomes `nondeterminism`.
 fn add(runs: &mut BTreeMap<(String, u64), Line>, line: Line) {
     match runs.entry((line.record.scenario.clone(), line.record.seed)) {
         Entry::Vacant(vacant) => drop(vacant.insert(line)),
         Entry::Occupied(mut occupied) if occupied.get().record != line.record => {
             let record = &mut occupied.get_mut().record;
             record.verdict = Verdict::Nondeterminism;
-            record.reason = "NONDETERMINISM: two shards ran this seed with different results".into();
+            record.reason = "NONDETERMINISM: two shards got different results for this seed".into();
         }
         Entry::Occupied(_) => {}
     }

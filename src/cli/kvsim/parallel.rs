@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::vec::Vec;
 use std::{panic, thread};
 
-/// Returns the number of threads to use: the number that was given or, by default, one for each processor.
+/// Returns the number of threads to use: the given number, or one per core by default.
 pub(super) fn jobs(given: Option<u16>) -> usize {
     given.map_or_else(|| thread::available_parallelism().map_or(1, NonZeroUsize::get), usize::from)
 }
@@ -24,14 +24,15 @@ pub(super) fn map<T: Send>(count: usize, jobs: usize, work: &(dyn Fn(usize) -> T
                 return;
             }
             let result = work(place);
-            results.lock().expect("no task panics").insert(place, result);
+            results.lock().expect("no task should panic").insert(place, result);
         }
     };
     thread::scope(|scope| (0..jobs.min(count)).for_each(|_| drop(scope.spawn(run))));
-    results.into_inner().expect("no task panics").into_values().collect()
+    results.into_inner().expect("no task should panic").into_values().collect()
 }
 
-/// Runs `work` without printing panics. `work` catches its own panics, but the default hook would still print them.
+/// Runs `work` with panic output suppressed. `work` catches its own panics, but the default hook would still print
+/// them.
 pub(super) fn quietly<T>(work: impl FnOnce() -> T) -> T {
     let hook = panic::take_hook();
     panic::set_hook(Box::new(|_| {}));

@@ -13,10 +13,10 @@ use crate::sim::report::{json, text};
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 
-/// The result of a run. It is determined entirely by the scenario and the seed.
+/// The result of a run, fully determined by the scenario and seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// The path of the scenario, as given on the command line.
+    /// The scenario path, as given on the command line.
     pub scenario: String,
     pub seed: u64,
     #[serde(with = "by_name")]
@@ -32,7 +32,7 @@ pub(super) struct Record {
     pub failed: Vec<String>,
     /// The facts that occurred.
     pub facts: Vec<String>,
-    /// For each kind of fault, the facts that occurred during or shortly after such a fault.
+    /// For each kind of fault, the facts that occurred during or shortly after a fault of that kind.
     pub met: BTreeMap<String, Vec<String>>,
     pub faults: BTreeMap<String, Fault>,
     pub replay: String,
@@ -91,7 +91,7 @@ fn met(world: &World) -> BTreeMap<String, Vec<String>> {
     met
 }
 
-/// Serialises a verdict as its name in reports.
+/// Serialises a verdict using the name shown in reports.
 mod by_name {
     use std::string::String;
 

@@ -1,8 +1,7 @@
-//! `kvsim replay`: runs regressions. A regression is a scenario file that also contains the seed of a failure and the
-//! expected verdict.
+//! `kvsim replay`: runs regressions. A regression is a scenario file that also records a failing seed and the expected
+//! verdict.
 //!
-//! Differences in hashes and counts are reported but allowed, because almost every change to the core causes such
-//! differences.
+//! Differences in hashes and counts are reported but tolerated, because almost every change to the core affects them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +26,7 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
         collect(path, &mut paths)?;
     }
     if paths.is_empty() {
-        return Err("kvsim: there are no regressions in these directories".into());
+        return Err("kvsim: no regressions found in these directories".into());
     }
     // All files are read before the first run, so that an invalid file is reported immediately.
     let mut regressions = Vec::new();
@@ -35,7 +34,7 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
         let mut loaded = load::scenario(&path)?;
         let Some(regression) = loaded.regression.take() else {
             return Err(format!(
-                "kvsim: {}: the file is not a regression: it has no [regression] table",
+                "kvsim: {}: not a regression file: it has no [regression] table",
                 path.display()
             ));
         };
@@ -48,7 +47,7 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
     Ok(u8::from(failed > 0))
 }
 
-/// Runs the regressions on all processors, prints the results in order, and returns the number of unexpected results.
+/// Runs the regressions on all cores, prints the results in order, and returns the number of unexpected results.
 fn replay_all(regressions: &[(Loaded, Regression)], json: bool) -> usize {
     let next = AtomicUsize::new(0);
     let (sender, results) = mpsc::channel();
@@ -125,12 +124,12 @@ fn outcome(now: &Record, regression: &Regression) -> String {
         (Verdict::Pass, _) => {
             format!("expected {was}, got pass: if the cause is fixed, set verdict = \"pass\" in the file")
         }
-        (_, Verdict::Pass) => format!("expected pass, got {is}: it fails again"),
-        _ => format!("expected {was}, got {is}: it now fails in a different way"),
+        (_, Verdict::Pass) => format!("expected pass, got {is}: the failure has recurred"),
+        _ => format!("expected {was}, got {is}: it now fails differently"),
     }
 }
 
-/// Returns a description of each difference between the new run and the recorded run.
+/// Describes each difference between the new run and the recorded one.
 fn changes(now: &Record, regression: &Regression) -> Vec<String> {
     let mut changes = Vec::new();
     for (name, was, is) in
@@ -155,16 +154,16 @@ fn changes(now: &Record, regression: &Regression) -> Vec<String> {
         }
     }
     for check in failed.iter().filter(|check| !now.failed.contains(check)) {
-        changes.push(format!("check {check}: failed then, passes now"));
+        changes.push(format!("check {check}: previously failed, now passes"));
     }
     for check in now.failed.iter().filter(|check| !failed.contains(check)) {
-        changes.push(format!("check {check}: passed then, fails now"));
+        changes.push(format!("check {check}: previously passed, now fails"));
     }
     changes
 }
 
-/// Adds the file at `path` to `into`. If `path` is a directory, adds all scenario files in it and its subdirectories,
-/// sorted by name.
+/// Adds the file at `path` to `into`. If `path` is a directory, adds all scenario files under it recursively, sorted by
+/// name.
 pub(super) fn collect(path: &Path, into: &mut Vec<PathBuf>) -> Result<(), String> {
     if !path.is_dir() {
         into.push(path.into());

@@ -44,7 +44,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         fs::write(path, page).map_err(|error| load::complain(path, &error))?;
     }
     let shrinks = typed.shrink && matches!(ended.verdict, Verdict::Safety | Verdict::Liveness);
-    // After the run, errors are only printed, because the exit code must report the verdict.
+    // Errors that occur after the run are only printed, because the exit code must reflect the verdict.
     let complain = |complaint: String| eprintln!("{complaint}");
     if typed.json {
         let search = || shrink::search(&loaded, &ended, &Effort::default()).map_err(complain).ok();
@@ -57,7 +57,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     lines.map_or(Ok(()), Lines::end)?;
     let record = Record::new(&loaded, &ended);
     if typed.check_determinism && ended.verdict != Verdict::Nondeterminism && !typed.json {
-        say!("\ndeterministic: the run and its twin were equal after each event");
+        say!("\ndeterministic: the run and its twin matched after every event");
     }
     if typed.save && !record.passed() {
         save::save(&loaded, &record).map_or_else(complain, |path| eprintln!("saved {}", path.display()));
@@ -68,17 +68,17 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     Ok(ended.verdict.exit_code())
 }
 
-/// Returns a random seed with at most six digits, which is easy to type.
+/// Returns a random seed with at most six digits, so that it is easy to type.
 fn new_seed() -> u64 {
     RandomState::new().build_hasher().finish() % 1_000_000
 }
 
-/// The file given with `--events`, which receives one line for each event.
+/// The `--events` file, which receives one line per event.
 struct Lines<'a> {
     path: &'a Path,
     file: BufWriter<fs::File>,
-    /// The result of the last write to the file. After an error, nothing more is written to the file, and the error is
-    /// printed after the report.
+    /// The result of the last write to the file. After an error, nothing more is written, and the error is printed
+    /// after the report.
     result: io::Result<()>,
 }
 
@@ -101,7 +101,7 @@ impl Lines<'_> {
     }
 }
 
-/// Returns a progress bar on standard error. The bar is hidden if standard error is not a terminal.
+/// Returns a progress bar on standard error, hidden if that is not a terminal.
 fn progress_bar(scenario: &Scenario) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

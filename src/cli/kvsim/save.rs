@@ -14,14 +14,14 @@ use super::record::Record;
 
 const FOLDER: &str = "sim-results/regressions";
 
-/// Writes the regression file and returns its path. Fails if the file already exists, because someone may have edited
-/// its description.
+/// Writes the regression file and returns its path. Fails if the file already exists, since someone may have edited its
+/// description.
 pub(super) fn save(loaded: &Loaded, record: &Record) -> Result<PathBuf, String> {
     let path = path(&format!("{}-seed{}-{}", loaded.scenario.name, record.seed, record.verdict));
     if loaded.regression.is_some() {
         let path = loaded.path.display();
         return Err(format!(
-            "kvsim: {path}: not saved, because it is already a regression: edit its [regression] table"
+            "kvsim: {path}: not saved: it is already a regression; edit its [regression] table instead"
         ));
     }
     let create = || {
@@ -30,7 +30,7 @@ pub(super) fn save(loaded: &Loaded, record: &Record) -> Result<PathBuf, String> 
     };
     create().map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => {
-            format!("kvsim: not saved, because {} already exists: remove or rename it", path.display())
+            format!("kvsim: not saved: {} already exists; remove or rename it", path.display())
         }
         _ => load::complain(&path, &error),
     })?;
@@ -42,17 +42,20 @@ fn path(name: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{name}.toml").replace(['/', '\\'], "-"))
 }
 
-/// Returns the path for a new regression file. If a file with this name exists, adds a number to the name.
+/// Returns the path for a new regression file, appending a number to the name if it is already taken.
 pub(super) fn free_path(name: &str) -> PathBuf {
     let mut paths = [path(name)].into_iter().chain((2..).map(|number| path(&format!("{name}-{number}"))));
-    paths.find(|path| !path.exists()).expect("some number is free")
+    paths.find(|path| !path.exists()).expect("some number should be unused")
 }
 
-/// Checks in advance that [`write()`] can write to `path`, because the search for the smallest run can take minutes.
-/// Only a regression may be replaced.
+/// Checks up front that [`write()`] can write to `path`, because shrinking can take minutes. Only regression files may
+/// be overwritten.
 pub(super) fn check_place(path: &Path) -> Result<(), String> {
     if path.exists() && !load::text(path)?.contains("\n[regression]\n") {
-        return Err(format!("kvsim: {}: not replaced, because it is not a regression", path.display()));
+        return Err(format!(
+            "kvsim: {}: refusing to overwrite a file that is not a regression",
+            path.display()
+        ));
     }
     let is_new = !path.exists();
     let open = || {
@@ -63,7 +66,7 @@ pub(super) fn check_place(path: &Path) -> Result<(), String> {
     open().map_err(|error| load::complain(path, &error))
 }
 
-/// Writes the regression to `path`. Replaces any existing file.
+/// Writes the regression to `path`, overwriting any existing file.
 pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(), String> {
     let write = || {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -75,7 +78,7 @@ pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(),
 fn text(loaded: &Loaded, record: &Record) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let failed: Vec<String> = record.failed.iter().map(|name| quoted(name)).collect();
-    // If the text contains no name, one is added, so that reports show the name of the original scenario.
+    // If the scenario has no name, add one so that reports show the original scenario's name.
     let named = toml::from_str::<toml::Table>(&loaded.text).is_ok_and(|table| table.contains_key("name"));
     let name = if named { String::new() } else { format!("name = {}\n\n", quoted(&loaded.scenario.name)) };
     format!(

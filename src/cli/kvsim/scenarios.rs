@@ -20,7 +20,7 @@ const FOLDER: &str = "scenarios";
 /// The width of the printed list, in columns.
 const WIDTH: u16 = 118;
 
-/// Writes an example scenario with comments. The example passes without any changes.
+/// Writes an annotated example scenario that passes unmodified.
 pub(super) fn new(typed: &New) -> Result<u8, String> {
     let path = place(&typed.name);
     let text = include_str!("new.toml").replace("PATH", &path.display().to_string());
@@ -32,7 +32,7 @@ pub(super) fn new(typed: &New) -> Result<u8, String> {
     };
     write().map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => {
-            format!("kvsim: {} already exists: remove it, or choose another name", path.display())
+            format!("kvsim: {} already exists: remove it or choose a different name", path.display())
         }
         _ => load::complain(&path, &error),
     })?;
@@ -40,8 +40,7 @@ pub(super) fn new(typed: &New) -> Result<u8, String> {
     Ok(0)
 }
 
-/// Returns the path for `name`. A name without a directory and without an extension refers to a file in the default
-/// directory.
+/// Returns the path for `name`. A name with no directory or extension refers to a file in the default directory.
 fn place(name: &Path) -> PathBuf {
     let is_bare = name.extension().is_none() && name.components().count() == 1;
     if is_bare { Path::new(FOLDER).join(name).with_extension("toml") } else { name.into() }
@@ -57,14 +56,14 @@ pub(super) fn schema() -> Result<u8, String> {
 struct Listed {
     scenario: String,
     path: String,
-    /// The first paragraph of the comment at the beginning of the file.
+    /// The first paragraph of the file's header comment.
     proves: String,
     nodes: u64,
     duration_ns: u64,
     faults: u64,
 }
 
-/// Lists scenarios, and says what each of them proves.
+/// Lists scenarios and what each one proves.
 pub(super) fn list(typed: &List) -> Result<u8, String> {
     let mut paths = Vec::new();
     match typed.paths.as_slice() {
@@ -74,7 +73,7 @@ pub(super) fn list(typed: &List) -> Result<u8, String> {
     let listed: Vec<Listed> =
         paths.iter().map(|path| Ok(listed(&load::scenario(path)?))).collect::<Result<_, String>>()?;
     if typed.json {
-        say!("{}", serde_json::to_string_pretty(&listed).expect("the list contains no map"));
+        say!("{}", serde_json::to_string_pretty(&listed).expect("the list contains no maps"));
     } else {
         say!("{}", table(&listed));
     }
@@ -93,7 +92,7 @@ fn listed(loaded: &Loaded) -> Listed {
     }
 }
 
-/// Returns the first paragraph of the comment at the beginning of a file.
+/// Returns the first paragraph of a file's header comment.
 fn first_paragraph(text: &str) -> String {
     let lines = text.lines().map_while(|line| line.strip_prefix('#')).map(str::trim);
     lines.take_while(|line| !line.is_empty()).collect::<Vec<&str>>().join(" ")
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_comment_says_what_a_scenario_proves() {
+    fn the_header_comment_describes_what_a_scenario_proves() {
         assert_eq!(first_paragraph("# One\n# two.\n#\n# three\n[run]"), "One two.");
         assert_eq!(first_paragraph("# One.\n\n# two\n"), "One.");
         assert_eq!(first_paragraph("[run] # one\n"), "");

@@ -27,7 +27,7 @@ use crate::sim::shrink::listing;
 use crate::sim::shrink::plan::Plan;
 use crate::sim::shrink::shrinker::{Shrinker, TimeUp};
 
-/// The maximum number of operations and faults in the comment at the beginning of a saved file.
+/// The maximum number of operations and faults listed in a saved file's header comment.
 const TOLD: usize = 60;
 
 pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
@@ -35,8 +35,8 @@ pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
     let seed = loaded.seed(typed.seed).ok_or_else(|| {
         let path = load::quoted(&loaded.path);
         format!(
-            "kvsim: which run do you want to shrink? Add the seed of a run that fails, such as --seed 42\n\n    \
-             kvsim sweep {path} --seeds 0..100    # finds seeds that fail"
+            "kvsim: which run do you want to shrink? Add the seed of a failing run, such as --seed 42\n\n    \
+             kvsim sweep {path} --seeds 0..100    # finds failing seeds"
         )
     })?;
     let loaded = loaded.for_seed(seed)?;
@@ -45,32 +45,32 @@ pub(super) fn shrink(typed: &Shrink) -> Result<u8, String> {
     Ok(0)
 }
 
-/// The result of a search.
+/// The result of shrinking a run.
 #[derive(Serialize)]
 pub(super) struct Shrunk {
-    /// The command that repeats the original run.
+    /// The command that reproduces the original run.
     from: String,
     verdict: &'static str,
     check: String,
     kind: String,
-    /// The number of operations, first in the original run, then in the smallest run. The next two fields count faults
-    /// and events in the same way.
+    /// The number of operations in the original run and in the smallest run. The next two fields count faults and
+    /// events in the same way.
     operations: [usize; 2],
     faults: [usize; 2],
     events: [u64; 2],
     /// The number of frames, syncs, requests and responses in the smallest run that are not calm, or `None` if its
     /// timing is drawn from the seed.
     choices: Option<usize>,
-    /// The number of runs that the search performed.
+    /// The number of runs performed during the search.
     runs: u64,
     /// Whether the search has shown that removing any single part of the smallest run makes the failure disappear.
     minimal: bool,
-    /// The other failures that occurred during the search, and how often each of them occurred.
+    /// Other failures encountered during the search, with their counts.
     met: BTreeMap<String, u64>,
     pub saved: PathBuf,
 }
 
-/// Shrinks a run that has failed, saves the smallest run, and prints the result.
+/// Shrinks a failed run, saves the smallest run, and prints the result.
 pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: bool) -> Result<(), String> {
     let (small, shrunk) = search(loaded, ended, effort)?;
     if json {
@@ -81,13 +81,13 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
     Ok(())
 }
 
-/// Finds the smallest run that fails in the same way, and saves it.
+/// Finds the smallest run that fails in the same way and saves it.
 pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
     let from = load::replay_line(&loaded.path, ended);
     let Some((failure, _)) = Failure::all(ended).into_iter().next() else {
         return Err(format!(
-            "kvsim: nothing to shrink, because the verdict is {}: only runs with the verdict safety or liveness can \
-             be shrunk\n\n    kvsim sweep {} --seeds 0..100    # finds seeds that fail",
+            "kvsim: nothing to shrink, because the verdict is {}: only safety and liveness failures can \
+             be shrunk\n\n    kvsim sweep {} --seeds 0..100    # finds failing seeds",
             ended.verdict,
             load::quoted(&loaded.path)
         ));
@@ -97,7 +97,7 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
         .clone()
         .unwrap_or_else(|| save::free_path(&format!("{}-seed{}-shrunk", loaded.scenario.name, ended.seed)));
     save::check_place(&path)?;
-    let seen = Seen::of(ended, &failure).expect("the run has this failure");
+    let seen = Seen::of(ended, &failure).expect("the failure came from this run");
     let began = RealInstant::now();
     let limit = RealDuration::from_nanos(effort.time.0);
     let jobs = jobs(effort.jobs);
@@ -147,7 +147,7 @@ fn explain(
     match begun {
         Ok(true) => Ok(()),
         Ok(false) => Err(format!(
-            "kvsim: the run could not be shrunk: once all its operations and faults are listed, it no longer fails \
+            "kvsim: the run could not be shrunk: with its operations and faults listed explicitly, it no longer fails \
              with {failure}. Save the whole run instead:\n\n    {from} --save"
         )),
         Err(TimeUp) => Err(format!(
@@ -157,7 +157,7 @@ fn explain(
     }
 }
 
-/// Runs the smallest plan once more, and saves it. A comment in the saved file describes what happens during the run.
+/// Reruns the smallest plan and saves it, with a comment describing what happens during the run.
 fn finish(shrinker: &Shrinker, path: &Path, from: &str, minimal: bool) -> Result<(Ended, Record), String> {
     let Plan { seed, .. } = shrinker.best;
     let loaded = load::read(path, shrinker.best.text())?;
@@ -181,7 +181,7 @@ fn certificate(minimal: bool) -> &'static str {
     if minimal {
         "1-minimal: if any single operation, fault, setting or timing entry is removed, the failure disappears."
     } else {
-        "Not 1-minimal: this is the smallest run found before the time limit."
+        "Not 1-minimal: this is the smallest run found within the time limit."
     }
 }
 
@@ -202,16 +202,16 @@ fn text(shrunk: &Shrunk) -> String {
     }
     let saved = load::quoted(saved);
     let commands = [
-        (format!("kvsim explain {saved}"), "shows what leads to the failure"),
+        (format!("kvsim explain {saved}"), "shows what led to the failure"),
         (format!("kvsim run {saved}"), "runs it again"),
         (format!("kvsim replay {saved}"), "shows whether it still fails"),
     ];
     format!("{text}  saved as {saved}\n{}", failure::next(&commands, terminal::width()))
 }
 
-/// Performs up to `count` attempts on `jobs` threads. Returns their results in order, up to and including the first
+/// Runs up to `count` attempts on `jobs` threads. Returns their results in order, up to and including the first
 /// success. Later attempts are ignored, so the results do not depend on the number of threads. Returns `None` if
-/// `is_late` ended the search before all these results were known.
+/// `is_late` stopped the search before all those results were available.
 fn first_success(
     count: usize,
     attempt: &(dyn Fn(usize) -> Tried + Sync),
@@ -230,18 +230,18 @@ fn first_success(
             if tried.found.is_some() {
                 end.fetch_min(place + 1, Ordering::Relaxed);
             }
-            results.lock().expect("no attempt panics").insert(place, tried);
+            results.lock().expect("no attempt should panic").insert(place, tried);
         }
     };
     thread::scope(|scope| (0..jobs.min(count)).for_each(|_| drop(scope.spawn(work))));
     let end = end.into_inner();
-    let results = results.into_inner().expect("no attempt panics");
+    let results = results.into_inner().expect("no attempt should panic");
     let results: Vec<Tried> =
         results.into_iter().take_while(|(place, _)| *place < end).map(|(_, it)| it).collect();
     (results.len() == end).then_some(results)
 }
 
-/// Returns a spinner on standard error. The spinner is hidden if standard error is not a terminal.
+/// Returns a spinner on standard error, hidden if that is not a terminal.
 fn progress_bar() -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -16,16 +16,16 @@ use crate::base::time::Duration;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
 
-/// How many of the slowest runs the text lists.
+/// How many of the slowest runs the text summary lists.
 const SLOWEST: usize = 3;
-/// The maximum number of failures listed in the text. The JSON object contains all failures.
+/// The maximum number of failures listed in the text summary. The JSON output includes them all.
 const TOLD: usize = 20;
 
 /// The finished runs of a sweep, sorted by scenario and seed.
 pub(super) struct Summary {
     pub scenarios: Vec<Source>,
     pub lines: Vec<Line>,
-    /// The number of runs in the complete sweep.
+    /// The total number of runs planned for the sweep.
     planned: u64,
 }
 
@@ -41,12 +41,12 @@ struct Object<'a> {
     events: u64,
     scenarios: Vec<Part<'a>>,
     facts_never_reached: Vec<&'static str>,
-    /// For each kind of fault, the facts that did not occur in any run during or shortly after such a fault.
+    /// For each kind of fault, the facts that never occurred during or shortly after a fault of that kind.
     pairs_never_reached: BTreeMap<&'static str, Vec<&'static str>>,
     runs: Vec<&'a Record>,
 }
 
-/// The results of one scenario.
+/// The results for one scenario.
 #[derive(Serialize)]
 struct Part<'a> {
     scenario: &'a str,
@@ -79,7 +79,7 @@ impl Summary {
         self.records().filter(|record| !record.passed())
     }
 
-    /// Returns the exit code for the worst verdict. A sweep without runs counts as vacuous.
+    /// Returns the exit code for the worst verdict. A sweep with no runs counts as vacuous.
     pub fn exit_code(&self) -> u8 {
         let worst = self.records().map(|record| record.verdict).max_by_key(|verdict| verdict.severity());
         worst.unwrap_or(Verdict::Vacuous).exit_code()
@@ -129,7 +129,7 @@ impl Summary {
         }
     }
 
-    /// Returns the summary as one JSON object. This object does not depend on the machine or on the number of threads.
+    /// Returns the summary as a single JSON object, which is independent of the machine and the thread count.
     pub fn json(&self) -> String {
         serde_json::to_string_pretty(&self.object()).expect("all keys are strings")
     }
@@ -187,7 +187,7 @@ fn verdicts<'a>(records: impl Iterator<Item = &'a Record>) -> BTreeMap<&'static 
     verdicts
 }
 
-/// Returns a table with one row for each scenario and one column for each verdict that occurred.
+/// Returns a table with one row per scenario and one column per verdict that occurred.
 fn table(object: &Object) -> String {
     let occurred: Vec<&str> = Verdict::ALL
         .map(Verdict::name)
@@ -216,7 +216,7 @@ fn table(object: &Object) -> String {
     format!("{}\n\ntraces {}", table.trim_fmt(), object.trace_hash)
 }
 
-/// Joins the names into lines of limited length.
+/// Joins the names and line-wraps the result.
 fn wrapped(names: &[&str]) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for name in names {

@@ -1,5 +1,5 @@
-//! `kvsim sweep`: runs scenarios with many seeds on all processors. Runs are independent, so the number of threads
-//! affects only how long the sweep takes.
+//! `kvsim sweep`: runs scenarios with many seeds on all cores. Runs are independent, so the thread count affects only
+//! how long the sweep takes.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
@@ -37,7 +37,7 @@ pub(super) fn sweep(scenarios: &[PathBuf], typed: &Seeds) -> Result<u8, String> 
         false => (Ledger::create(&path, &head)?, Vec::new()),
     };
     if io::stderr().is_terminal() {
-        eprintln!("results: {} (continue an interrupted sweep with --resume)", path.display());
+        eprintln!("results: {} (use --resume to continue an interrupted sweep)", path.display());
     }
     let mut lines = run_all(typed, &plan, &scenarios, (ledger, lines))?;
     if typed.fail_fast {
@@ -64,13 +64,13 @@ pub(super) fn sweep(scenarios: &[PathBuf], typed: &Seeds) -> Result<u8, String> 
     }
 }
 
-/// The runs of a sweep in order: all scenarios with the first seed, then all scenarios with the next seed, and so on.
-/// Therefore, even a sweep that ends early has usually run every scenario.
+/// The runs of a sweep in order: all scenarios with the first seed, then all scenarios with the next, and so on. That
+/// way, even a sweep that stops early usually covers every scenario.
 struct Plan {
     scenarios: u64,
     first: u64,
     seeds: u64,
-    /// The number of this shard, counted from 1.
+    /// This shard's 1-based index.
     shard: u64,
     shards: u64,
 }
@@ -87,7 +87,7 @@ impl Plan {
         self.seeds.saturating_mul(self.scenarios)
     }
 
-    /// Returns the scenario's index and the seed for the run at position `place`.
+    /// Returns the scenario index and seed for the run at position `place`.
     fn run(&self, place: u64) -> (usize, u64) {
         let seed = self.first + self.shard - 1 + place / self.scenarios * self.shards;
         ((place % self.scenarios) as usize, seed)
@@ -99,8 +99,8 @@ impl Plan {
         Some((record.seed - self.first) / self.shards * self.scenarios + scenario)
     }
 
-    /// Drops all runs that follow the first failure in the plan. Otherwise, the result would depend on how many of them
-    /// had finished, which varies with thread timing.
+    /// Drops all runs after the first failure in plan order. Otherwise, the result would depend on how many of them had
+    /// finished, which varies with thread scheduling.
     fn cut(&self, lines: &mut Vec<Line>, head: &Head) {
         let place = |line: &Line| self.place(head, &line.record);
         if let Some(first) = lines.iter().filter(|line| !line.record.passed()).map(place).min() {
@@ -109,16 +109,16 @@ impl Plan {
     }
 }
 
-/// The state that the threads of a sweep share.
+/// The state shared by a sweep's threads.
 struct Shared {
     ledger: Ledger,
     lines: Vec<Line>,
     failures: u64,
-    /// The error that ended the sweep: the ledger could not be written, or no scenario could be drawn for a seed.
+    /// The error that aborted the sweep: the ledger could not be written, or no scenario could be generated for a seed.
     broken: Option<String>,
 }
 
-/// Performs all runs in the plan that are not in the ledger yet.
+/// Executes all runs in the plan that are not yet in the ledger.
 fn run_all(
     typed: &Seeds,
     plan: &Plan,
@@ -149,7 +149,7 @@ fn run_all(
                 continue;
             }
             let line = run_one(loaded, seed, typed.check_determinism);
-            let mut shared = shared.lock().expect("a panic during a run is caught");
+            let mut shared = shared.lock().expect("panics during a run are caught");
             let line = match line.and_then(|line| shared.ledger.append(&line).map(|()| line)) {
                 Ok(line) => line,
                 Err(complaint) => {
@@ -182,7 +182,7 @@ fn run_one(loaded: &Loaded, seed: u64, twin: bool) -> Result<Line, String> {
     Ok(Line { record: Record::new(&loaded, &ended), wall_ns })
 }
 
-/// Returns a progress bar on standard error. The bar is hidden if standard error is not a terminal.
+/// Returns a progress bar on standard error, hidden if that is not a terminal.
 fn progress_bar(runs: u64, done: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{wide_bar} {pos}/{len} runs, {per_sec}, {msg}, {eta} left");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());

@@ -1,20 +1,20 @@
-//! Adapts reports to the terminal: its width, and colours.
+//! Adapts reports to the terminal's width and colour support.
 
 use std::env;
 
 use console::{Style, Term};
 
-/// The width of text that does not go to a terminal.
+/// The line width when output is not a terminal.
 const WIDTH: usize = 100;
 
-/// Returns the number of columns that a report may use.
+/// Returns the number of columns available to a report.
 pub(super) fn width() -> usize {
     let chosen =
         env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok()).filter(|columns| *columns > 0);
     chosen.or_else(|| Some(Term::stdout().size_checked()?.1.into())).unwrap_or(WIDTH)
 }
 
-/// Prints a report. On a terminal with colours, verdicts and necessary events stand out.
+/// Prints a report. On a colour terminal, verdicts and necessary events are highlighted.
 pub(super) fn show(report: &str) {
     for line in report.trim_end_matches('\n').split('\n') {
         let style = match line.trim_start().split([' ', ':']).next().unwrap_or_default() {

@@ -1,8 +1,9 @@
-//! The stored record of the members that this node has met. After a restart, the node uses this record to contact the
-//! members at once, even if no seed responds. The record also contains the generations of these members. Without these
-//! generations, a restarted node would not notice that another member had been started from an old copy of its disk.
+//! The persistent record of the members this node has met. After a restart, it lets the node contact them immediately,
+//! even if no seed responds. It also holds the members' generations, without which a restarted node could not detect
+//! that another member had been started from an old copy of its disk.
 //!
-//! The node's own description records the address at which the disk last ran ([`duplicate`](crate::node::duplicate)).
+//! The node's own description records the address at which the node last ran with this disk
+//! ([`duplicate`](crate::node::duplicate)).
 
 use alloc::vec::Vec;
 
@@ -13,7 +14,7 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::Store;
 use crate::storage::Engine;
 
-/// Loads the stored descriptions of the nodes for which `is_member` returns true, and deletes all other descriptions.
+/// Loads the stored descriptions of the nodes for which `is_member` returns true, and deletes the rest.
 pub fn load(store: &mut Store, is_member: impl Fn(NodeId) -> bool, disk: &mut dyn Disk) -> Vec<Card> {
     let (from, to) = keyspace::members_range();
     let (mut known, mut gone) = (Vec::new(), Vec::new());
@@ -32,14 +33,14 @@ pub fn load(store: &mut Store, is_member: impl Fn(NodeId) -> bool, disk: &mut dy
     known
 }
 
-/// Returns the stored description of `node`, if it can be read.
+/// Returns the stored description of `node`, if it is readable.
 pub fn find(node: NodeId, store: &mut Store, disk: &mut dyn Disk) -> Option<Card> {
     let value = store.engine.get(&keyspace::member_key(node), disk).ok()??;
     keyspace::decode_value(&value).ok().filter(Card::is_valid)
 }
 
-/// Stores the description of a member. If the disk does not accept the description, this node has to learn it again
-/// after its next start.
+/// Persists a member's description. If the write fails, this node has to relearn the description after its next
+/// restart.
 pub fn save(card: &Card, store: &mut Store, disk: &mut dyn Disk) {
     let _ = store.write(&keyspace::member_key(card.node), card, disk);
 }

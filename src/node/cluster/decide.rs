@@ -1,5 +1,5 @@
-//! Decides on the next layout. A proposed layout is chosen once a majority of the members of the current layout has
-//! accepted it ([`ballot`](crate::quorum::ballot)). Two operators, or the two sides of a partition, therefore never
+//! Reaches consensus on the next layout. A proposed layout is chosen once a majority of the current layout's members
+//! have accepted it ([`ballot`](crate::quorum::ballot)), so two operators, or the two sides of a partition, can never
 //! create different layouts with the same version.
 
 use alloc::boxed::Box;
@@ -12,28 +12,28 @@ use crate::node::message::Message;
 use crate::quorum::ballot::{Answer, Ask, Ballot, Next, Proposal};
 use crate::ring::layout::{Layout, LayoutId};
 
-/// The maximum number of gossip rounds that a proposer waits between two attempts.
+/// The maximum number of gossip rounds that a proposer waits between attempts.
 const PAUSE_MAX: u64 = 4;
 
-/// Messages to send, each with its recipient.
+/// Outgoing messages, each paired with its recipient.
 pub type Messages = Vec<(NodeId, Message)>;
 
-/// The part of a node that proposes layouts.
+/// The component that proposes new layouts to the voters.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Proposer {
     proposal: Option<(LayoutId, Proposal<Layout>)>,
-    /// The highest round of any ballot that this node has seen.
+    /// The highest ballot round this node has seen.
     round: u64,
     /// The number of gossip rounds until the next attempt.
     pause: u64,
-    /// The number of attempts since the last decision. The pause after an attempt becomes longer as this number grows,
-    /// because replies may take several gossip rounds to arrive.
+    /// The number of attempts since the last decision. The backoff grows with this number, because replies may take
+    /// several gossip rounds to arrive.
     attempts: u64,
 }
 
 impl Proposer {
-    /// Starts an attempt to make `next` the successor of the `current` layout, unless this proposer is pausing. Must be
-    /// called in every gossip round until the decision has been made.
+    /// Starts an attempt to make `next` the successor of the `current` layout, unless this proposer is backing off.
+    /// Must be called in every gossip round until a decision is reached.
     pub fn propose(&mut self, me: NodeId, current: &Layout, next: Layout) -> Messages {
         if self.pause > 0 {
             self.pause -= 1;

@@ -4,7 +4,7 @@ use crate::base::codec::{Decode, Encode};
 use crate::quorum::ballot::{Answer, Ask, Ballot};
 use crate::ring::layout::{Layout, LayoutId};
 
-/// A message about the decision on the next layout, whose ID is `next`.
+/// A consensus message about the next layout, whose ID is `next`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Decision {
     pub next: LayoutId,

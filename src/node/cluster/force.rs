@@ -1,11 +1,11 @@
-//! Forces a new layout after the loss of half of the members or more.
+//! Forces a new layout after at least half of the members have been lost.
 //!
 //! Without a majority, the remaining members cannot decide on a layout. An operator can instead declare that the
-//! missing nodes are gone for good. One member then creates the next layout alone, and the data moves as after any
-//! other loss of a member. Writes that only the missing nodes had are lost.
+//! missing nodes are gone for good. One member then creates the next layout unilaterally, and data is rebalanced as it
+//! would be after losing any member. Writes held only by the missing nodes are lost.
 //!
-//! The missing nodes may have decided on further layouts, and may even return. The version of a forced layout
-//! therefore skips far ahead ([`History::forced`]), so that these nodes adopt it and learn that they have been removed.
+//! The missing nodes may have decided on later layouts, and may even return. The version of a forced layout therefore
+//! skips far ahead ([`History::forced`]), so that these nodes adopt that layout and learn that they have been removed.
 
 use alloc::vec::Vec;
 
@@ -14,8 +14,8 @@ use crate::member::view::ClusterView;
 use crate::ring::history::History;
 use crate::ring::placement::Placement;
 
-/// Returns the nodes without which `me` can force a layout, sorted. The list is empty if the members that are up can
-/// decide on a layout in the usual way.
+/// Returns the sorted list of nodes that `me` may exclude by forcing a layout. The list is empty if the live members
+/// can decide on a layout in the usual way.
 pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId> {
     let (layout, is_up) = (history.newest(), |node| node == me || view.usable(node));
     // A member that has forgotten its votes does not count towards a majority.
@@ -30,7 +30,7 @@ pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId>
     history.nodes().into_iter().filter(|&node| !is_up(node) && !layout.is_lost(node)).collect()
 }
 
-/// Returns the layouts without the nodes that are `gone`; `None` unless exactly these nodes are [`missing`].
+/// Returns the layouts with the `gone` nodes removed, or `None` if they are not exactly the [`missing`] nodes.
 pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &ClusterView) -> Option<History> {
     let history = placement.history();
     if gone.is_empty() || history.newest().member(me).is_none() || gone != missing(me, history, view) {

@@ -1,14 +1,14 @@
-//! The cluster as this node knows it: its members (known from gossip), the layouts in force, and the seeds.
+//! This node's view of the cluster: the members (learned through gossip), the layouts in force, and the seeds.
 //!
-//! The founder creates the first layout. Later, nodes can join without an order from an operator ([`plan`]), and a
-//! majority of the members decides on each new layout ([`decide`]). Gossip spreads the ID of the newest layout. A node
-//! that lacks this layout requests it from another node.
+//! The founder creates the first layout. Later, nodes can join without an order from an operator ([`plan`]), and each
+//! new layout is decided by a majority of the members ([`decide`]). Gossip spreads the ID of the newest layout. A node
+//! that does not have that layout requests it from a peer.
 //!
-//! During a layout change, several layouts are in force, and every operation needs a quorum under each of them. The
-//! nodes that gain slots fetch the data of these slots. Once a node has all its data on its disk, it publishes this
-//! fact ([`Standing::whole`]). A member stops using the older layouts as soon as it learns that all nodes that gain
-//! slots have finished. It need not wait for the other members to do the same, because a quorum under all layouts
-//! overlaps with every quorum under the newest layout.
+//! During a layout change, several layouts are in force, and every operation needs a quorum under each of them. Nodes
+//! that gain slots fetch the data for those slots, and each announces when it has all its data on disk
+//! ([`Standing::whole`]). A member stops using the older layouts once it learns that all of these nodes have finished.
+//! It need not wait for the other members to do the same, because a quorum under all layouts intersects every quorum
+//! under the newest one.
 
 pub mod acquaintances;
 pub mod decide;
@@ -48,28 +48,28 @@ use crate::ring::history::History;
 use crate::ring::layout::{Founding, Layout, LayoutId, Member};
 use crate::ring::placement::Placement;
 
-/// The number of random members that this node contacts in each gossip round. Each of these members replies.
+/// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
-/// The number of watchers (members that watch this node) to which this node sends its heartbeat in each gossip round.
-/// In a small cluster, all members watch each other, and the random contacts are enough.
+/// The number of watchers (members that watch this node) that receive its heartbeat per gossip round. In a small
+/// cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
-/// The number of gossip rounds for which a node waits for its first seed to found the cluster.
+/// The number of gossip rounds a node waits for its first seed to found the cluster.
 const PATIENCE: u32 = 5;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Cluster {
     view: ClusterView,
-    /// The configured seeds, except this node's own address.
+    /// The configured seeds, excluding this node's own address.
     seeds: Vec<Seed>,
     /// The replicas of every slot; `None` while the cluster is forming.
     placement: Option<Placement>,
     notes: Notes,
-    /// The ID of the newest layout that any member has reported.
+    /// The ID of the newest layout reported by any member.
     layout_heard: LayoutId,
     proposer: Proposer,
     orders: Orders,
     scaling: Scaling,
-    /// Descriptions of members that are new or have restarted. These descriptions still have to be stored on the disk.
+    /// Descriptions of new or restarted members that have not yet been written to disk.
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
     forming: u32,
@@ -80,13 +80,13 @@ pub struct Cluster {
 pub enum Adopted {
     Nothing,
     News,
-    /// This node's cluster gave way to another cluster, and the node adopted the layouts of that cluster.
+    /// This node's cluster yielded to another cluster, whose layouts the node has adopted.
     OtherCluster,
 }
 
 impl Cluster {
-    /// Loads the layouts that an earlier run of this node stored. If these layouts are damaged, the node has to request
-    /// them from other members.
+    /// Loads the layouts persisted by a previous run. If they are corrupt, the node has to request them from other
+    /// members.
     pub fn open(config: &Config, identity: &Identity, store: &mut Store, env: &mut Env) -> Cluster {
         let notes = Notes::open(env.disk);
         env.out.facts.extend(notes.is_none().then_some(Fact::LayoutLost));
@@ -126,7 +126,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns the members, and what this node believes about them.
+    /// Returns this node's view of the members.
     pub fn view(&self) -> &ClusterView {
         &self.view
     }
@@ -136,17 +136,17 @@ impl Cluster {
         self.placement.as_ref()
     }
 
-    /// Returns the ID of the newest layout that this node knows, or an all-zero ID if it knows none.
+    /// Returns the ID of the newest layout known to this node, or an all-zero ID if there is none.
     pub fn layout(&self) -> LayoutId {
         self.placement.as_ref().map(Placement::id).unwrap_or_default()
     }
 
-    /// Returns the ID of the newest layout that any member has reported.
+    /// Returns the ID of the newest layout reported by any member.
     pub fn layout_heard(&self) -> LayoutId {
         self.layout_heard
     }
 
-    /// Stores the descriptions of the members that this node has met since the last call.
+    /// Persists the descriptions of members discovered since the last call.
     pub fn remember(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         let Some(placement) = &self.placement else { return };
         for card in self.met.drain(..).filter(|card| placement.member(card.node).is_some()) {
@@ -154,21 +154,20 @@ impl Cluster {
         }
     }
 
-    /// Advances this node's heartbeat, and looks for members whose heartbeats have stopped. The heartbeat also
-    /// publishes `hints_for`, the list of the nodes for which this node keeps hints.
+    /// Advances this node's heartbeat and checks for members whose heartbeats have stopped. The heartbeat also carries
+    /// `hints_for`, the nodes for which this node keeps hints.
     pub fn beat(&mut self, hints_for: Vec<NodeId>, env: &mut Env) {
         self.view.keep_for(hints_for);
         let changes = self.view.beat(env.now.mono);
         self.note_changes(&changes, env.out);
     }
 
-    /// Returns whether this node was removed from the cluster.
+    /// Returns whether this node has been removed from the cluster.
     pub fn has_left(&self) -> bool {
         self.notes.has_left
     }
 
-    /// Publishes `standing`, together with the condition under which this node joins. Returns whether there is news
-    /// that a layout change may be waiting for.
+    /// Publishes `standing` along with this node's join mode. Returns whether the update might unblock a layout change.
     pub fn publish(&mut self, standing: Standing, config: &Config) -> bool {
         let before = self.view.own_standing();
         let join = if self.has_left() && config.join == Join::Auto { Join::Manual } else { config.join };
@@ -177,8 +176,8 @@ impl Cluster {
     }
 
     /// Gossips with random members, with some of the members that watch this node, and with each seed whose address
-    /// belongs to no known member. The node never stops contacting such seeds. In this way, a cluster can form, and two
-    /// halves of a cluster that have forgotten each other can find each other again.
+    /// does not match a known member. The node never stops contacting such seeds. This lets a cluster form, and lets
+    /// two halves of a cluster that have forgotten each other reconnect.
     pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
         for node in self.view.targets(rng, FANOUT) {
             self.gossip_to(node, Audience::Anybody, rng, out);
@@ -220,8 +219,7 @@ impl Cluster {
         }
     }
 
-    /// If `layout`, the newest layout that `from` knows, is newer than every layout reported so far, requests the
-    /// layouts in force from that node.
+    /// Requests the layouts in force from `from` if its newest layout, `layout`, is newer than any reported so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
         if layout.is_newer_than(self.layout_heard) {
             self.layout_heard = layout;
@@ -229,22 +227,21 @@ impl Cluster {
         }
     }
 
-    /// Records the version of the build that has sent gossip.
+    /// Records the build version of the node that sent a gossip message.
     pub fn note_version(&mut self, from: Sender) {
         self.view.note_version(from.node, from.version);
     }
 
-    /// Returns whether a frame is from an outdated generation of its sender.
+    /// Returns whether a frame comes from a stale generation of its sender.
     pub fn is_outdated(&self, from: Sender) -> bool {
         self.view.generation(from.node).is_some_and(|known| known.outdates(from.generation))
     }
 
-    /// Handles a frame from an outdated generation of its sender. There are two possible reasons for such a frame.
-    /// Either the frame was delayed in the network, or the sender has a new disk or an old copy of its disk, and does
-    /// not know of its own later generation. The content of the frame is ignored. But if the frame requests gossip,
-    /// this node replies with the sender's later generation. Without this reply, the sender might never learn of its
-    /// later generation, and its frames would be refused forever. The reply goes to the address in the request, because
-    /// the later generation may have had another address.
+    /// Handles a frame from a stale generation of its sender. Either the frame was delayed in the network, or the
+    /// sender has a new disk or an old copy of its disk and is unaware of its own later generation. The payload is
+    /// ignored, but if the frame requests gossip, this node replies with the sender's later generation. Otherwise, the
+    /// sender might never learn of that generation, and its frames would be rejected forever. The reply goes to the
+    /// address in the request, because the later generation may have had a different address.
     pub fn on_stale(&self, from: NodeId, message: &Message, out: &mut Outbox) {
         out.facts.push(Fact::StaleFrame);
         if let Message::Gossip(request) = message
@@ -256,13 +253,13 @@ impl Cluster {
         }
     }
 
-    /// Returns the newest series of writes that any known node has published.
+    /// Returns the newest write series published by any known node.
     pub fn newest_series(&self) -> u32 {
         let nodes = self.view.members().into_iter().map(|(card, _)| card.node);
         nodes.map(|node| self.view.standing(node).sweep.numbered).max().unwrap_or_default()
     }
 
-    /// Records that this node continues under a higher generation.
+    /// Records that this node is now running under a higher generation.
     pub fn reborn(&mut self, identity: &Identity) {
         self.view.reborn(identity.generation, identity.birth);
     }
@@ -287,7 +284,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the first layout of the cluster, if this node is the founder and enough nodes are up.
+    /// Returns the cluster's initial layout if this node is the founder and enough nodes are up.
     pub fn found(
         &mut self,
         identity: &Identity,
@@ -321,10 +318,10 @@ impl Cluster {
         Some(History::from(layout))
     }
 
-    /// Returns whether this node founds the cluster although its own address is not its first seed. This is necessary
-    /// if no node is its own first seed, for example because each node lists only the other nodes. In that case, the
-    /// node with the lowest identifier founds the cluster. It does so only after several gossip rounds, and only if it
-    /// knows a node at the address of every seed.
+    /// Returns whether this node should found the cluster even though it is not its own first seed. This is needed when
+    /// no node is its own first seed, for example because each node lists only the others. The node with the lowest ID
+    /// then founds the cluster, but only after several gossip rounds, and only if it has discovered a node at every
+    /// seed address.
     fn is_elected(&self, me: NodeId) -> bool {
         let mut up = self.view.members().into_iter().filter(|(_, up)| *up).map(|(card, _)| card.node);
         self.forming >= PATIENCE
@@ -332,7 +329,7 @@ impl Cluster {
             && up.next() == Some(me)
     }
 
-    /// Returns whether this node's cluster gives way to the cluster of `news` and has different strong prefixes.
+    /// Returns whether this node's cluster yields to the cluster in `news` and has different strong-key prefixes.
     pub fn changes_prefixes(&self, news: &History) -> bool {
         self.notes.history.as_ref().is_some_and(|own| {
             let (ours, theirs) = (own.newest(), news.newest());
@@ -340,8 +337,7 @@ impl Cluster {
         })
     }
 
-    /// Adopts the layouts in `news` that are new to this node. These layouts take effect only once they are on the
-    /// disk.
+    /// Adopts the layouts in `news` that are new to this node. They take effect only once they are on disk.
     pub fn adopt(
         &mut self,
         news: &History,
@@ -366,7 +362,7 @@ impl Cluster {
         }
         match notes.save(env.disk) {
             Ok(()) => {}
-            // The node keeps the old layouts, and requests the new layouts again when gossip next mentions them.
+            // The node keeps the old layouts, and requests the new ones again when gossip next mentions them.
             Err(DiskError::Full) => return Ok(Adopted::Nothing),
             Err(error) => return Err(error),
         }
@@ -382,7 +378,8 @@ impl Cluster {
         }
         self.view.expect(placement.history().nodes().into_iter());
         self.orders.forget_done(&placement);
-        // A node that joins is usually met before it is a member, when its description is not stored yet.
+        // This node usually discovers a joining node before that node becomes a member, so its description has not been
+        // persisted yet.
         let is_new = |node| self.placement.as_ref().is_some_and(|before| before.member(node).is_none());
         let cards = self.view.members().into_iter().map(|(card, _)| card);
         self.met.extend(cards.filter(|card| card.node != identity.node && is_new(card.node)).cloned());
@@ -394,8 +391,8 @@ impl Cluster {
         Ok(if is_other { Adopted::OtherCluster } else { Adopted::News })
     }
 
-    /// Returns a history that contains only the newest layout, if every node that had to fetch slots now has the data
-    /// of these slots. Returns `None` if the older layouts are still needed, or if there are none.
+    /// Returns a history containing only the newest layout, if every node that had to fetch slots has finished doing
+    /// so. Returns `None` if the older layouts are still needed, or if there are none.
     pub fn settled(&self) -> Option<History> {
         let placement = self.placement.as_ref().filter(|placement| placement.history().is_changing())?;
         let is_done = |node: NodeId| {
@@ -405,14 +402,14 @@ impl Cluster {
         placement.fetchers().all(is_done).then(|| placement.history().settled())
     }
 
-    /// Returns whether other nodes are known to have the data that this node keeps for slots that it does not
-    /// replicate. Returns `None` while the node lacks the newest layout. Under that layout, the node may be a replica
-    /// of these slots, and may already have acknowledged writes to them.
+    /// Returns whether this node's data for slots it does not replicate is known to be held by other nodes. Returns
+    /// `None` until the node has the newest layout, under which it may be a replica of those slots and may already have
+    /// acknowledged writes to them.
     pub fn surplus(&self) -> Option<Surplus> {
         (!self.layout_heard.is_newer_than(self.layout())).then_some(self.notes.surplus)
     }
 
-    /// Records that this node no longer keeps data for slots that it does not replicate.
+    /// Records that this node no longer holds data for slots it does not replicate.
     pub fn surplus_removed(&mut self, disk: &mut dyn Disk) {
         if self.notes.surplus == Surplus::Unknown {
             let notes = Notes { surplus: Surplus::Known, ..self.notes.clone() };
@@ -431,17 +428,20 @@ impl Cluster {
     }
 
     /// Accepts an operator's orders. This node keeps trying to carry them out until the layout has changed accordingly.
-    /// If this node shuts down before then, it forgets the orders.
+    /// If this node shuts down first, the orders are lost.
     pub fn order(&mut self, orders: Orders) {
         self.orders.add(orders);
+        // An order for the current N must not linger, because it would undo a later change.
+        let current = self.placement.as_ref().map(|placement| placement.layout().n);
+        self.orders.n.take_if(|n| Some(*n) == current);
     }
 
-    /// Returns whether this node has orders on which the members have not decided yet.
+    /// Returns whether this node has orders that are still awaiting the members' decision.
     pub fn has_orders(&self) -> bool {
         self.orders != Orders::default()
     }
 
-    /// Returns the layouts that an operator has forced, if there is such an order and it is still justified.
+    /// Returns the layouts forced by an operator, if such an order is pending and still justified.
     pub fn forced(&mut self, me: NodeId) -> Option<History> {
         let is_current = !self.layout_heard.is_newer_than(self.layout());
         let forced = force::without(&self.orders.gone, me, self.placement.as_ref()?, &self.view);
@@ -456,26 +456,26 @@ impl Cluster {
         self.placement.as_ref().is_some_and(|placement| placement.history().disowns(node))
     }
 
-    /// Measures the load, and decides how many members the cluster should have.
+    /// Measures the load and determines the target cluster size.
     pub fn weigh_load(&mut self, me: NodeId, config: &Config, env: &Env) {
         if let Some(placement) = &self.placement {
             self.scaling.round(me, placement, &mut self.view, config, env);
         }
     }
 
-    /// Returns the number of members that the cluster should have; zero while the cluster is forming.
+    /// Returns the target number of members, or zero while the cluster is forming.
     pub fn nodes_wanted(&self) -> usize {
         self.placement.as_ref().map_or(0, |placement| self.scaling.wanted(placement))
     }
 
-    /// Tells all other nodes that are up that the node `me` is about to stop.
+    /// Notifies all live peers that node `me` is about to stop.
     pub fn announce_stop(&self, me: NodeId, out: &mut Outbox) {
         let others = self.view.members().into_iter().filter(|(card, is_up)| *is_up && card.node != me);
         out.sends
             .extend(others.map(|(card, _)| Send { to: Target::Node(card.node), message: Message::Stopping }));
     }
 
-    /// Proposes the next layout, if a change is necessary.
+    /// Proposes the next layout if a change is needed.
     pub fn propose(&mut self, identity: &Identity, config: &Config, is_silent: IsSilent) -> Messages {
         let Some(placement) = self.placement.as_ref().filter(|_| self.may_vote(identity)) else {
             return Messages::new();
@@ -492,7 +492,7 @@ impl Cluster {
         }
     }
 
-    /// Returns whether this node has a vote on the next layout.
+    /// Returns whether this node is eligible to vote on the next layout.
     fn may_vote(&self, identity: &Identity) -> bool {
         self.placement.as_ref().is_some_and(|placement| placement.layout().member(identity.node).is_some())
     }
@@ -504,8 +504,8 @@ impl Cluster {
         is_known && !self.notes.has_lost_vote
     }
 
-    /// Handles a message about the decision on the next layout. Returns the messages to send and, if this message
-    /// completes the decision, the layouts that are now in force.
+    /// Handles a consensus message about the next layout. Returns the messages to send and, if this message completes
+    /// the decision, the layouts that are now in force.
     pub fn on_decision(
         &mut self,
         from: NodeId,
@@ -518,7 +518,7 @@ impl Cluster {
         let Decision { next, ballot, step } = decision;
         if next != placement.id().next() {
             if !next.is_newer_than(placement.id()) {
-                // The message is about a decision that has already been made, so its sender needs the newer layouts.
+                // The message concerns a decision that has already been made, so the sender needs the newer layouts.
                 self.on_layout_wanted(from, env.out);
             }
             return Ok(Default::default());
@@ -536,7 +536,7 @@ impl Cluster {
         }
     }
 
-    /// Votes on the next layout. The vote is written to the disk before it is sent.
+    /// Votes on the next layout. The vote is written to disk before it is sent.
     fn vote(
         &mut self,
         from: NodeId,
@@ -560,12 +560,12 @@ impl Cluster {
         Ok([(from, Message::Decision(Box::new(decision)))].into())
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
         self.view.invariants()?;
         holds(
             !self.layout().is_newer_than(self.layout_heard),
-            "no layout in force is newer than every reported layout",
+            "no layout in force is newer than the newest reported",
         )
     }
 }
@@ -577,7 +577,7 @@ mod tests {
     use crate::member::gossip::News;
     use crate::node::testing::{Bench, card};
 
-    /// Returns the cluster as its founder sees it before the founder knows any other member.
+    /// Returns the founder's view of the cluster before it has discovered any other member.
     fn founder(bench: &mut Bench, founders: u16) -> Cluster {
         bench.shared.config.founders = founders;
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
@@ -591,7 +591,7 @@ mod tests {
 
     fn adopt(cluster: &mut Cluster, bench: &mut Bench, history: &History) -> Adopted {
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-        cluster.adopt(history, &bench.shared.identity, &mut env).expect("the disk is sound")
+        cluster.adopt(history, &bench.shared.identity, &mut env).expect("the disk is healthy")
     }
 
     fn meet(cluster: &mut Cluster, bench: &mut Bench, node: u64, layout: LayoutId) {
@@ -617,12 +617,24 @@ mod tests {
 
     /// A founder that has lost its disk must not found a second cluster alongside the existing one.
     #[test]
-    fn no_second_cluster_is_founded_beside_an_existing_one() {
+    fn no_second_cluster_is_founded_alongside_an_existing_one() {
         let mut bench = Bench::new(1);
         let mut cluster = founder(&mut bench, 1);
         meet(&mut cluster, &mut bench, 2, LayoutId { founding: 5, version: 7 });
         assert_eq!(bench.sent(), [(NodeId(2), Message::LayoutWanted)]);
         assert_eq!(found(&mut cluster, &mut bench), None);
+    }
+
+    #[test]
+    fn an_order_for_the_current_n_is_not_kept() {
+        let mut bench = Bench::new(3);
+        let mut cluster = founder(&mut bench, 1);
+        let history = bench.placement.history().clone();
+        adopt(&mut cluster, &mut bench, &history);
+        for (n, is_kept) in [(history.newest().n, false), (history.newest().n - 1, true)] {
+            cluster.order(Orders { n: Some(n), ..Orders::default() });
+            assert_eq!(cluster.has_orders(), is_kept);
+        }
     }
 
     #[test]
@@ -636,8 +648,8 @@ mod tests {
         assert_eq!(founder(&mut bench, 1).layout(), history.id());
     }
 
-    /// Lets this node, which is the only member of its cluster, decide on the next layout. Returns the layouts in force
-    /// after the decision, or `None` if there was nothing to decide.
+    /// Has this node, the cluster's only member, decide on the next layout. Returns the layouts in force afterwards, or
+    /// `None` if there was nothing to decide.
     fn decide(cluster: &mut Cluster, bench: &mut Bench) -> Option<History> {
         let mut messages = cluster.propose(&bench.shared.identity, &bench.shared.config, &|_, _| false);
         while let Some((to, message)) = messages.pop() {
@@ -646,7 +658,7 @@ mod tests {
             let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
             let (identity, rng) = (&bench.shared.identity, &mut bench.shared.rng);
             let taken = cluster.on_decision(NodeId(1), *decision, identity, rng, &mut env);
-            let (decided, more) = taken.expect("the disk is sound");
+            let (decided, more) = taken.expect("the disk is healthy");
             if decided.is_some() {
                 return decided;
             }
@@ -656,13 +668,13 @@ mod tests {
     }
 
     #[test]
-    fn a_layout_change_ends_once_the_new_member_has_its_data() {
+    fn a_layout_change_completes_once_the_new_member_has_its_data() {
         let mut bench = Bench::new(1);
         let mut cluster = founder(&mut bench, 1);
-        let history = found(&mut cluster, &mut bench).expect("it founds the cluster alone");
+        let history = found(&mut cluster, &mut bench).expect("the node is the sole founder");
         adopt(&mut cluster, &mut bench, &history);
         meet(&mut cluster, &mut bench, 2, LayoutId::default());
-        assert_eq!(decide(&mut cluster, &mut bench), None, "node 2 must not join before it knows the layout");
+        assert_eq!(decide(&mut cluster, &mut bench), None, "node 2 must not join before it has the layout");
         let news = |cluster: &mut Cluster, bench: &mut Bench, layout| {
             bench.pass(Duration::from_secs(1));
             let standing = Standing { whole: layout, join: Join::Auto, ..Standing::default() };
@@ -677,13 +689,13 @@ mod tests {
         assert_eq!(founder(&mut bench, 1).notes, cluster.notes, "a restarted member remembers its vote");
         assert_eq!((changing.layouts().len(), changing.newest().members().len()), (2, 2));
         adopt(&mut cluster, &mut bench, &changing);
-        assert_eq!(cluster.settled(), None, "the change must not end before node 2 has its data");
+        assert_eq!(cluster.settled(), None, "the change must not finish before node 2 has its data");
         news(&mut cluster, &mut bench, changing.id());
         assert_eq!(cluster.settled(), Some(changing.settled()));
     }
 
-    /// The layout change in progress waits for the member that has lost its disk, so the replacement of this member
-    /// must not wait for that change.
+    /// The ongoing layout change is waiting for the member that lost its disk, so replacing that member must not block
+    /// on the change.
     #[test]
     fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
         let mut bench = Bench::new(1);
@@ -715,9 +727,9 @@ mod tests {
             hear(&mut cluster, &mut bench, 6, 6);
             cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
         }
-        assert_eq!(plan(&cluster), None, "node 6 has to wait until the change has ended");
+        assert_eq!(plan(&cluster), None, "node 6 must wait until the change completes");
         hear(&mut cluster, &mut bench, 5, 2);
-        let next = plan(&cluster).expect("node 5 takes the place of node 2").expect("a valid layout");
+        let next = plan(&cluster).expect("node 5 replaces node 2").expect("a valid layout");
         assert!(next.nodes().eq([1, 5].map(NodeId)) && next.is_lost(NodeId(2)));
     }
 }

@@ -1,4 +1,4 @@
-//! [`Notes`]: what a node has to remember about the layouts of its cluster. The notes have their own file, because
+//! [`Notes`]: the layout state that a node must persist across restarts. The notes have their own file, because
 //! every change to them must be durable before it takes effect. A node that forgot a layout would accept writes under
 //! an older layout, and a node that forgot a vote could vote for two different layouts.
 
@@ -21,22 +21,21 @@ const FILE: WholeFile = WholeFile {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Notes {
-    /// The layouts in force; `None` while the node knows no layout.
+    /// The layouts in force; `None` until the node has a layout.
     pub history: Option<History>,
-    /// This node's vote on the layout that will follow the newest layout.
+    /// This node's vote on the successor to the newest layout.
     pub vote: Vote<Layout>,
-    /// Whether an earlier vote may have been lost with the rest of the file. If so, the node tells proposers that it
-    /// does not remember all its votes.
+    /// Whether an earlier vote may have been lost with the rest of the file. If so, the node warns proposers that its
+    /// voting record is incomplete.
     pub has_lost_vote: bool,
-    /// Whether the node was removed from the cluster. Such a node joins the cluster again only if an operator orders it
-    /// to do so.
+    /// Whether the node has been removed from the cluster. A removed node rejoins only on an operator's order.
     pub has_left: bool,
-    /// Whether other nodes are known to have the data that this node keeps for slots that it does not replicate.
+    /// Whether other nodes are known to have the data that this node stores for slots it does not replicate.
     pub surplus: Surplus,
 }
 
 impl Notes {
-    /// Loads the notes. Returns `None` if they are damaged. In that case, the node has to request the layouts from
+    /// Loads the notes. Returns `None` if they are corrupt, in which case the node has to request the layouts from
     /// other members.
     pub fn open(disk: &mut dyn Disk) -> Option<Notes> {
         match FILE.read::<Notes>(disk) {
@@ -50,7 +49,7 @@ impl Notes {
         FILE.replace(self, disk)
     }
 
-    /// Returns the notes that the node `me` has to store when it adopts `history`.
+    /// Returns the notes that node `me` must persist when it adopts `history`.
     pub fn after(&self, history: History, me: NodeId) -> Notes {
         let is_member = |layout: &Layout| layout.member(me).is_some();
         let before = self.history.as_ref().map(History::newest);
@@ -58,7 +57,7 @@ impl Notes {
         let was_member = before.is_some_and(|before| {
             is_member(before) && before.founding == history.newest().founding && !is_member(history.newest())
         });
-        // A node that hands its data over learns of its removal while an older layout is still in force.
+        // A node that is handing off its data learns of its removal while an older layout is still in force.
         let is_given_up =
             history.newest().is_lost(me) || was_member && !history.layouts().iter().any(is_member);
         let surplus = match self.surplus {
@@ -76,7 +75,7 @@ impl Notes {
     }
 }
 
-/// Returns the newest layout on the disk, if the disk contains a layout.
+/// Returns the newest layout on disk, if any.
 pub fn layout(disk: &mut dyn Disk) -> Option<Layout> {
     Some(Notes::open(disk)?.history?.newest().clone())
 }

@@ -1,8 +1,8 @@
-//! Plans the next layout: which nodes become members, which members leave, and which member descriptions change.
+//! Plans the next layout: which nodes join, which members leave, and which member descriptions change.
 //!
-//! A node that is up and wants to join becomes a member. If the node runs at the address of a member, it takes the
-//! place of that member, which has evidently lost its disk. If the configuration of a member changes, its description
-//! in the layout changes as well. With `join = "manual"`, only orders from operators change the layout.
+//! A live node that wants to join becomes a member. If it is running at an existing member's address, it replaces that
+//! member, which has evidently lost its disk. If a member's configuration changes, its description in the layout is
+//! updated to match. With `join = "manual"`, the layout changes only on an operator's orders.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -14,7 +14,7 @@ use crate::ring::history::History;
 use crate::ring::layout::{Layout, LayoutError, Member};
 use crate::ring::placement::Placement;
 
-/// Returns whether this generation of a node has recently failed to respond to this node.
+/// A predicate that reports whether the given generation of a node has recently failed to respond to this node.
 pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 
 /// The change that an operator has ordered for a node.
@@ -22,10 +22,10 @@ pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 pub enum Order {
     Join,
     /// The member leaves, and its data moves to other members. If the member is down and other members may lack some of
-    /// its data, the order waits until the member returns.
+    /// its data, the order is deferred until the member comes back up.
     Leave,
-    /// The member leaves. If it is down, or stops before the other members have fetched its data, the writes that only
-    /// this member has are lost. This order is also possible for a node that has left but whose data is still needed.
+    /// The member leaves. If it is down, or stops before the others have fetched its data, any writes held only by this
+    /// member are lost. This order also applies to a node that has left but whose data is still needed.
     ForceLeave,
 }
 
@@ -35,16 +35,17 @@ impl Order {
     }
 }
 
-/// The orders that this node has received but has not carried out yet.
+/// Orders that this node has received but not yet carried out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Orders {
-    /// The orders that concern a single node.
+    /// The per-node orders.
     pub nodes: BTreeMap<NodeId, Order>,
-    /// The new number of replicas of each key.
+    /// The new number of replicas per key.
     pub n: Option<u8>,
-    /// The nodes to remove [without a majority](super::force), sorted. The order lapses if one of them returns.
+    /// The nodes to remove [without a majority](super::force), sorted. The order is cancelled if one of them comes
+    /// back.
     pub gone: Vec<NodeId>,
-    /// Whether these orders withdraw all earlier orders that have not been carried out.
+    /// Whether these orders cancel all earlier pending orders.
     pub withdraws: bool,
 }
 
@@ -53,10 +54,10 @@ impl Orders {
         Orders { nodes: [(node, order)].into(), ..Orders::default() }
     }
 
-    /// Returns the orders that restore the members and the number of replicas of the oldest layout in force.
+    /// Returns the orders that restore the membership and replica count of the oldest layout in force.
     pub fn abort(history: &History, usable: impl Fn(NodeId) -> bool) -> Orders {
         let (oldest, newest) = (&history.layouts()[0], history.newest());
-        // The data of a node that was joining can be given up, because every write also needs the old replicas.
+        // A joining node's data can safely be abandoned, because every write also needs the old replicas.
         let leave = |node| (node, if usable(node) { Order::Leave } else { Order::ForceLeave });
         let joined = newest.nodes().filter(|&node| oldest.member(node).is_none()).map(leave);
         let left =
@@ -65,9 +66,9 @@ impl Orders {
         Orders { nodes: joined.chain(left).collect(), n, ..Orders::default() }
     }
 
-    /// Adds newer orders, which replace older orders for the same nodes.
+    /// Adds newer orders, which supersede older orders for the same nodes.
     pub fn add(&mut self, newer: Orders) {
-        // An order from before the loss of the majority was meant for a different cluster.
+        // Orders issued before the majority was lost no longer apply, because the cluster has changed since then.
         if newer.withdraws || !newer.gone.is_empty() {
             *self = Orders::default();
         }
@@ -76,7 +77,7 @@ impl Orders {
         self.gone = newer.gone;
     }
 
-    /// Removes the orders that the layouts in force have carried out.
+    /// Removes orders that the layouts in force already satisfy.
     pub fn forget_done(&mut self, placement: &Placement) {
         let layout = placement.layout();
         self.nodes.retain(|&node, order| {
@@ -94,8 +95,8 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     is_in_force && layout.member(node).is_none() && !layout.is_lost(node)
 }
 
-/// Returns the layout that `me` should propose now; `None` if nothing has to change, if the change has to wait, or if
-/// another node has to propose it.
+/// Returns the layout that `me` should propose now, or `None` if no change is needed, the change has to wait, or
+/// another node is responsible for proposing it.
 pub fn next(
     me: NodeId,
     placement: &Placement,
@@ -110,15 +111,15 @@ pub fn next(
     let mut n = orders.n.unwrap_or(current.n);
     let mut orders = ready(&orders.nodes, placement, usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
-    // The last place in the history is reserved for changes that give up the data of a node. Otherwise, a change
-    // could wait forever for a node that will never return.
+    // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
+    // forever for a node that will never come back.
     if !has_room || lost.is_empty() && history.room() == 1 {
         (n, orders, lost) = (current.n, BTreeMap::new(), Vec::new());
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
-    // Of the members that are up, the first one in the layout proposes automatic changes. Most automatic changes wait
-    // until the layout change in progress has ended. The replacement of a member that has lost its disk does not wait,
-    // because the change in progress may itself be waiting for that member. An operator's order does not wait either.
+    // The first live member in the layout proposes automatic changes. Most of these wait for any ongoing layout change
+    // to complete. Replacing a member that has lost its disk does not, because the ongoing change may itself be waiting
+    // for that member. Operators' orders do not wait either.
     let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
     let is_ordered = !orders.is_empty() || n != current.n;
     let only_replaces = history.is_changing() && !is_ordered;
@@ -165,8 +166,9 @@ pub fn next(
     Some(current.next(n, members, lost))
 }
 
-/// Takes over the hosts that the members name in their cards. Every change includes this step, even with `join =
-/// "manual"`. Otherwise, a new member could share its host with a member that the layout describes as being alone.
+/// Copies the hosts named in the members' cards into the layout. Every change includes this step, even with `join =
+/// "manual"`. Otherwise, a new member could share its host with a member that, according to the layout, has that host
+/// to itself.
 fn update_hosts<'a>(members: &mut [Member], cards: impl Iterator<Item = &'a Card>) {
     for card in cards.filter(|card| card.site.host.is_some()) {
         if let Ok(at) = members.binary_search_by_key(&card.node, |member| member.node) {
@@ -175,7 +177,7 @@ fn update_hosts<'a>(members: &mut [Member], cards: impl Iterator<Item = &'a Card
     }
 }
 
-/// Adds the nodes whose data was given up earlier to `lost`. Nodes that are `members` again are left out.
+/// Extends `lost` with the nodes whose data was previously abandoned, except those that are back in `members`.
 fn all_lost(mut lost: Vec<NodeId>, members: &[Member], placement: &Placement) -> Vec<NodeId> {
     let in_force = placement.history().nodes();
     let earlier = placement.layout().lost().iter().copied();
@@ -184,7 +186,7 @@ fn all_lost(mut lost: Vec<NodeId>, members: &[Member], placement: &Placement) ->
     lost
 }
 
-/// Returns the leaving nodes that are down and whose data has not been given up yet.
+/// Returns the departing nodes that are down and whose data has not yet been abandoned.
 fn given_up(
     me: NodeId,
     orders: &BTreeMap<NodeId, Order>,
@@ -193,12 +195,12 @@ fn given_up(
     is_silent: IsSilent,
 ) -> Vec<NodeId> {
     let is_given_up = |&node: &NodeId| {
-        // A dead node counts as down only after several seconds. If an operator forces it to leave, a recent failure to
-        // respond is enough.
+        // It takes several seconds for a dead node to be declared down. If an operator forces such a node to leave, a
+        // recent failure to respond is enough.
         let is_gone = match orders.get(&node) {
             Some(Order::Leave) => !view.usable(node),
-            // A node that has already left is given up only if several observers agree that it is down. Otherwise, a
-            // short pause would be enough.
+            // A node that has already left is abandoned only if several observers agree that it is down. Otherwise, a
+            // brief pause would be enough to trigger this.
             Some(Order::ForceLeave) if is_awaited(node, placement) => view.is_down(node),
             Some(Order::ForceLeave) => !view.usable(node) || is_silent(node, view.generation(node)),
             Some(Order::Join) | None => false,
@@ -232,7 +234,8 @@ fn ready(
     ready
 }
 
-/// Returns a new member with a seat that none of the `members` has. A node that is still leaving gets its seat back.
+/// Returns a new member with a seat not held by any of the `members`. A node that is still leaving gets its old seat
+/// back.
 fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
     let seat = placement.member(card.node).map_or(card.node, |former| former.seat);
     let is_taken = members.iter().any(|member| member.seat == seat);

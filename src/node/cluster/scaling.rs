@@ -1,7 +1,7 @@
-//! [`Scaling`]: adapts the number of members to the [load](crate::member::load).
+//! [`Scaling`]: adjusts the number of members to match the [load](crate::member::load).
 //!
-//! The store starts no machines. Every node reports the number of members that the cluster should have, so that an
-//! autoscaler can follow it. In addition, running nodes with `join = "spare"` join and leave by themselves.
+//! The store does not provision machines. Every node reports the target number of members for an autoscaler to act on.
+//! In addition, running nodes with `join = "spare"` join and leave automatically.
 
 use alloc::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ use crate::ring::placement::Placement;
 pub struct Scaling {
     meter: LoadMeter,
     trend: Trend,
-    /// The layout of the last round, and the number of members that should follow it.
+    /// The layout as of the last round, and the target number of members for the next layout.
     wanted: (LayoutId, usize),
 }
 
 impl Scaling {
-    /// Publishes the load of the node `me`, and judges the load of the cluster. Must be called in every gossip round.
+    /// Publishes the load on node `me` and evaluates the cluster-wide load. Must be called in every gossip round.
     pub fn round(
         &mut self,
         me: NodeId,
@@ -39,20 +39,21 @@ impl Scaling {
             (placement.id(), self.trend.follow(load, config.grow_after, config.shrink_after, env.now.mono));
     }
 
-    /// Returns the number of members that the cluster should have. It is at least the number of replicas of each key.
+    /// Returns the target number of members, which is never less than the number of replicas per key.
     pub fn wanted(&self, placement: &Placement) -> usize {
         let (layout, (judged, wanted)) = (placement.layout(), self.wanted);
         usize::from(layout.n).max(if judged == layout.id() { wanted } else { layout.members().len() })
     }
 
-    /// Returns the orders for spares that bring the cluster closer to the wanted size.
+    /// Returns the orders that add or remove spares to move the cluster towards its target size.
     pub fn orders(&self, placement: &Placement, view: &ClusterView) -> Orders {
         let (members, wanted) = (placement.layout().members(), self.wanted(placement));
         let is_spare = |node| view.standing(node).join == Join::Spare;
         if wanted < members.len() {
             let in_zone =
                 |member: &Member| members.iter().filter(|other| other.site.zone == member.site.zone).count();
-            // Members that share a host count as one replica, so the number of members alone does not protect N.
+            // Members that share a host count as one replica, so the number of members alone does not guarantee N
+            // replicas.
             let has_room = placement.layout().hosts() > placement.layout().n.into();
             let spares = members.iter().filter(|member| has_room && is_spare(member.node));
             let leaver =
@@ -70,7 +71,7 @@ impl Scaling {
     }
 }
 
-/// Returns the load of the cluster as the node `me` knows it.
+/// Returns the cluster's load as seen by node `me`.
 pub fn cluster_load(me: NodeId, placement: &Placement, view: &ClusterView) -> ClusterLoad {
     let layout = placement.layout();
     let mut total = ClusterLoad {

@@ -9,12 +9,12 @@ use crate::node::config::Config;
 #[derive(Clone, Debug, Hash)]
 pub struct Seed {
     address: Address,
-    /// The member that is known to have this address; `None` if there is no such member.
+    /// The member known to be at this address, or `None` if there is none.
     member: Option<NodeId>,
 }
 
 impl Seed {
-    /// Returns the configured seeds, except this node's own address.
+    /// Returns the configured seeds, excluding this node's own address.
     pub fn all(config: &Config) -> Vec<Seed> {
         let others = config.seeds.iter().filter(|seed| **seed != config.address);
         others.map(|address| Seed { address: address.clone(), member: None }).collect()
@@ -28,7 +28,7 @@ impl Seed {
         }
     }
 
-    /// Returns the address of this seed, if no member is known to have that address.
+    /// Returns this seed's address if it does not match any known member.
     pub fn stranger(&self) -> Option<&Address> {
         self.member.is_none().then_some(&self.address)
     }
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_a_stranger_again_when_its_member_moves() {
+    fn a_seed_becomes_a_stranger_again_when_its_member_changes_address() {
         let mut seed = Seed { address: Address("a".into()), member: None };
         seed.hear_of(&card(1, "b"));
         assert!(seed.stranger().is_some());

@@ -20,7 +20,7 @@ pub enum Asker {
     },
 }
 
-/// Sends the outcome of a request. Must be called exactly once for each request.
+/// Sends the outcome of a request. Must be called exactly once per request.
 pub fn answer(asker: Asker, outcome: Outcome, ctx: &mut Context) {
     match asker {
         Asker::Peer { node, op } => {

@@ -1,13 +1,12 @@
-//! Forwards writes to replicas of their keys. A node that is itself a replica of the key forwards a write only if the
-//! state of its own disk prevents it from coordinating the write.
+//! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if a local disk
+//! problem prevents it from coordinating.
 //!
-//! Each write is forwarded to only one replica. If no reply arrives, the node sends the message (the *forward*) again,
-//! but only to the same replica. If the node also sent the write to a second replica, the first replica might still
-//! coordinate its own copy later. This copy could bring back a value that had been replaced in the meantime. For this
-//! reason, if the chosen replica does not reply in time, the outcome of the write is unknown. A replica remembers the
-//! forwards that it has received, so that it can repeat its replies ([`arrivals`](crate::node::arrivals)). But it
-//! forgets these forwards when it stops. Each forward therefore also contains the generation of the replica that it is
-//! meant for, so that a restarted replica does not coordinate the write again.
+//! Each write is forwarded to only one replica. If no reply arrives, the node resends the message (the *forward*), but
+//! only to the same replica. If it also sent the write to a second replica, the first might still coordinate its own
+//! copy later, resurrecting a value that had since been overwritten. Consequently, if the chosen replica does not reply
+//! in time, the write's outcome is unknown. A replica remembers the forwards it has received so that it can resend its
+//! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forward therefore
+//! also carries the target replica's generation, so that a restarted replica does not coordinate the write again.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -26,19 +25,19 @@ use crate::node::request::{Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
 use crate::ring::preference;
 
-/// A write that this node has forwarded, and that another node coordinates.
+/// A write that this node has forwarded to another node for coordination.
 #[derive(Clone, Debug, Hash)]
 struct Forward {
     asker: Asker,
     started: Instant,
     deadline: Instant,
-    /// The time at which the write is forwarded again if no reply has arrived by then.
+    /// The time at which to resend the forward if no reply has arrived.
     late: Instant,
     /// The replica to which the write was forwarded. Replies from other nodes are ignored.
     to: NodeId,
     life: Generation,
-    /// The generation of this node when it first forwarded the write. If a later generation forwarded the write again,
-    /// the recipient would treat it as a different write.
+    /// This node's generation when it first forwarded the write. If a later generation resent the forward, the
+    /// recipient would treat it as a different write.
     own_life: Generation,
     hops: u8,
     zone: Zone,
@@ -65,8 +64,8 @@ pub struct Forwards {
 }
 
 impl Forwards {
-    /// Forwards a write to `to` or, if `to` is `None`, to the nearest replica that responds.
-    #[expect(clippy::too_many_arguments, reason = "a request and its destination")]
+    /// Forwards a write to `to` or, if `to` is `None`, to the nearest responsive replica.
+    #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
     pub fn begin(
         &mut self,
         asker: Asker,
@@ -81,10 +80,10 @@ impl Forwards {
         let needed = demands.first().map(|demand| (demand.knob, demand.need.count()));
         let needed = needed.expect("W is always at least 1");
         let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
-        let life = ctx.view.generation(to).expect("a usable member is known");
+        let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. That
-        // reply contains more information than an error from this node.
+        // reply is more informative than a local error.
         request.options = Options::from(consistency);
         request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
         let op = ctx.begin_op(deadline);
@@ -109,8 +108,8 @@ impl Forwards {
         Ok(())
     }
 
-    /// Forwards a write again if the replica has not replied, because frames may get lost. If the replica does not
-    /// respond to any other request either, later writes go to other replicas.
+    /// Resends a forward if the replica has not replied, because frames may be lost. If the replica is not responding
+    /// to other requests either, later writes go to other replicas.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
         ctx.note_absent(forward.to, forward.started);
@@ -122,8 +121,9 @@ impl Forwards {
         forward.late = ctx.wait(op, ctx.now.mono.since(forward.started));
     }
 
-    /// Handles the outcome that the replica reports. The outcome is `None` if the forward was meant for an earlier life
-    /// of the replica. In that case, the replica does not know whether the earlier life coordinated the write.
+    /// Handles the outcome reported by the replica. The outcome is `None` if the forward was addressed to an earlier
+    /// life of the replica, in which case the replica cannot tell whether that life coordinated the
+    /// write.
     pub fn on_forwarded(&mut self, op: OpId, node: NodeId, outcome: Option<Outcome>, ctx: &mut Context) {
         if self.open.get(&op).is_none_or(|forward| forward.to != node) {
             return ctx.fact(Fact::OutcomeLate);
@@ -134,7 +134,7 @@ impl Forwards {
         answer(forward.asker, outcome.unwrap_or_else(|| forward.unknown()), ctx);
     }
 
-    /// Ends a forwarded write to which the replica has not replied in time.
+    /// Times out a forwarded write that the replica has not answered.
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ForwardExpired);
@@ -143,8 +143,7 @@ impl Forwards {
         answer(forward.asker, forward.unknown(), ctx);
     }
 
-    /// Ends every forwarded write because the node is stopping, and returns an outcome for each client that is still
-    /// waiting.
+    /// Abandons all forwarded writes on shutdown, and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter();
         open.map(|(op, forward)| (op, forward.asker, forward.unknown()))
@@ -159,13 +158,12 @@ impl Forwards {
     }
 }
 
-/// Returns the first replica, in order of preference, that is not in doubt. If all replicas are in doubt, returns the
-/// first replica that responds or, if no replica responds, the first usable replica. Replicas that lag come after those
-/// that keep up.
+/// Returns the first replica in preference order that is not in doubt. If all are in doubt, falls back to the first
+/// responsive replica or, failing that, the first usable one. Lagging replicas are ranked last.
 fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejection> {
     let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
-    // In this order, the replicas that have just gained the slot come last among the usable replicas, because they
-    // would only forward the write again.
+    // Usable replicas that have only just been assigned the slot are ranked last, because they would only forward the
+    // write again.
     let others = order.iter().copied().filter(|&node| node != ctx.me() && ctx.usable(node));
     let mut usable: PerReplica<NodeId> = others.collect();
     let first = usable.first().copied();
@@ -181,9 +179,9 @@ fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejec
     Ok(chosen)
 }
 
-/// Returns the first usable node that is not in doubt. A node that was silent is in doubt until it responds again. Most
-/// requests can test such a node, because they also go to other nodes. A forward goes to only one node, so a `Fetch`,
-/// whose reply is ignored, tests the node instead.
+/// Returns the first usable node that is not in doubt. A node that has gone silent is in doubt until it responds again.
+/// Most requests can probe such a node, because they also go to other nodes. A forward goes to only one node, so the
+/// node is probed with a `Fetch` instead, and the reply is ignored.
 pub fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Option<NodeId> {
     for &node in nodes {
         if ctx.usable(node) && !ctx.is_in_doubt(node) {
@@ -207,7 +205,7 @@ mod tests {
     use crate::ring::token::slot_of;
 
     #[test]
-    fn a_forward_is_sent_again_only_by_the_generation_that_sent_it_first() {
+    fn a_forward_is_resent_only_by_the_generation_that_first_sent_it() {
         let (mut bench, mut forwards) = (Bench::new(5), Forwards::default());
         let key = bench.key(false);
         bench.act(|_, ctx| {
@@ -254,7 +252,7 @@ mod tests {
         assert_eq!(choose(&mut bench), second);
         let sent = bench.sent();
         assert!(matches!(sent[..], [(node, Message::Fetch { digest: true, .. })] if node == nearest));
-        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "one test at a time is enough");
+        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "one probe at a time is enough");
         bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
         assert_eq!(choose(&mut bench), nearest);
     }

@@ -1,5 +1,5 @@
-//! Coordinates key listings: asks the replicas of a range of slots for the keys in these slots, and merges the pages
-//! that they send.
+//! Coordinates key listings: asks the replicas of a range of slots for the keys in those slots, and merges the returned
+//! pages.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,12 @@ use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
-/// The maximum number of nodes that are asked for one page. This limits the number of slots that a page covers. Without
-/// this limit, each page of a listing could involve all nodes of a large cluster.
+/// The maximum number of nodes queried for one page, which bounds the number of slots a page covers. Without this
+/// limit, every page of a listing could involve all the nodes in a large cluster.
 const NODES_MAX: usize = 16;
-/// The maximum number of listings in progress on one node. Each listing holds up to [`NODES_MAX`] pages in memory.
+/// The maximum number of concurrent listings per node. Each listing holds up to [`NODES_MAX`] pages in memory.
 const OPEN_MAX: usize = 64;
-/// The time before a listing repeats a request. A page takes much longer to read than a single key.
+/// The delay before a listing resends a request. A page takes much longer to read than a single key.
 const REPEAT_AFTER: Duration = Duration::from_millis(100);
 
 /// The listings that this node coordinates.
@@ -49,7 +49,7 @@ struct OpenListing {
 }
 
 impl Listings {
-    /// Starts collecting the keys for a page. The page starts at `from` and has up to `max` keys.
+    /// Starts collecting a page of up to `max` keys, beginning at `from`.
     pub fn begin(&mut self, tag: ClientTag, from: Place, max: u16, ctx: &mut Context) {
         if let Err(why) = self.ask(tag, from, max, ctx) {
             answer(Asker::Client(tag), Outcome::Rejected(why), ctx);
@@ -65,7 +65,7 @@ impl Listings {
         let (to, mut nodes) = reach(placement, from.0, ctx)?;
         nodes.extend(keepers(placement, from.0, to, ctx));
         let range = ListRange { from, to, max: max.clamp(1, PAGE_MAX) };
-        debug_assert!(range.is_valid(), "replicas refuse an invalid range");
+        debug_assert!(range.is_valid(), "replicas reject invalid ranges");
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
@@ -76,11 +76,10 @@ impl Listings {
         Ok(())
     }
 
-    /// Accepts the page of keys that a node has sent. The page is `None` if the node could not read its disk.
+    /// Handles a page of keys from a node. The page is `None` if the node could not read its disk.
     pub fn on_listed(&mut self, op: OpId, node: NodeId, page: Option<KeyPage>, ctx: &mut Context) {
         let Some(listing) = self.open.get_mut(&op) else { return ctx.fact(Fact::FetchLate) };
-        // A page that ends where it began is ignored. Without this rule, the client would request the same page
-        // forever.
+        // Ignore a page that ends where it started; otherwise, the client would request the same page forever.
         let page = page.filter(|page| page.next.as_ref().is_none_or(|next| *next > listing.range.from));
         if listing.waits_for.remove(&node) {
             listing.pages.extend(page.map(|page| (node, page)));
@@ -91,8 +90,8 @@ impl Listings {
         }
     }
 
-    /// Ends a listing without waiting for the nodes that are late, if a majority of the replicas of each slot has
-    /// replied. Otherwise, asks the late nodes again, because frames may get lost.
+    /// Completes a listing without waiting for late nodes if a majority of each slot's replicas have replied.
+    /// Otherwise, resends the request to the late nodes, because frames may be lost.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(listing) = self.open.get_mut(&op) else { return };
         if listing.check(ctx).is_ok() {
@@ -105,8 +104,8 @@ impl Listings {
         listing.late = ctx.wait(op, waited);
     }
 
-    /// Ends a listing. The client receives the keys on the pages that have arrived, or an error if too few replicas
-    /// have replied.
+    /// Completes a listing. The client receives the keys collected so far, or an error if too few replicas have
+    /// replied.
     pub fn end(&mut self, op: OpId, ctx: &mut Context) {
         let Some(listing) = self.open.remove(&op) else { return };
         ctx.end_op(op, listing.deadline);
@@ -119,7 +118,7 @@ impl Listings {
         answer(asker, outcome, ctx);
     }
 
-    /// Ends every listing because the node is stopping.
+    /// Abandons all listings on shutdown.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter();
         open.map(|(op, listing)| (op, Asker::Client(listing.tag), Outcome::Rejected(Rejection::Stopping)))
@@ -151,7 +150,7 @@ impl OpenListing {
         })
     }
 
-    /// Merges the pages up to the place that all of them have reached.
+    /// Merges the pages up to the furthest position that they all cover.
     fn merged(self) -> Listed {
         let end = (self.range.to, Bytes::default());
         let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
@@ -187,7 +186,7 @@ fn runs(placement: &Placement, from: Slot, to: Slot) -> impl Iterator<Item = Slo
     within.map(move |run| Slot(run.start).max(from))
 }
 
-/// Returns the shortfall if the nodes that count are not a majority of a slot's replicas under every layout in force.
+/// Returns the shortfall if the eligible nodes do not form a majority of a slot's replicas under every layout in force.
 fn lacks_majority(
     placement: &Placement,
     slot: Slot,
@@ -199,13 +198,13 @@ fn lacks_majority(
     shortfall(&[Demand { knob: Knob::R, need }], |_| replicas.mask(&counts))
 }
 
-/// Returns the end of the range of slots that a page starting at slot `from` can cover, and the usable replicas of
-/// these slots. Silent replicas are included, because one late reply is enough for a node to count as silent.
+/// Returns the end of the slot range that a page starting at slot `from` can cover, and the usable replicas for that
+/// range. Silent replicas are included, because a single late reply is enough to mark a node as silent.
 fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, BTreeSet<NodeId>), Rejection> {
     let mut nodes = BTreeSet::new();
     for slot in runs(placement, from, Slot(SLOTS)) {
         if let Some(short) = lacks_majority(placement, slot, |node| ctx.usable(node), ctx) {
-            // The keys in the slots before this slot can still be listed.
+            // Keys in the preceding slots can still be listed.
             return if nodes.is_empty() { Err(Rejection::unavailable(short)) } else { Ok((slot, nodes)) };
         }
         let usable: Vec<NodeId> =
@@ -225,11 +224,11 @@ mod tests {
     use crate::node::testing::{Bench, ME};
 
     #[test]
-    fn a_node_that_keeps_hints_for_a_replica_is_asked_as_well() {
+    fn a_node_that_keeps_hints_for_a_replica_is_also_queried() {
         let mut bench = Bench::new(40);
         let reaches = |bench: &mut Bench, slot| {
             bench
-                .act(|_, ctx| reach(ctx.placement.expect("a layout"), slot, ctx))
+                .act(|_, ctx| reach(ctx.placement.expect("a layout exists"), slot, ctx))
                 .expect("all nodes respond")
                 .1
         };

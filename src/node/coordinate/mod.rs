@@ -1,7 +1,7 @@
-//! Coordination: one node carries out a client's request together with the replicas of the key (Dynamo, section 4.5).
+//! Coordination: one node executes a client's request against the key's replicas (Dynamo, section 4.5).
 //!
-//! Any node can coordinate a read. A write is usually coordinated by a replica of its key. A node that receives a write
-//! and is not a replica of the key forwards the write to a replica.
+//! Any node can coordinate a read. A write is usually coordinated by a replica of its key; any other node that receives
+//! the write forwards it to a replica.
 
 pub mod answer;
 pub mod forward;
@@ -41,11 +41,11 @@ use crate::quorum::tally::{Impossible, Level};
 use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 
-/// The maximum number of times that a request is forwarded. Without this limit, nodes with different layouts could
+/// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
 /// forward a request in a loop forever.
 const HOPS_MAX: u8 = 2;
-/// The number of the oldest reads, and of the oldest writes, among which a full coordinator looks for one to end. The
-/// limit keeps a rejection cheap.
+/// How many of the oldest reads, and of the oldest writes, a coordinator at capacity scans for an operation to time out
+/// early. The limit keeps rejections cheap.
 const ROOM_SEARCH: usize = 256;
 
 /// The requests that this node coordinates or has forwarded.
@@ -122,9 +122,9 @@ impl Coordinator {
         self.forwards.begin(asker, hops, route, request, consistency, None, ctx)
     }
 
-    /// Carries out a request for a register. Changes are forwarded to the register's home, unless another node has
-    /// already forwarded them.
-    #[expect(clippy::too_many_arguments, reason = "a request and its destination")]
+    /// Handles a register request. Changes are forwarded to the register's home unless they have already been forwarded
+    /// by another node.
+    #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
     fn route_to_register(
         &mut self,
         asker: Asker,
@@ -150,11 +150,11 @@ impl Coordinator {
         }
     }
 
-    /// If the coordinator is full, lets an operation whose client already has its reply time out early.
+    /// If the coordinator is at capacity, evicts an already answered operation by timing it out early.
     ///
-    /// Such an operation only waits for its last replicas. If one of them is dead but not yet known to be down, these
-    /// operations pile up as fast as clients are served, and would otherwise shut out requests that can succeed. Reads
-    /// end first, because a write that ends early leaves hints.
+    /// Such an operation is only waiting for its remaining replicas. If one of them is dead but has not yet been
+    /// declared down, these operations pile up as fast as clients are served and would otherwise crowd out requests
+    /// that can succeed. Reads are timed out first, because a write that times out early leaves hints behind.
     fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
         if self.len() >= ctx.config.limits.ops_max
             && let Some((op, deadline)) =
@@ -188,13 +188,13 @@ impl Coordinator {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });
         }
-        // An early rejection lets the client try another node at once, instead of waiting for a timeout.
+        // Rejecting early lets the client try another node immediately, instead of waiting for a timeout.
         let is_full = self.len() >= ctx.config.limits.ops_max;
         ctx.out.facts.extend(is_full.then_some(Fact::OperationsFull));
         if is_full { Err(Rejection::Overloaded) } else { Ok(()) }
     }
 
-    /// Handles a write that a peer has forwarded for its client. The same write may arrive more than once.
+    /// Handles a write that a peer has forwarded on behalf of its client. The same write may arrive more than once.
     pub fn on_forward(
         &mut self,
         (sender, op): (Sender, OpId),
@@ -216,8 +216,7 @@ impl Coordinator {
         }
     }
 
-    /// Records that a replica has stored the data of a write or of a read repair, or has refused the data (in which
-    /// case `ack` is `None`).
+    /// Records that a replica has stored a write or read repair, or has rejected it (in which case `ack` is `None`).
     pub fn on_stored(
         &mut self,
         op: OpId,
@@ -234,7 +233,7 @@ impl Coordinator {
         }
     }
 
-    /// Handles the data or the hints that a node has sent for a read or a write.
+    /// Handles the data or hints that a node returned for a read or write.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -250,15 +249,15 @@ impl Coordinator {
         }
     }
 
-    /// Redirects requests in progress to the current replicas of their keys, if those replicas have changed.
+    /// Redirects in-flight requests for keys whose replica set has changed.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         self.writes.relocate(replica, ctx);
         self.reads.relocate(replica, ctx);
         self.registers.relocate(ctx);
     }
 
-    /// Handles an operation that has waited longer than usual for other nodes: asks these nodes again, or continues
-    /// without them.
+    /// Handles an operation that has waited longer than usual for other nodes: resends the request to those nodes, or
+    /// proceeds without them.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.reads.hurry(op, replica, ctx);
         self.writes.hurry(op, replica, ctx);
@@ -267,8 +266,8 @@ impl Coordinator {
         self.listings.hurry(op, ctx);
     }
 
-    /// Ends an operation that has timed out: the client receives an outcome, and hints or repairs bring the data to the
-    /// replicas that lack it.
+    /// Finishes an operation that has timed out: the client receives an outcome, and hints or repairs deliver the data
+    /// to the replicas that missed it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.writes.expire(op, replica, ctx);
         self.reads.expire(op, replica, ctx);
@@ -277,7 +276,7 @@ impl Coordinator {
         self.listings.end(op, ctx);
     }
 
-    /// Ends every open request with the outcome known so far, because the node is stopping.
+    /// Completes every outstanding request on shutdown, using the outcome known so far.
     pub fn abandon(&mut self, ctx: &mut Context) {
         let mut open: Vec<_> = self.reads.abandon().collect();
         open.extend(self.writes.abandon());
@@ -289,7 +288,7 @@ impl Coordinator {
         open.into_iter().for_each(|(_, asker, outcome)| answer(asker, outcome, ctx));
     }
 
-    /// Returns the number of requests in progress.
+    /// Returns the number of in-flight requests.
     pub fn len(&self) -> usize {
         let registers = self.registers.len();
         self.reads.len() + self.writes.len() + self.forwards.len() + self.listings.len() + registers
@@ -299,7 +298,7 @@ impl Coordinator {
         self.len() == 0
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
         self.reads.invariants()?;
         self.registers.invariants()?;
@@ -307,8 +306,8 @@ impl Coordinator {
     }
 }
 
-/// Returns whether a read of a register asks for fewer than a majority of the `n` replicas. Such a read may return an
-/// older value.
+/// Returns whether a register read requires fewer than a majority of the `n` replicas. Such a read may return a stale
+/// value.
 fn asks_for_less(request: &Request, n: u8) -> bool {
     let is_less =
         |level: Level| level != Level::EachQuorum && level.needed(n).is_ok_and(|needed| needed <= n / 2);
@@ -369,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_times_out_is_unknown_and_leaves_hints() {
+    fn a_timed_out_write_has_an_unknown_outcome_and_leaves_hints() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
         let key = bench.key(true);
         begin(&mut coordinator, &mut bench, &key, put());
@@ -381,8 +380,8 @@ mod tests {
         assert!(coordinator.is_empty());
     }
 
-    /// If the coordinator crashed before the sync, it would not know of a write that it had sent, and its next write to
-    /// the key would need another spare actor.
+    /// If the coordinator crashed before the sync, it would have no record of a write that it had sent, and its next
+    /// write to the key would need another spare actor.
     #[test]
     fn a_write_with_a_spare_actor_leaves_the_node_only_after_a_local_sync() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
@@ -390,7 +389,7 @@ mod tests {
         let key = bench.key(true);
         begin(&mut coordinator, &mut bench, &key, put());
         let op = op_of(&bench.sent()[0].1);
-        // No other replica answers the question about earlier writes.
+        // No other replica answers the query about earlier writes.
         bench.act(|replica, ctx| coordinator.hurry(op, replica, ctx));
         assert!(bench.out.facts.contains(&Fact::SpareActorUsed));
         assert_eq!(bench.sent(), [], "a write that is only in memory must not be sent");
@@ -426,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_to_a_key_held_elsewhere_is_forwarded_once() {
+    fn a_write_received_by_a_non_replica_is_forwarded_once() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
         let key = bench.key(false);
         begin(&mut coordinator, &mut bench, &key, put());
@@ -445,7 +444,7 @@ mod tests {
 
     /// Without a limit, nodes with different layouts could forward a request in a loop forever.
     #[test]
-    fn a_write_is_forwarded_only_a_few_times() {
+    fn a_write_is_forwarded_a_bounded_number_of_times() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(5));
         let key = bench.key(false);
         for hops in [HOPS_MAX - 1, HOPS_MAX] {
@@ -461,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_coordinator_ends_operations_that_it_has_answered() {
+    fn a_full_coordinator_evicts_answered_operations() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
         bench.shared.config.limits.ops_max = 1;
         let key = bench.key(true);
@@ -472,10 +471,14 @@ mod tests {
         assert_eq!((outcomes(&mut bench).len(), coordinator.len()), (1, 1));
 
         begin(&mut coordinator, &mut bench, &key, put());
-        assert_eq!(outcomes(&mut bench), [], "the read must make room");
+        assert_eq!(outcomes(&mut bench), [], "the read must be evicted");
         let op = op_of(&bench.sent()[0].1);
         begin(&mut coordinator, &mut bench, &key, put());
-        assert_eq!(outcomes(&mut bench), [Outcome::Rejected(Rejection::Overloaded)], "a client is waiting");
+        assert_eq!(
+            outcomes(&mut bench),
+            [Outcome::Rejected(Rejection::Overloaded)],
+            "nothing can be evicted"
+        );
         for node in [alive, bench.shared.identity.node] {
             bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));
         }

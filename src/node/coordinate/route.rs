@@ -1,6 +1,6 @@
-//! The replicas of a request's key, and the demands that the consistency settings of the request place on them. If no
-//! set of replies could meet these demands, or if too few usable nodes are left, the request is rejected before
-//! anything is sent.
+//! The replicas of a request's key, and the requirements that its consistency settings place on them. If no set of
+//! replies could meet these requirements, or too few usable nodes remain, the request is rejected before anything is
+//! sent.
 
 use crate::base::id::{Slot, Zone};
 use crate::base::limits::PerReplica;
@@ -14,7 +14,7 @@ use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
 
-/// The slot of a request's key, and the information that determines which replicas count.
+/// The slot of a request's key, and the information that determines which replicas count towards its quorum.
 #[derive(Clone, Copy)]
 pub struct Route<'a> {
     pub placement: &'a Placement,
@@ -24,12 +24,12 @@ pub struct Route<'a> {
 }
 
 impl Route<'_> {
-    /// Returns the replicas of the key. Replicas in the zone of the node that the client contacted count as local, even
-    /// if the coordinator is in another zone.
+    /// Returns the key's replicas. Replicas in the zone of the node that the client contacted count as local, even if
+    /// the coordinator is in another zone.
     pub fn replicas(&self) -> Replicas {
         let nodes = self.placement.replicas(self.slot).iter();
-        let zoned =
-            nodes.map(|&node| (node, &self.placement.member(node).expect("a replica is a member").site.zone));
+        let zoned = nodes
+            .map(|&node| (node, &self.placement.member(node).expect("every replica is a member").site.zone));
         let replicas = Replicas::new(self.placement.layout().n, self.zone, zoned);
         match self.placement.sets(self.slot) {
             Some(sets) => replicas.in_sets(sets),
@@ -38,7 +38,7 @@ impl Route<'_> {
     }
 }
 
-/// Returns the rules that determine which acknowledgements of a write count.
+/// Returns the rules that determine which acknowledgements count towards a write's quorum.
 pub fn counting(consistency: &Consistency) -> Counting {
     let least = match consistency.dw {
         Durability::AsAcknowledged => Ack::OnDisk,
@@ -47,7 +47,7 @@ pub fn counting(consistency: &Consistency) -> Counting {
     Counting { least, sloppy: consistency.sloppy }
 }
 
-/// Returns an empty tally with the demands of a read, or an error if the usable nodes cannot meet them.
+/// Returns an empty tally with a read's quorum requirements, or an error if the usable nodes cannot meet them.
 pub fn read_tally(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<ReadTally, Rejection> {
     let replicas = route.replicas();
     let demands = demands([
@@ -59,7 +59,7 @@ pub fn read_tally(route: &Route, consistency: &Consistency, ctx: &Context) -> Re
     Ok(ReadTally::new(replicas, demands))
 }
 
-/// Returns the demands of a write, or an error if the usable nodes cannot meet them.
+/// Returns a write's quorum requirements, or an error if the usable nodes cannot meet them.
 pub fn write_demands(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<Demands, Rejection> {
     let replicas = route.replicas();
     let demands = write_demands_on(&replicas, consistency)?;
@@ -67,8 +67,8 @@ pub fn write_demands(route: &Route, consistency: &Consistency, ctx: &Context) ->
     Ok(demands)
 }
 
-/// Returns the demands of a write, without checking whether the usable nodes can meet them. The demand for W comes
-/// first.
+/// Returns a write's quorum requirements without checking whether the usable nodes can meet them. The W requirement
+/// comes first.
 pub fn all_write_demands(route: &Route, consistency: &Consistency) -> Result<Demands, Rejection> {
     write_demands_on(&route.replicas(), consistency)
 }
@@ -110,7 +110,7 @@ fn refuse_hopeless(
     }
 }
 
-/// Returns the demands that apply, or an error for the first demand that no set of replicas could meet.
+/// Returns the applicable quorum requirements, or an error for the first one that no set of replicas could meet.
 fn demands<const K: usize>(
     needs: [(Knob, Result<Option<Need>, Impossible>); K],
 ) -> Result<Demands, Rejection> {

@@ -1,5 +1,5 @@
-//! The nodes that take part in a request besides the replicas of its key: stand-ins for replicas that do not respond,
-//! and nodes that keep hints for replicas.
+//! The nodes other than a key's replicas that take part in a request: stand-ins for unresponsive replicas, and nodes
+//! that keep hints for replicas.
 
 use alloc::vec::Vec;
 
@@ -9,17 +9,17 @@ use crate::node::context::Context;
 use crate::ring::placement::Placement;
 use crate::ring::preference;
 
-/// The nodes that stand in for replicas that do not respond.
+/// The nodes standing in for unresponsive replicas.
 pub struct StandIns {
-    /// The stand-ins, each with the replica that it stands in for.
+    /// The stand-ins, each paired with the replica it stands in for.
     pub pairs: PerReplica<(NodeId, NodeId)>,
-    /// The replicas for which no stand-in is available. The coordinator keeps the hints for these replicas itself.
+    /// The replicas for which no stand-in is available. The coordinator keeps their hints itself.
     pub alone: PerReplica<NodeId>,
 }
 
 impl StandIns {
     /// Makes this node (`me`), which coordinates the write, one of the stand-ins. If every absent replica already has a
-    /// stand-in, this node replaces the last stand-in. A host fills only one seat: if this node shares its host with a
+    /// stand-in, this node replaces the last one. A host fills only one seat: if this node shares its host with a
     /// stand-in, it replaces that stand-in, and if it shares its host with a replica, it can stand in only for that
     /// replica.
     pub fn include(&mut self, me: NodeId, placement: &Placement, slot: Slot) {

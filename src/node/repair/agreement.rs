@@ -1,7 +1,7 @@
-//! [`Agreement`]: how long ago this node's data was last found to be the same as that of the other replicas.
+//! [`Agreement`]: how long ago this node's data was last found to match that of the other replicas.
 //!
-//! While clients write, two replicas are rarely equal in all slots at the same moment. A *pass* therefore ends once
-//! each group of slots has been equal at some time. Both replicas then have every write that either of them had when
+//! While clients are writing, two replicas rarely match in all slots at the same moment. A *pass* therefore completes
+//! once each group of slots has matched at some point. Both replicas then have every write that either of them had when
 //! the pass began.
 
 use alloc::collections::BTreeMap;
@@ -16,14 +16,14 @@ use crate::ring::placement::Placement;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Agreement {
     layout: LayoutId,
-    /// For each replica, the start of the current pass, and the groups that have differed ever since (one bit each).
+    /// For each replica, the start time of the current pass, and a bitmask of the groups that have not matched yet.
     open: BTreeMap<NodeId, (Instant, u128)>,
-    /// For each replica, the start of the last complete pass.
+    /// For each replica, the start time of the last complete pass.
     ended: BTreeMap<NodeId, Instant>,
 }
 
 impl Agreement {
-    /// Records this node's `reply` to the group hashes of a peer. There is no reply if all groups are equal.
+    /// Records this node's `reply` to a peer's group hashes. There is no reply if all groups match.
     pub fn note(&mut self, peer: NodeId, reply: Option<&Exchange>, placement: &Placement, now: Instant) {
         if self.layout != placement.id() {
             *self = Agreement { layout: placement.id(), ..Agreement::default() };
@@ -41,8 +41,8 @@ impl Agreement {
         }
     }
 
-    /// Returns a time before which the node `me` lacks no write that another replica has; `None` if there has been no
-    /// complete pass with one of the replicas under the newest layout.
+    /// Returns a time up to which the node `me` has every write held by any other replica, or `None` if some replica
+    /// under the newest layout has not yet completed a pass with it.
     pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
         let ended = |peer| self.ended.get(&peer).filter(|_| self.layout == placement.id());
         placement.partners(me).try_fold(now, |oldest, peer| Some(oldest.min(*ended(peer)?)))
@@ -56,7 +56,7 @@ mod tests {
     use crate::node::testing::{Bench, ME};
 
     #[test]
-    fn a_pass_ends_once_every_group_has_been_equal_with_every_replica() {
+    fn a_pass_completes_once_every_group_has_matched_with_every_replica() {
         let (placement, mut agreement) = (Bench::new(3).placement, Agreement::default());
         let mut note = |peer, differing: Option<u16>, at| {
             let reply = differing.map(|slot| Exchange::Slots([(Slot(slot), 1)].into()));

@@ -1,8 +1,8 @@
 //! [`CatchUp`]: continues a Merkle comparison in which more slots differ than one message can list.
 //!
-//! The node that began the comparison sends the leaves of one batch of slots at a time. If the peer finds many
+//! The node that started the comparison sends the leaves of one batch of slots at a time. If the peer finds many
 //! differences in a batch, it invites the next one. Without an invitation, the remaining slots wait for the next round.
-//! Writes in flight therefore cause no further traffic, although they make many slots differ for a moment.
+//! Writes in flight therefore cause no extra traffic, even though they briefly make many slots differ.
 
 use alloc::vec::Vec;
 
@@ -38,12 +38,12 @@ enum Batch {
 }
 
 impl CatchUp {
-    /// Keeps the `roots` of a peer, to which this node has just sent a batch that ends with the slot `last`.
+    /// Saves the `roots` of a peer that has just been sent a batch ending with slot `last`.
     pub fn postpone(&mut self, peer: NodeId, last: Slot, roots: Vec<(Slot, u64)>, now: Instant) {
         self.postponed = Some(Postponed { peer, roots, batch: Batch::Sent { last, at: now } });
     }
 
-    /// Handles the invitation that follows the batch with the last slot `slot`.
+    /// Handles a peer's invitation to continue after the batch ending with `slot`.
     pub fn proceed(
         &mut self,
         from: NodeId,
@@ -82,7 +82,7 @@ impl CatchUp {
     }
 }
 
-/// Invites the next batch if many leaves were `differing` in the batch that ends with the slot `last`.
+/// Invites the peer to send another batch if the one ending with slot `last` had many `differing` leaves.
 pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
     if 2 * differing >= ctx.config.limits.exchange_slots && may_hurry(replica, ctx) {
         let is_strained = ctx.clients.note_transfer() || is_behind(replica);
@@ -93,8 +93,8 @@ pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx
     }
 }
 
-/// Returns whether a quick repair is of use to this node. A full disk would refuse the same values again and again, and
-/// a transfer brings the missing values by itself.
+/// Returns whether this node would benefit from an expedited repair. A full disk would reject the same values
+/// repeatedly, and a transfer delivers the missing values anyway.
 fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
     !replica.store.engine.is_full() && replica.is_whole(ctx)
 }
@@ -113,7 +113,7 @@ mod tests {
     const TOOK: Duration = Duration::from_millis(10);
 
     #[test]
-    fn each_invitation_brings_one_batch_and_a_strained_peer_gets_pauses() {
+    fn each_invitation_triggers_one_batch_and_batches_to_a_strained_peer_are_delayed() {
         let (mut bench, mut catch_up) = (Bench::new(3), CatchUp::default());
         bench.shared.config.limits.exchange_slots = 1;
         catch_up.postpone(PEER, Slot(9), (0..9).map(|slot| (Slot(slot), 1)).collect(), bench.now.mono);
@@ -128,9 +128,9 @@ mod tests {
             });
             bench.sent().len()
         };
-        assert_eq!(batches(&mut catch_up, 7), 0, "the invitation follows another batch");
+        assert_eq!(batches(&mut catch_up, 7), 0, "the invitation is for a different batch");
         assert_eq!(batches(&mut catch_up, 9), 1);
-        // The pause is three times as long as the batch took.
+        // The delay is three times the batch's duration.
         assert_eq!([8; 5].map(|last| batches(&mut catch_up, last)), [0, 0, 0, 1, 0]);
     }
 }

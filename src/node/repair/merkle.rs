@@ -1,5 +1,5 @@
-//! Merkle repair: in each round, this node compares its Merkle trees with those of one other replica. Each of the two
-//! nodes then receives the versions that it lacks ([`crate::repair::exchange`]).
+//! Merkle repair: in each round, this node compares its Merkle trees with those of one other replica. Each side then
+//! receives the versions it is missing ([`crate::repair::exchange`]).
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -20,14 +20,13 @@ use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, Hash)]
 pub struct MerkleRepair {
-    /// The replicas with which this node has compared its trees since recovery cut off the damaged end of the log.
-    /// `None` if the log was intact, or if this node has compared its trees with all replicas since then.
+    /// The replicas with which this node has compared its trees since recovery truncated the damaged log tail. `None`
+    /// if the log was intact, or once all replicas have been compared.
     ///
-    /// The writes at the damaged end of the log were almost certainly never acknowledged. However, the node cannot rule
-    /// out that the damage affects acknowledged writes. For this reason, it compares its trees with all replicas as
-    /// soon as possible, rather than with one random replica per round. In the meantime, the node keeps serving reads.
-    /// If nodes had to wait for all replicas first, the loss of one node in a power cut would keep the other nodes out
-    /// of service as well.
+    /// The writes in the damaged tail were almost certainly never acknowledged. However, the node cannot rule out
+    /// damage to acknowledged writes. It therefore compares its trees with all replicas as soon as possible, rather
+    /// than with one random replica per round. In the meantime, the node keeps serving reads. If nodes had to wait for
+    /// all replicas first, losing one node in a power cut would keep the others out of service too.
     tail_compared: Option<BTreeSet<NodeId>>,
     /// The replicas with which this node started a comparison in earlier rounds; `None` once it has started a
     /// comparison with every usable replica.
@@ -103,8 +102,8 @@ pub fn list(to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
     }
 }
 
-/// Compares a peer's keys with the keys stored here. Sends the versions that the peer lacks, and requests the versions
-/// that this node lacks.
+/// Compares a peer's keys with the local ones. Sends the versions that the peer is missing, and requests those missing
+/// locally.
 pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
     if let Some(mine) = read(&page.span, replica, ctx) {
         let Difference { send: wanted, messages } = compare::compare(page, mine);
@@ -114,7 +113,7 @@ pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Contex
 }
 
 /// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops once it has sent [`BATCH_BYTES`],
-/// and leaves the remaining keys for the next round.
+/// leaving the remaining keys for the next round.
 pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Context) {
     let mut bytes = 0;
     for key in keys {
@@ -132,7 +131,7 @@ pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Cont
 }
 
 /// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list, so that the peer does
-/// not treat the keys of the leaf as missing.
+/// not treat the leaf's keys as missing.
 fn read(span: &Span, replica: &mut Replica, ctx: &mut Context) -> Option<Listing> {
     let listed = pages::list(&mut replica.store, span, ctx.config.limits.exchange_keys, ctx.disk);
     ctx.out.facts.extend(match &listed {
@@ -153,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_tail_makes_a_node_compare_its_trees_with_all_replicas() {
+    fn a_torn_log_tail_triggers_a_tree_comparison_with_every_replica() {
         let mut bench = Bench::new(4);
         assert_eq!(compared(&mut bench, &mut MerkleRepair::new(false)).len(), 1);
         let mut repair = MerkleRepair::new(true);
@@ -164,9 +163,9 @@ mod tests {
         assert_eq!(compared(&mut bench, &mut repair).len(), 1);
     }
 
-    /// Otherwise, a leaf with a thousand large values would be loaded into memory at once.
+    /// Without the limit, a leaf with a thousand large values would be loaded into memory in its entirety.
     #[test]
-    fn a_delivery_leaves_values_beyond_its_limit_for_the_next_round() {
+    fn values_beyond_the_delivery_limit_are_deferred_to_the_next_round() {
         let mut bench = Bench::new(3);
         let (size, key) = (3 << 20, bench.key(true));
         let siblings = written(&"v".repeat(size));

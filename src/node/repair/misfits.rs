@@ -1,10 +1,10 @@
 //! Drops keys whose stored form does not match the layout's strong prefixes.
 //!
-//! The form in which a key is stored depends on whether the key is strong. If this node's cluster gives way to another
-//! cluster with the same name, the two clusters may have different strong prefixes. A value that was written under the
-//! rules of one cluster cannot be merged with the data of the other: the state of a strong key would replace siblings
-//! that it does not cover, and a sibling that no majority has accepted must not appear under a strong key. So the node
-//! drops these keys before it joins the other cluster.
+//! A key's stored form depends on whether it is strong. If this node's cluster yields to another cluster with the same
+//! name, the two clusters may have different strong prefixes. A value written under one cluster's rules cannot be
+//! merged with the other's data: a strong key's state would replace siblings that it does not cover, and a sibling that
+//! no majority has accepted must not appear under a strong key. The node therefore drops these keys before joining the
+//! other cluster.
 
 use alloc::vec::Vec;
 
@@ -18,8 +18,7 @@ use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::Engine;
 
-/// Drops all keys and hints whose form does not match these strong prefixes. After an error, some of these keys and
-/// hints may remain.
+/// Drops all keys and hints whose form does not match the given strong prefixes. On error, some of them may remain.
 pub fn drop_all(
     strong: &StrongPrefixes,
     hints: &mut Hints,

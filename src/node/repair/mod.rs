@@ -1,19 +1,19 @@
 //! Repair: the mechanisms that restore missing data on this node. Data is missing if the node has missed writes, or if
 //! its disk has been damaged or lost.
 //!
-//! | what happened | found by | mechanism |
+//! | what happened | detected by | mechanism |
 //! |---|---|---|
-//! | a replica missed a write | a periodic comparison of Merkle trees | [`merkle`], and [`catch_up`] if it missed many |
+//! | a replica missed a write | a periodic Merkle tree comparison | [`merkle`], and [`catch_up`] if it missed many |
 //! | a table is damaged | a checksum | [`table`]: refetches the damaged ranges and rewrites the table |
-//! | the damage is gone | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
+//! | the damage has cleared | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
 //! | the disk was lost, or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
-//! | the node has gained slots | the layout | [`rebuild`]: fetches these slots |
+//! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
 //! | the node joins another cluster | the layout | [`misfits`]: drops keys that the other cluster cannot merge |
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
-//! Table repair and the [`transfer`] of a rebuild use the same pages, those of [`crate::repair::refetch`]. Read repair
+//! Table repair and the [`transfer`] of a rebuild both use the pages defined in [`crate::repair::refetch`]. Read repair
 //! is not part of this module: the coordinator of each read performs it.
 
 pub mod agreement;
@@ -50,15 +50,15 @@ use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
 use crate::storage::{KeyRange, Position, Suspect};
 
-/// The repair mechanisms of a node.
+/// A node's repair mechanisms.
 #[derive(Clone, Debug, Hash)]
 pub struct Repair {
     merkle: MerkleRepair,
     catch_up: CatchUp,
-    /// The end of the log in the last round.
+    /// The end of the log as of the previous round.
     logged: Position,
-    /// Whether a sync has taken a whole round, because the disk is slow or inputs are piling up. No comparison begins
-    /// then: it would find the same differences again, and could keep the node overloaded for good.
+    /// Whether a sync has taken a whole round, because the disk is slow or inputs are piling up. If so, no comparison
+    /// is started: it would find the same differences again, and could keep the node overloaded indefinitely.
     is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
@@ -69,8 +69,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Creates the mechanisms. `is_tail_uncertain` is true if recovery cut off the damaged end of the log. `damage`
-    /// lists the damaged tables, whose unreadable keys are missing from the Merkle trees.
+    /// Creates the mechanisms. `is_tail_uncertain` is true if recovery truncated the damaged log tail. `damage` lists
+    /// the damaged tables, whose unreadable keys are missing from the Merkle trees.
     pub fn new(is_tail_uncertain: bool, damage: Vec<Suspect>, sweep: Sweep) -> Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
@@ -86,11 +86,11 @@ impl Repair {
         }
     }
 
-    /// Runs one round of repair. Damaged tables are repaired before Merkle trees are compared, because unreadable data
-    /// is worse than stale data. Returns the ranges whose damage has disappeared since the last round.
+    /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is
+    /// worse than stale data. Returns the ranges whose damage has cleared since the last round.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         self.catch_up.throttle.adapt(ctx);
-        // A full disk syncs nothing, but may have data that other replicas lack.
+        // A node with a full disk cannot sync, but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
         let ended = self.recount.round(replica, ctx);
@@ -101,19 +101,19 @@ impl Repair {
         ended
     }
 
-    /// Sends the requests whose pause has ended.
+    /// Sends the requests whose delay has elapsed.
     pub fn resume(&mut self, replica: &Replica, ctx: &mut Context) {
         self.rebuild.ask(replica, ctx);
         self.catch_up.ask(replica, ctx);
     }
 
-    /// Returns whether this node takes part in Merkle comparisons now. During a large copy, nearly all leaves differ,
-    /// and listing their keys would only keep clients waiting.
+    /// Returns whether this node is currently taking part in Merkle comparisons. During a large copy, nearly all leaves
+    /// differ, and listing their keys would only delay clients.
     fn compares_trees(&self, replica: &Replica) -> bool {
         !replica.store.is_counting() && !self.rebuild.is_copying()
     }
 
-    /// Handles a peer's message that belongs to a Merkle comparison or to a refetch.
+    /// Handles a Merkle comparison or refetch message from a peer.
     pub fn on_exchange(
         &mut self,
         sender: Sender,
@@ -191,14 +191,14 @@ impl Repair {
         let lacking = wanted.lacking(replica.store.exact_forest());
         let content = self.gather(described, &|slot| lacking.contains(slot) && shared(slot), replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
-        // A damaged note must not stop the transfer, because its repair may be waiting for the recipient.
+        // A damaged note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
             promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
         Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })
     }
 
-    /// Returns a page of the data in a range. The page contains the data stored here for the `shared` slots, and lists
-    /// the ranges that are damaged here. While this node is rebuilding a lost disk, the page also lists the incomplete
+    /// Returns a page of the data in a range. The page contains the local data for the `shared` slots, and lists the
+    /// ranges that are damaged locally. While this node is rebuilding a lost disk, the page also lists the incomplete
     /// slots.
     fn gather(
         &mut self,
@@ -207,8 +207,8 @@ impl Repair {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<Content> {
-        // Damage that was found earlier may have been transient. The node reads the damaged ranges again before it
-        // replies, because the requesting node treats damaged ranges as lost data.
+        // Previously detected damage may have been transient. The node rereads the damaged ranges before replying,
+        // because the requesting node treats damaged ranges as lost data.
         if replica.store.engine.is_damaged() {
             self.table.check_again(replica, ctx);
         }
@@ -225,7 +225,7 @@ impl Repair {
                 ctx.out.facts.extend(content.next.is_some().then_some(Fact::RefetchContinued));
                 Some(content)
             }
-            // The node sends no reply, because an unreadable range must not look like an empty range.
+            // Send no reply, because an unreadable range must not look like an empty range.
             Err(_) => {
                 ctx.fact(Fact::DamageRefused);
                 None
@@ -257,7 +257,7 @@ mod tests {
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 
-    /// A node that is rebuilding its disk has received a slot, and then loses the only table with that slot's data.
+    /// A node that is rebuilding its disk has received a slot, and then loses the only table holding that slot's data.
     #[test]
     fn a_rebuilding_node_reports_damage_as_well_as_missing_slots() {
         let mut bench = Bench::new(3);
@@ -267,14 +267,14 @@ mod tests {
             .act(|replica, ctx| replica.store.save(&key, None, &written("value"), ctx.disk).map(drop))
             .expect("the disk has space");
         bench.sync();
-        // When the engine is opened again, it moves the data from the log to a table.
+        // Reopening the engine flushes the data from the log to a table.
         let config = bench.shared.config.storage.clone();
         let (engine, _) = Engine::open(config, &mut bench.disk).expect("an intact store");
         let files = bench.disk.list().expect("readable");
         let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
         bench.disk.publish(table, FileName::new(FileKind::Temp, 99)).expect("the file exists");
         bench.replica.store =
-            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("readable around the damage");
+            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| {
             replica.completeness.add([slot].into_iter(), &mut replica.store, ctx);

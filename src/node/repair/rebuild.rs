@@ -1,34 +1,34 @@
-//! Fetches missing data from the other replicas. After the loss of its disk, a node fetches all its data. During a
-//! layout change, it fetches the data of the slots that it gains.
+//! Fetches missing data from the other replicas. After losing its disk, a node fetches all its data. During a layout
+//! change, it fetches the data for the slots that it gains.
 //!
-//! **A lost disk.** A new, empty disk can make an acknowledged write disappear. For example, n1 and n2 acknowledge a
-//! write, and then the disk of n1 is replaced. The coordinator of a later read asks n1, which has no data, and n3,
-//! which never received the write. Both replicas reply that the key does not exist, although R + W > N. For this
-//! reason, if a node may have lost acknowledged writes, it serves no reads of a slot, and coordinates no writes to this
-//! slot, until every other replica of the slot has sent all its data ([`super::transfer`]). The node still
-//! stores and acknowledges the writes that it receives, because these writes are on its new disk.
+//! **A lost disk.** A new, empty disk can make an acknowledged write disappear. For example, suppose that n1 and n2
+//! acknowledge a write, and then n1's disk is replaced. The coordinator of a later read queries n1, which has no data,
+//! and n3, which never received the write. Both replicas reply that the key does not exist, even though R + W > N. For
+//! this reason, if a node may have lost acknowledged writes, it neither serves reads nor coordinates writes for a slot
+//! until every other replica of the slot has sent all its data ([`super::transfer`]). The node still stores and
+//! acknowledges the writes that it receives, because they are on its new disk.
 //!
 //! The node detects the loss as follows. A disk gets a random *birth* number when it is first used, and the layout
-//! records the birth numbers of the members' disks. If a member reports a different birth number, it no longer has the
+//! records the birth number of each member's disk. If a member reports a different birth number, it no longer has the
 //! disk on which it stored its earlier writes. If a node learns of another life of its own ([`View::other_life`]), it
-//! is running on an old copy of its disk. Once all the data has arrived and is durable, the node records the end of the
-//! rebuild in its identity file.
+//! is running on an old copy of its disk. Once all the data has arrived and is durable, the node records in its
+//! identity file that the rebuild is complete.
 //!
 //! Waiting for every other replica has a cost: while one of these replicas is down, this node cannot complete the slots
 //! that the two nodes share. Two replicas are then unavailable for reads of these slots, instead of one. However, if
 //! this node did not wait for the other node's data, reads could miss a write that only these two nodes had
 //! acknowledged.
 //!
-//! **A gained slot** needs data from fewer replicas. The data of a majority of the replicas under each older layout is
+//! **A gained slot** needs data from fewer replicas. Data from a majority of the replicas under each older layout is
 //! enough, because any two majorities have a replica in common. Every write that a majority acknowledged is therefore
-//! included. The node also asks every other replica that it can reach. It always waits for a replica that is leaving,
+//! included. The node also queries every other reachable replica. It always waits for a replica that is leaving,
 //! because with W = 1 that replica may have the only copy of a write. The only exception is a replica that was declared
-//! lost. A replica sends data only after it has adopted the new layout. From then on, it refuses requests from nodes
-//! that do not know this layout. For this reason, no write can reach only the old replicas and miss the transfer.
+//! lost. A replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes
+//! that do not have this layout, so no write can reach only the old replicas and miss the transfer.
 //!
-//! Weaknesses: the node does not detect an old copy of its disk that was taken during its latest generation. Reads may
-//! miss the writes that such a copy lacks, until repair has restored these writes. The node also does not wait for data
-//! that other replicas cannot send because their own disks are damaged or were lost.
+//! Limitations: the node cannot detect an old copy of its disk that was taken during its latest generation. Reads may
+//! miss the writes absent from such a copy until repair restores them. Nor does the node wait for data that other
+//! replicas cannot send because their own disks are damaged or lost.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
 
@@ -51,9 +51,9 @@ use crate::storage::{Position, WriteError};
 /// The transfer of missing data to this node.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Rebuild {
-    /// `None` if no data is missing.
+    /// The rebuild in progress, or `None` if no data is missing.
     task: Option<RebuildTask>,
-    /// The bytes per second of the latest large transfer; zero if there was none.
+    /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
     /// Whether this node started with an empty disk, and has not completed a rebuild since.
     pub is_new_disk: bool,
@@ -61,16 +61,16 @@ pub struct Rebuild {
 
 #[derive(Clone, Debug, Hash)]
 struct RebuildTask {
-    /// The ID of the newest layout in force, and the version of the oldest. They determine the replicas.
+    /// The ID of the newest layout in force, and the version of the oldest. Together, they determine the replicas.
     layouts: (LayoutId, u32),
     why: Why,
-    /// Whether this node has no data from earlier times, so that it can continue with the floor of its sources.
+    /// Whether this node has no pre-existing data, and can therefore adopt the floor of its sources.
     is_fresh: bool,
     transfer: Transfer,
-    /// The unusable replicas, as of the last check of all slots. Together with the received data, they determine which
-    /// slots are complete.
+    /// The replicas that were unusable when all slots were last checked. Together with the received data, they
+    /// determine which slots are complete.
     checked: Option<Vec<NodeId>>,
-    /// The log position that has to become durable before the rebuild ends; `None` until all data has arrived.
+    /// The log position that has to become durable before the rebuild completes; `None` until all data has arrived.
     received: Option<Position>,
 }
 
@@ -81,8 +81,8 @@ enum Why {
 }
 
 impl Rebuild {
-    /// Requests the next page from each replica that has not sent all its data yet. The node calls this function in
-    /// every gossip round, because requests and replies may be lost.
+    /// Requests the next page from each replica that has not sent all its data yet. Called in every gossip round,
+    /// because requests and replies may be lost.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         self.is_new_disk &= ctx.identity.loss().is_some();
         // Without its Merkle trees, the node would fetch data that it already has.
@@ -126,7 +126,7 @@ impl Rebuild {
         }
     }
 
-    /// Stores a page that a replica has sent, and requests the next page.
+    /// Stores a page received from a replica and requests the next one.
     pub fn on_page(
         &mut self,
         from: NodeId,
@@ -136,7 +136,7 @@ impl Rebuild {
     ) {
         let Some(job) = &mut self.task else { return ctx.fact(Fact::ContentIgnored) };
         let (covered, swept) = (page.content.covered(), page.swept);
-        // If flushes or compactions fall further behind, the engine refuses the writes of clients too.
+        // If flushes or compactions fall further behind, the engine will start rejecting client writes too.
         page.is_strained |= replica.store.engine.delay() > Duration::ZERO;
         let Some(entries) = job.transfer.take(from, page, ctx) else { return ctx.fact(Fact::ContentIgnored) };
         let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
@@ -158,19 +158,18 @@ impl Rebuild {
         self.task.as_ref().is_some_and(|job| job.transfer.is_copying())
     }
 
-    /// Returns the progress of the transfer; `None` if no data is missing.
+    /// Returns the transfer's progress, or `None` if no data is missing.
     pub fn progress(&self, now: Instant) -> Option<TransferProgress> {
         self.task.as_ref().map(|job| job.transfer.progress(now))
     }
 
-    /// Restarts the rebuild when the node begins a new life, because the node's disk may lack writes that the node has
-    /// acknowledged.
+    /// Restarts the rebuild when the node begins a new life, because its disk may be missing acknowledged writes.
     pub fn restart(&mut self) {
         self.task = None;
     }
 
-    /// Ends a rebuild that replaces the data of a lost disk, if all the data has arrived and is durable. Returns true
-    /// if this call has ended the rebuild.
+    /// Completes the rebuild of a lost disk if all the data has arrived and is durable. Returns true if this call
+    /// completed it.
     pub fn has_ended(&mut self, durable: Position) -> bool {
         let job = self.task.as_ref().filter(|job| job.why == Why::DiskLost);
         let has_ended = job.and_then(|job| job.received).is_some_and(|position| position <= durable);
@@ -186,9 +185,9 @@ impl Rebuild {
     }
 }
 
-/// Lets a new member or an empty disk continue with the floor of its sources. Without a floor, its replies would not
-/// cover the writes to keys whose tombstones have been removed. Other members must not do so: the transfer proves
-/// nothing about the data that they already had.
+/// Lets a new member or an empty disk adopt the floor of its sources. Without a floor, its replies would not cover the
+/// writes to keys whose tombstones have been removed. Other members must not do so: the transfer proves nothing about
+/// the data that they already had.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
     if series > replica.store.floor.series() {
         let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
@@ -199,8 +198,8 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
 }
 
 impl RebuildTask {
-    /// Returns whether only a new transfer can complete further slots. A source that could not send a slot may be able
-    /// to send it now, and the node must ask it again even if another source stays down.
+    /// Returns whether completing any more slots requires a new transfer. A source that was unable to send a slot may
+    /// now be able to, and the node must ask it again even if another source stays down.
     fn is_exhausted(&self, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
         self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))
@@ -230,7 +229,7 @@ impl RebuildTask {
             && replicas.iter().all(|&node| node == me || self.transfer.compared().has_sent(node, slot))
     }
 
-    /// Returns whether enough replicas have sent their data for a slot that this node gains.
+    /// Returns whether enough replicas have sent their data for a slot that this node is gaining.
     fn is_fetched(&self, slot: Slot, placement: &Placement, ctx: &Context) -> bool {
         let me = ctx.me();
         let has_sent = |node: NodeId| node == me || self.transfer.compared().has_sent_whole(node, slot);
@@ -239,7 +238,7 @@ impl RebuildTask {
             |node: NodeId| is_lost(node) || (placement.keeps(node, slot) && !ctx.usable(node));
         let is_enough = |set: &[NodeId]| {
             let sent = set.iter().filter(|&&node| has_sent(node) && !is_lost(node)).count();
-            // If a majority of the replicas in a set is lost, the data of the remaining replicas is enough.
+            // If a majority of the replicas in a set are lost, data from the remaining replicas is enough.
             let left = set.iter().filter(|&&node| !is_lost(node)).count();
             sent >= (set.len() / 2 + 1).min(left)
                 && set.iter().all(|&node| has_sent(node) || is_dispensable(node))
@@ -282,7 +281,7 @@ mod tests {
     }
 
     /// Returns a node whose disk was lost, its rebuild, and the first requests of the comparison. Each page of the copy
-    /// has arrived twice.
+    /// has been delivered twice.
     fn begin(nodes: u64) -> (Bench, Rebuild, Vec<Question>) {
         let (mut bench, mut rebuild) = (Bench::new(nodes), Rebuild::default());
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
@@ -293,7 +292,7 @@ mod tests {
         for question in copies.iter().chain(&copies) {
             answer(&mut bench, &mut rebuild, question.clone(), &key);
         }
-        assert!(bench.replica.completeness.received().is_empty(), "the copy completes no slot");
+        assert!(bench.replica.completeness.received().is_empty(), "copying alone completes no slots");
         let asked = questions(&mut bench);
         (bench, rebuild, asked)
     }
@@ -306,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rebuild_ends_once_the_data_of_every_partner_is_on_disk() {
+    fn a_rebuild_completes_once_the_data_from_every_partner_is_on_disk() {
         let (mut bench, mut rebuild, asked) = begin(3);
         let key = bench.key(true);
         assert_eq!(asked.len(), 2);
@@ -316,12 +315,12 @@ mod tests {
         }
         let appended = bench.replica.store.appended();
         assert!(!rebuild.has_ended(Position(appended.0 - 1)) && rebuild.has_ended(appended));
-        assert!(!rebuild.has_ended(appended), "a rebuild must end only once");
+        assert!(!rebuild.has_ended(appended), "a rebuild must complete only once");
     }
 
-    /// A partner that is down must not prevent this node from serving reads of slots that the partner does not own.
+    /// A partner that is down must not prevent this node from serving reads for slots that the partner does not own.
     #[test]
-    fn a_slot_is_complete_once_its_other_replicas_have_sent_it() {
+    fn a_slot_is_complete_once_its_other_replicas_have_sent_their_data() {
         let (mut bench, mut rebuild, asked) = begin(5);
         let key = bench.key(true);
         let (silent, is_complete) = (asked[0].0, |bench: &Bench, slot| {

@@ -1,10 +1,10 @@
-//! Keeps the Merkle trees complete. Keys that cannot be read because of damage are missing from the trees, and the
-//! repair of a table does not add them. For this reason, the node recomputes the trees of the affected slots once the
+//! Keeps the Merkle trees complete. Keys that cannot be read because of damage are missing from the trees, and
+//! repairing a table does not add them back. The node therefore recomputes the trees of the affected slots once the
 //! damage is gone: when a repair or a compaction has replaced the damaged table, or when the disk has become readable
 //! again.
 //!
 //! After a crash, the node has no [saved trees](crate::node::replica::saved_trees), and computes all of them in small
-//! steps. Reads and writes need no trees; comparisons, sweeps and transfers to this node wait for them.
+//! steps. Reads and writes do not need the trees, but comparisons, sweeps and transfers to this node wait for them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use crate::node::replica::keyspace;
 use crate::node::timer::Timer;
 use crate::storage::{KeyRange, Suspect};
 
-/// The time between two steps of the computation, during which the node serves requests.
+/// The interval between computation steps, during which the node serves requests.
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -30,14 +30,14 @@ pub struct Recount {
 }
 
 impl Recount {
-    /// Creates the recount for `left_out`, the damage that was found while the trees were built.
+    /// Creates a recount for `left_out`, the damage found while the trees were being built.
     pub fn new(left_out: Vec<Suspect>) -> Recount {
         Recount { left_out, slots: BTreeSet::new() }
     }
 
     /// Recomputes the trees of the next group of consecutive slots whose damage is gone. Until a tree is recomputed, an
-    /// exchange may list keys that do not differ, which is harmless. Returns the ranges whose damage has disappeared
-    /// since the last call.
+    /// exchange may list keys that do not differ, which is harmless. Returns the ranges whose damage has cleared since
+    /// the last call.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let mut ended = self.compare(replica, ctx);
         let Some(&first) = self.slots.first() else { return ended };
@@ -45,7 +45,7 @@ impl Recount {
         while self.slots.contains(&Slot(last.0 + 1)) {
             last.0 += 1;
         }
-        // After an error, the trees are incomplete. A later round recomputes them once the disk is readable.
+        // On error, the trees are left incomplete. A later round recomputes them once the disk is readable.
         if let Ok(left) = replica.store.recount((first, last), ctx.config.limits.recount_entries, ctx.disk) {
             ctx.out.facts.extend(left.is_some().then_some(Fact::RecountContinued));
             let end = left.unwrap_or(Slot(last.0 + 1));
@@ -56,7 +56,8 @@ impl Recount {
         ended
     }
 
-    /// Computes the next trees of a node that has started without them. Returns the same ranges as [`Recount::round`].
+    /// Computes the next batch of trees for a node that started without them. Returns the same ranges as
+    /// [`Recount::round`].
     pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
         if replica.store.is_counting() {
@@ -68,8 +69,7 @@ impl Recount {
         self.compare(replica, ctx)
     }
 
-    /// Schedules a recount of the slots whose damage has disappeared since the last call. Returns the corresponding
-    /// ranges.
+    /// Schedules a recount of the slots whose damage has cleared since the last call. Returns the corresponding ranges.
     fn compare(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let damage = replica.store.engine.suspects(ctx.disk);
         let ended = self.left_out.iter().filter(|old| !damage.contains(old));
@@ -95,7 +95,7 @@ mod tests {
     use crate::storage::Engine;
 
     #[test]
-    fn a_tree_is_complete_again_after_the_damage_has_ended() {
+    fn a_tree_is_complete_again_once_the_damage_has_cleared() {
         let mut bench = Bench::new(3);
         let key = bench.key(true);
         bench
@@ -103,7 +103,7 @@ mod tests {
             .expect("the disk has space");
         bench.sync();
         let tree = bench.replica.store.forest.leaves(slot_of(&key));
-        // When the engine is opened again, it moves the data from the log to a table.
+        // Reopening the engine flushes the data from the log to a table.
         let config = bench.shared.config.storage.clone();
         let (engine, _) = Engine::open(config, &mut bench.disk).expect("an intact store");
         let files = bench.disk.list().expect("readable");
@@ -111,7 +111,7 @@ mod tests {
         let elsewhere = FileName::new(FileKind::Temp, 99);
         bench.disk.publish(table, elsewhere).expect("the file exists");
         bench.replica.store =
-            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("readable around the damage");
+            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
         let mut recount = Recount::new(bench.replica.store.engine.suspects(&mut bench.disk));
         assert_ne!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
         bench.disk.publish(elsewhere, table).expect("the file exists");

@@ -1,9 +1,9 @@
-//! Removes the data of slots that have moved to other nodes. The removal begins only after the layout change has ended,
-//! when the new replicas have the data.
+//! Removes the data for slots that have moved to other nodes. Removal starts only after the layout change has
+//! completed, when the new replicas have the data.
 //!
-//! If this node's cluster gave way to another cluster with the same name, the nodes of that cluster do not have this
-//! node's data. In this case, the node first turns the siblings of each key into a hint for one of the key's replicas.
-//! These hints are handed off like any other hints.
+//! If this node's cluster has yielded to another cluster with the same name, that cluster's nodes do not have this
+//! node's data. The node therefore first converts each key's siblings into a hint for one of the key's replicas. These
+//! hints are handed off as usual.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::{NodeId, Slot};
@@ -26,14 +26,14 @@ pub enum Surplus {
     GivenUp,
 }
 
-/// The progress of the removal through the slots. After a restart, the removal begins again with the first slot.
+/// The progress of surplus removal through the slots. After a restart, removal starts over from the first slot.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SurplusRemoval {
     next: Slot,
 }
 
 impl SurplusRemoval {
-    /// Handles the next entries of the affected slots. Returns true if there are no more entries to handle.
+    /// Processes the next batch of entries from the affected slots. Returns true if none remain.
     pub fn round(
         &mut self,
         surplus: Surplus,
@@ -44,8 +44,8 @@ impl SurplusRemoval {
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
             return false;
         };
-        // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it
-        // can join again.
+        // A former member keeps its data, which an operator may want to inspect. A spare has to be empty before it can
+        // rejoin.
         let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
         let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
         if keeps_all || ctx.identity.loss().is_some() || replica.store.is_counting() {
@@ -62,10 +62,10 @@ impl SurplusRemoval {
             };
             match handle(slot, (surplus, left), placement, hints, replica, ctx) {
                 Ok(handled) if handled < left => (self.next, left) = (Slot(slot.0 + 1), left - handled),
-                // The slot may have more entries, so the next round continues with this slot.
+                // The slot may have more entries, so the next round resumes here.
                 Ok(_) if !placement.owns(ctx.me(), slot) => (self.next, left) = (slot, 0),
                 Ok(_) => (self.next, left) = (Slot(slot.0 + 1), 0),
-                // The disk is full or damaged. A later round tries again.
+                // The disk is full or damaged. A later round retries.
                 Err(_) => return false,
             }
         }
@@ -73,8 +73,8 @@ impl SurplusRemoval {
     }
 }
 
-/// Handles up to `max` entries of a slot: turns them into hints, removes them, or both. Returns the number of entries
-/// handled. If this node is a replica of the slot, it handles all entries at once.
+/// Processes up to `max` entries of a slot, converting them to hints, removing them, or both. Returns the number of
+/// entries processed. If this node is a replica of the slot, it processes all entries in one call.
 fn handle(
     slot: Slot,
     (surplus, max): (Surplus, usize),
@@ -115,11 +115,11 @@ mod tests {
     use crate::ring::token::slot_of;
 
     fn hints(bench: &mut Bench) -> Hints {
-        Hints::open(&mut bench.replica.store, &mut bench.disk).expect("the disk is sound")
+        Hints::open(&mut bench.replica.store, &mut bench.disk).expect("the disk is healthy")
     }
 
     #[test]
-    fn data_of_other_nodes_is_removed_and_own_data_stays() {
+    fn data_owned_by_other_nodes_is_removed_and_the_rest_is_kept() {
         let mut bench = Bench::new(9);
         let (own, foreign) = (bench.key(true), bench.key(false));
         let mut hints = hints(&mut bench);

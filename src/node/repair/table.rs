@@ -1,35 +1,35 @@
 //! Repair of a damaged table: the node refetches the damaged ranges from the other replicas, and the engine rewrites
 //! the table with the refetched data.
 //!
-//! For example, a bit flips in one block of a table. The node then refuses to read or merge the keys in this block,
-//! because their stored versions are unknown. It requests the damaged range from every other replica of the affected
-//! slots ([`crate::repair::refetch`]). Once each of these replicas has sent all its data in this range, the engine
-//! rewrites the table. The node serves the keys in the damaged block again only once the new table is durable.
+//! For example, suppose a bit flips in one block of a table. The node then refuses to read or merge the keys in this
+//! block, because their stored versions are unknown. It requests the damaged range from every other replica of the
+//! affected slots ([`crate::repair::refetch`]). Once each of these replicas has sent all its data in this range, the
+//! engine rewrites the table. The node resumes serving the keys in the damaged block only once the new table is
+//! durable.
 //!
 //! - **No damaged key is reported as "not found" during the repair.** A single manifest edit adds the new table and
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
-//!   possibly the only copies of these versions. For this reason, replicas also send the older versions that they can
-//!   read, and the new table includes these versions. The older versions do no harm, because they are merged with the
-//!   newer versions.
+//!   possibly the only copies of them. Replicas therefore also send the older versions that they can read, and the new
+//!   table includes them. The older versions are harmless, because they are merged with the newer ones.
 //! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
-//!   that no other replica has yet. Such a write may have been acknowledged, with its other copy in a hint. Asking the
-//!   replicas would not reveal it, so the node continues with new actors.
-//! - **Hints and notes** have no replicas. If a hint is damaged, the node drops the hint and reports the loss. Merkle
-//!   repair then delivers the hinted write to the target of the hint. The node can recreate its notes: it learns of the
-//!   other members again, and fetches the data of slots again if the record of these slots is lost.
-//! - **A transient read error destroys no data.** The node reads the damaged ranges once more before it rewrites the
-//!   table. Without this check, a bad cable could make the node replace good data with the empty ranges of replicas
-//!   that have new disks.
-//! - **Two replicas with damage in the same range** do not wait for each other if a third replica is intact there.
-//!   Writes that only the two damaged replicas had stored are then lost, and the `damage_shared` fact reports the loss.
+//!   that no other replica has yet. Such a write may have been acknowledged, with its other copy in a hint. Querying
+//!   the replicas would not reveal it, so the node switches to new actors.
+//! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
+//!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members,
+//!   and refetches slots if it loses its record of them.
+//! - **A transient read error does not destroy data.** The node rereads the damaged ranges before rewriting the table.
+//!   Without this check, a bad cable could make the node replace good data with empty ranges from replicas that have
+//!   new disks.
+//! - **Two replicas with damage in the same range** do not wait for each other if a third replica has that range
+//!   intact. Writes held only by the two damaged replicas are then lost, and the `damage_shared` fact reports the loss.
 //! - **If all replicas are damaged in the same range**, they wait as long as any of them gets read errors there,
-//!   because such errors may be transient. If every replica can read its bytes but finds a wrong checksum, the data is
-//!   lost, and the keys can be written again. (The part of a range that is damaged on every replica almost never
+//!   because such errors may be transient. If every replica can read its bytes but finds a checksum mismatch, the data
+//!   is lost, and the keys can be written again. (The part of a range that is damaged on every replica almost never
 //!   contains a key. However, if a disk driver temporarily returned garbage on every node, the nodes would discard
 //!   intact data.)
 //!
-//! Weaknesses: the node repairs one table at a time. While another replica of the affected slots is down, this node
+//! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
 //! cannot serve the damaged keys.
 
 use alloc::collections::BTreeSet;
@@ -41,13 +41,13 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
-use crate::node::replica::{Replica, keyspace, pages};
+use crate::node::replica::{Replica, fence, keyspace, pages};
 use crate::repair::exchange::Exchange;
 use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
-use crate::storage::{RepairError, Suspect};
+use crate::storage::{Position, RepairError, Suspect};
 
-/// The damaged table under repair, if any.
+/// The table repair in progress, if any.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct TableRepair(Option<TableRepairTask>);
 
@@ -56,13 +56,15 @@ struct TableRepairTask {
     suspect: Suspect,
     /// The number of the layout that determines the replicas.
     layout: u64,
-    /// The damaged ranges in which this node still has to look for readable versions of its own.
+    /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
     refetch: Refetch,
+    /// The log position of the [`fence`], once it has been raised for this repair.
+    fenced: Option<Position>,
 }
 
 impl TableRepair {
-    /// Requests the data that is still missing for the table under repair. If no table is under repair, begins with the
+    /// Requests the data that is still missing for the table under repair. If no table is under repair, starts with the
     /// damaged table on the deepest level.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
@@ -75,8 +77,8 @@ impl TableRepair {
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
         match &self.0 {
             Some(job) if job.suspect == suspect && job.layout == placement.id().number() => {
-                // All replicas have replied, but some of the requested data is damaged on all of them. This damage may
-                // be gone by now, so the node asks again.
+                // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
+                // have cleared by now, so the node retries.
                 if job.refetch.found().is_some() && !job.is_answered(ctx.me(), placement) {
                     self.0 = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);
@@ -94,8 +96,8 @@ impl TableRepair {
         }
     }
 
-    /// Reads the damaged ranges again. Returns true if some of them are readable now. In that case, the next round
-    /// starts over with the ranges that are still damaged.
+    /// Rereads the damaged ranges. Returns true if any have become readable, in which case the next round starts over
+    /// with those that are still damaged.
     pub fn check_again(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let has_passed = replica.store.engine.look_again(ctx.disk) > 0;
         if has_passed {
@@ -110,7 +112,7 @@ impl TableRepair {
         self.0.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
     }
 
-    /// Accepts a page that this repair has requested, and requests the next page.
+    /// Handles a page requested by this repair and requests the next one.
     pub fn on_content(&mut self, from: NodeId, content: Content, ctx: &mut Context) {
         let Some(job) = &mut self.0 else { return };
         if job.refetch.take(from, content) {
@@ -121,9 +123,8 @@ impl TableRepair {
         }
     }
 
-    /// Makes the engine rewrite the damaged table once every page has arrived and no compaction is running. Ends the
-    /// repair once the new table is durable. The node calls this function in every step, before it passes new jobs to
-    /// the driver.
+    /// Has the engine rewrite the damaged table once every page has arrived and no compaction is running. Completes the
+    /// repair once the new table is durable. Called in every step, before new jobs are passed to the driver.
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.0 else { return };
         if !replica.store.engine.is_suspect(job.suspect.table) {
@@ -136,8 +137,13 @@ impl TableRepair {
             return;
         }
         let Some(entries) = job.entries(ctx) else { return };
+        if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx))
+            > replica.store.engine.durable()
+        {
+            return;
+        }
         let (suspect, is_shared) = (job.suspect.clone(), job.refetch.is_shared());
-        // This is the last chance to save the original data, so the damaged ranges are read once more. The replicas
+        // This is the last chance to salvage the original data, so the damaged ranges are read once more. The replicas
         // that replied may have lost their copies.
         if self.check_again(replica, ctx) {
             return;
@@ -145,6 +151,7 @@ impl TableRepair {
         match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
             Ok(()) => {
                 replica.numbering.end_life();
+                ctx.fact(Fact::ActorsRenewed);
                 ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
             }
             Err(RepairError::Busy) => {}
@@ -163,8 +170,8 @@ impl TableRepair {
 }
 
 impl TableRepairTask {
-    /// Starts the repair of a table. Returns `None` if this node is the only replica of an affected slot, because no
-    /// other node has the lost data.
+    /// Starts repairing a table. Returns `None` if this node is the only replica of an affected slot, because no other
+    /// node has the lost data.
     fn begin(suspect: Suspect, placement: &Placement, ctx: &Context) -> Option<TableRepairTask> {
         let me = ctx.me();
         let ranges = suspect.ranges.iter();
@@ -179,7 +186,13 @@ impl TableRepairTask {
             }
         }
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
-        Some(TableRepairTask { suspect, layout: placement.id().number(), unread: parts, refetch })
+        Some(TableRepairTask {
+            suspect,
+            layout: placement.id().number(),
+            unread: parts,
+            refetch,
+            fenced: None,
+        })
     }
 
     fn ask(&self, node: NodeId, ctx: &mut Context) {
@@ -189,7 +202,7 @@ impl TableRepairTask {
     }
 
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
-    /// replica has sent its data for this position, or has reported this data as permanently lost.
+    /// replica has sent its data for that position, or has reported the data as permanently lost.
     fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
         let slots = self.refetch.unknown_slots().into_iter().filter(|&slot| placement.owns(me, slot));
         slots.into_iter().all(|slot| {
@@ -198,10 +211,9 @@ impl TableRepairTask {
         })
     }
 
-    /// Reads a page of older versions of the damaged keys from this node's other tables, and adds these versions to the
-    /// refetched data. The new table will hide the older versions, and the other replicas may never have received them.
-    /// Returns whether all pages have been added. Each step adds only one page, so that a large range does not keep
-    /// clients waiting.
+    /// Reads a page of older versions of the damaged keys from this node's other tables, and adds them to the refetched
+    /// data. The new table will shadow the older versions, and the other replicas may never have received them. Returns
+    /// whether all pages have been added. Each step adds only one page, so that a large range does not stall clients.
     fn add_own(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let Some(part) = self.unread.last().cloned() else { return true };
         let to = part.to.clone();
@@ -215,12 +227,12 @@ impl TableRepairTask {
         self.unread.is_empty()
     }
 
-    /// Returns the entries that replace the damaged entries, or `None` if the repair cannot be completed yet.
+    /// Returns the replacements for the damaged entries, or `None` if the repair cannot be completed yet.
     fn entries(&self, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
         let found = self.refetch.found()?;
         let placement = ctx.placement?;
-        // The replicas together may hold more versions of a key than the limit allows. No replica accepts such a set of
-        // versions until a client has reconciled them, so the repair cannot be completed yet.
+        // Between them, the replicas may hold more versions of a key than the limit allows. No replica accepts such a
+        // set of versions until a client has reconciled them, so the repair cannot be completed yet.
         if !self.is_answered(ctx.me(), placement) || !found.values().all(Siblings::is_valid) {
             return None;
         }

@@ -1,22 +1,22 @@
-//! [`Throttle`]: the pauses with which transfers and large repairs make way for clients.
+//! [`Throttle`]: the delays that make transfers and large repairs yield to clients.
 
 use crate::base::time::Duration;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 
-/// The longest pause after a page, as a multiple of the time that the page took.
+/// The maximum delay after a page, as a multiple of the page's transfer time.
 const REST_MAX: u64 = 15;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Throttle {
-    /// The pause after a page, as a multiple of the time that the page took.
+    /// The delay after a page, as a multiple of the page's transfer time.
     rest: u64,
-    /// Whether clients have slowed down in this round, here or on a peer.
+    /// Whether clients have slowed down in this round, locally or on a peer.
     is_strained: bool,
 }
 
 impl Throttle {
-    /// Adapts the pauses to the last round: they grow quickly, and shrink slowly.
+    /// Adjusts the delays based on the last round: they grow quickly and shrink slowly.
     pub fn adapt(&mut self, ctx: &mut Context) {
         if core::mem::take(&mut self.is_strained) {
             self.rest = (2 * self.rest + 3).min(REST_MAX);
@@ -26,7 +26,8 @@ impl Throttle {
         }
     }
 
-    /// Returns the pause after a page that `took` so long. `is_strained` is the peer's request to slow down.
+    /// Returns the delay after a page, given how long the page `took`. `is_strained` is true if the peer has requested
+    /// a slower rate.
     pub fn pause(&mut self, took: Duration, is_strained: bool, ctx: &mut Context) -> Duration {
         self.is_strained |= is_strained | ctx.clients.note_transfer();
         took.saturating_mul(self.rest).min(ctx.config.gossip_every.divided(4))

@@ -1,24 +1,24 @@
-//! The sweep: a procedure in which the nodes of a cluster remove the tombstones of deleted keys.
+//! The sweep: a cluster-wide procedure that removes the tombstones of deleted keys.
 //!
-//! A delete leaves a tombstone, because a replica that missed the delete would otherwise bring the value back. The
-//! tombstone can be removed once every replica has the delete, and no older write to the key is still in progress or
-//! kept in a hint. Waiting cannot guarantee this, because a node may keep a hint for weeks. Instead, the nodes go
-//! through four stages together. For each stage, a node publishes in its gossip the newest *series* of writes for which
-//! it has completed the stage ([`Dot::series`](crate::causal::dot::Dot::series)). A node completes a stage for a series
-//! only after it has learned that every node has completed the previous stage.
+//! A delete leaves a tombstone, because a replica that missed the delete would otherwise resurrect the value. The
+//! tombstone can be removed once every replica has the delete, and no older write to the key is still in flight or held
+//! in a hint. Waiting alone cannot guarantee this, because a node may keep a hint for weeks. Instead, the nodes go
+//! through four stages together. For each stage, a node gossips the newest *series* of writes for which it has
+//! completed the stage ([`Dot::series`](crate::causal::dot::Dot::series)). A node completes a stage for a series only
+//! after it has learned that every node has completed the previous stage.
 //!
-//! | stage | what is true of a node that has completed it |
+//! | stage | what is true of a node that has completed the stage |
 //! |---|---|
-//! | `numbered` | It assigns its new writes to this series, and all operations that it began earlier have ended. |
-//! | `delivered` | It had no hints left after the stage `numbered`, so each older write is on a replica or lost. |
-//! | `compared` | Its data was the same as that of every other replica of its slots, and it has synced this data. |
+//! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
+//! | `delivered` | It had no hints left after the `numbered` stage, so each older write is on a replica or lost. |
+//! | `compared` | Its data matched that of every other replica of its slots, and it has synced this data. |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
 //! Once all nodes have completed the last stage, each node removes the tombstones in the older series. No node leads
-//! the sweep. A restarted node begins again with the first stage, and a lost message only delays the sweep.
+//! the sweep. A restarted node starts over from the first stage, and a lost message only delays the sweep.
 //!
-//! While a member is down, the sweep has to wait, because this member may have the only copy of a write, or may still
-//! have an old value. The tombstones stay until this member is back or has been removed from the cluster.
+//! While a member is down, the sweep has to wait, because that member may have the only copy of a write, or may still
+//! have an old value. The tombstones stay until the member returns or has been removed from the cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -40,16 +40,16 @@ use crate::storage::{Engine, Position};
 #[derive(Clone, Debug, Hash)]
 pub struct Sweep {
     progress: SweepProgress,
-    /// The time at which the current series began.
+    /// The start time of the current series.
     began: Instant,
-    /// The first operation of the current series; `None` once all earlier operations have ended.
+    /// The first operation of the current series; `None` once all earlier operations have finished.
     first_op: Option<OpId>,
     comparison: Option<Comparison>,
-    /// The floor that has been written to the log but is not in force yet, and its position in the log.
+    /// The floor that has been written to the log but has not yet taken effect, and its log position.
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
-    /// The engine key at which the removal continues; `None` if no removal is in progress.
+    /// The engine key at which the removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
 }
 
@@ -58,17 +58,17 @@ pub struct Sweep {
 struct Comparison {
     series: u32,
     layout: u64,
-    /// For each replica, the groups of slots whose data may still differ. Each group is one bit.
+    /// For each replica, the groups of slots whose data may still differ (one bit per group).
     left: BTreeMap<NodeId, u128>,
-    /// The time at which this node last asked these replicas for a comparison.
+    /// The time at which this node last requested a comparison from the remaining replicas.
     asked: Instant,
     /// The log position that covers the compared data.
     position: Position,
 }
 
 impl Sweep {
-    /// Creates the state of a node that has just started. `floor` is the floor that an earlier run of the node
-    /// recorded, or zero. It is raised to at least 1, because there are no writes below series 1.
+    /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero. It
+    /// is raised to at least 1, because there are no writes below series 1.
     pub fn new(floor: u32, now: Instant) -> Sweep {
         let floor = floor.max(1);
         Sweep {
@@ -82,19 +82,19 @@ impl Sweep {
         }
     }
 
-    /// Returns this node's progress in the sweeps.
+    /// Returns this node's sweep progress.
     pub fn progress(&self) -> SweepProgress {
         self.progress
     }
 
-    /// Returns the series that this node has to begin now, if any. `newest` is the newest series that any node has
-    /// begun. If this node has already begun that series, it begins the next series only if its index of deleted keys
-    /// is not empty and the last sweep has ended.
+    /// Returns the series that this node should start now, if any. `newest` is the newest series that any node has
+    /// started. If this node has already started that series, it starts the next one only if its index of deleted keys
+    /// is not empty and the last sweep has completed.
     pub fn next_series(&self, newest: u32, replica: &mut Replica, ctx: &mut Context) -> Option<u32> {
         let series = ctx.identity.series;
         replica.numbering.look_around(ctx);
         if newest > series && !replica.numbering.is_current() {
-            // The cluster may have swept the series of this node while the node was down.
+            // The cluster may have swept this node's series while the node was down.
             return Some(newest);
         }
         if ctx.config.sweep_every == Duration::ZERO {
@@ -110,12 +110,12 @@ impl Sweep {
         (has_ended && !deleted(None, 1, replica, ctx).is_empty()).then_some(series + 1)
     }
 
-    /// Records that a new series has begun. `first_op` is the number of the next operation.
+    /// Records that a new series has started. `first_op` is the number of the next operation.
     pub fn begin_series(&mut self, first_op: OpId, now: Instant) {
         (self.first_op, self.began) = (Some(first_op), now);
     }
 
-    /// Completes the stages that this node can complete now, and removes tombstones.
+    /// Completes any stages that are ready, and removes tombstones.
     pub fn round(&mut self, has_hints: bool, replica: &mut Replica, ctx: &mut Context) {
         if replica.numbering.is_current()
             && self.first_op.is_none_or(|first| !ctx.timers.has_op_before(first))
@@ -145,14 +145,14 @@ impl Sweep {
         self.remove(replica, ctx);
     }
 
-    /// Handles a layout change. If a new floor is not in force yet, it is discarded, because it was determined for the
-    /// previous slots of this node.
+    /// Handles a layout change. A new floor that has not yet taken effect is discarded, because it was computed for
+    /// this node's previous slots.
     pub fn relocate(&mut self) {
         self.recorded = None;
     }
 
-    /// Returns the least progress among all nodes that may keep or send older writes: the members, and all other nodes
-    /// that are up.
+    /// Returns the minimum progress across all nodes that may hold or send older writes: the members, and all other
+    /// nodes that are up.
     fn least(&self, placement: &Placement, ctx: &Context) -> SweepProgress {
         let others = ctx.view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
         let nodes = placement.layout().members().iter().map(|member| member.node).chain(others);
@@ -160,8 +160,8 @@ impl Sweep {
         nodes.fold(self.progress, |least, node| least.least(ctx.view.standing(node).sweep))
     }
 
-    /// Continues the comparison of this node's data with that of every other replica. The comparison ends once no
-    /// difference is left.
+    /// Continues comparing this node's data with every other replica's. The comparison completes once no differences
+    /// remain.
     fn compare(&mut self, series: u32, placement: &Placement, replica: &mut Replica, ctx: &mut Context) {
         let (me, layout) = (ctx.me(), placement.id().number());
         let is_shared = |node, slot| placement.owns(node, slot) && placement.owns(me, slot);
@@ -195,7 +195,7 @@ impl Sweep {
         });
     }
 
-    /// Records that a replica has the same data as this node in these groups of slots.
+    /// Records that a replica has the same data as this node in the given groups of slots.
     pub fn on_agreed(&mut self, from: NodeId, series: u32, groups: u128) {
         let Some(comparison) = self.comparison.as_mut().filter(|comparison| comparison.series == series)
         else {
@@ -222,7 +222,7 @@ impl Sweep {
                 self.progress.known = series;
                 ctx.fact(Fact::SweepEnded);
             }
-            // If the floor cannot be recorded now, the next round tries again.
+            // If the floor cannot be recorded now, the next round retries.
             _ => {
                 let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
                 let position = floor.record(&mut replica.store.engine, ctx.disk);
@@ -251,16 +251,15 @@ impl Sweep {
     }
 }
 
-/// Returns whether this node has all the data of its slots, and no data of other slots. Data of other slots may be old,
-/// and would be used again if the node regained these slots. (A former member keeps its data, but does not use it
-/// again.)
+/// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be
+/// stale, and would be reused if the node regained those slots. (A former member keeps its data, but never reuses it.)
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
     let has_surplus = || replica.store.forest.slots().any(|slot| !placement.owns(ctx.me(), slot));
     ctx.identity.loss().is_none() && !replica.store.is_counting() && (is_former || !has_surplus())
 }
 
-/// Returns up to `max` keys from the index of deleted keys, beginning at the engine key in `from`.
+/// Returns up to `max` keys from the index of deleted keys, starting at the engine key in `from`.
 fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<Bytes> {
     let ((first, to), mut keys) = (keyspace::deleted_range(), Vec::new());
     let from = from.unwrap_or_default().max(first);
@@ -272,8 +271,8 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
     keys
 }
 
-/// Removes the tombstone of a key and its index entry, if every replica has all writes to the key and none of these
-/// writes is recent. If the key has a value again, or has moved to other nodes, removes only the index entry.
+/// Removes the tombstone of a key and its index entry, if every replica has all writes to the key and none of them is
+/// recent. If the key has a value again, or has moved to other nodes, removes only the index entry.
 fn remove_tombstone(
     key: &Bytes,
     series: u32,
@@ -307,9 +306,9 @@ mod tests {
     use super::*;
     use crate::node::testing::Bench;
 
-    /// An operation that began earlier may still send a write that belongs to an older series.
+    /// An operation that started earlier may still send a write that belongs to an older series.
     #[test]
-    fn a_series_is_published_once_all_earlier_operations_have_ended() {
+    fn a_series_is_published_once_all_earlier_operations_have_finished() {
         let mut bench = Bench::new(3);
         let mut sweep = Sweep::new(1, bench.now.mono);
         bench.act(|replica, ctx| {

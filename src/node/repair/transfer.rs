@@ -1,16 +1,17 @@
-//! [`Transfer`]: the requests with which a node fetches whole slots from their other replicas (the *sources*).
+//! [`Transfer`]: the requests that a node uses to fetch entire slots from their other replicas (the *sources*).
 //!
-//! Any source may have a write that the other sources lack, so the node has to hear from several of them. But most of
-//! their data is the same. A transfer therefore makes two passes:
+//! Any source may have a write that the other sources lack, so the node has to hear from several of them. Most of their
+//! data is identical, though, so a transfer makes two passes:
 //!
-//! 1. The *copy* fetches each slot from one source. It proves nothing, so it may skip sources that do not respond.
+//! 1. The *copy* fetches each slot from one source. This pass does not guarantee completeness, so it may skip
+//!    unresponsive sources.
 //! 2. The *comparison* requests each slot from all sources.
 //!
-//! Every request lists the Merkle roots of the data that the node already has, and a source leaves out the slots with
-//! equal roots ([`Wanted`]). So the comparison usually moves almost no data, and neither does a transfer that starts
-//! again after a crash.
+//! Every request lists the Merkle roots of the data that the node already has, and a source omits the slots whose roots
+//! match ([`Wanted`]). The comparison therefore usually moves almost no data, and the same is true of a transfer that
+//! restarts after a crash.
 //!
-//! Each source has one open request. If clients slow down, the node pauses between pages.
+//! Each source has one outstanding request. If clients slow down, the node waits between pages.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -33,33 +34,33 @@ use crate::repair::wanted::Wanted;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 
-/// The share of the reported progress that the copy accounts for, in percent.
+/// The percentage of the reported progress attributed to the copy pass.
 const COPY_PERCENT: u64 = 95;
-/// The number of bytes from which a transfer counts as large.
+/// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
-/// The time without a page after which the remaining time is unknown.
+/// How long a transfer can go without receiving a page before its remaining time becomes unknown.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Hash)]
 pub struct Transfer {
     /// The number of the layout that determines the sources.
     layout: u64,
-    /// `None` once the copy has ended.
+    /// The copy pass, or `None` once it has completed.
     copy: Option<Pass>,
     comparison: Pass,
-    /// Whether the node fetches slots that it already has, because they will have fewer replicas. It then offers no
-    /// roots: merging every key reveals damage on its disk before the other copies are deleted.
+    /// Whether the node is fetching slots that it already has, because they will have fewer replicas. If so, it sends
+    /// no roots: merging every key exposes any damage on its disk before the other copies are deleted.
     rereads: bool,
     pub throttle: Throttle,
     began: Instant,
-    /// The time at which the last page arrived.
+    /// The arrival time of the last page.
     advanced: Instant,
     bytes: u64,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Pass {
-    /// Distinguishes the pages of this pass from late pages of other passes, which leave out other slots.
+    /// Distinguishes this pass's pages from late pages of other passes, which omit different slots.
     id: OpId,
     sources: BTreeMap<NodeId, TransferSource>,
     refetch: Refetch,
@@ -69,9 +70,9 @@ struct Pass {
 struct TransferSource {
     slots: SlotSet,
     asked: Instant,
-    /// The time that the last page took.
+    /// How long the last page took to arrive.
     took: Duration,
-    /// The earliest time for the next request, which is a repetition if no page has arrived by then.
+    /// The earliest time for the next request, which is a retry if no page has arrived by then.
     due: Instant,
 }
 
@@ -86,7 +87,7 @@ impl Pass {
         Pass { id: ctx.begin_question(), sources, refetch }
     }
 
-    /// Returns the part of `whole` that corresponds to the progress of this pass.
+    /// Returns the fraction of `whole` that corresponds to this pass's progress.
     fn share_of(&self, whole: u64) -> u64 {
         let reached = |&node| self.refetch.question(node).map_or(SLOTS, |part| part.from.0.0);
         let sum: u64 = self.sources.keys().map(reached).map(u64::from).sum();
@@ -95,7 +96,7 @@ impl Pass {
 }
 
 impl Transfer {
-    /// Prepares the transfer of those slots of this node for which `is_wanted` returns true.
+    /// Prepares to transfer this node's slots for which `is_wanted` returns true.
     pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
         let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
         let me = ctx.me();
@@ -127,12 +128,12 @@ impl Transfer {
         }
     }
 
-    /// Returns how far each source is known to have no data that this node lacks.
+    /// Returns, for each source, the position up to which this node is known to have all of that source's data.
     pub fn compared(&self) -> &Refetch {
         &self.comparison.refetch
     }
 
-    /// Returns whether the copy is bringing large amounts of data.
+    /// Returns whether the copy pass is transferring large amounts of data.
     pub fn is_copying(&self) -> bool {
         self.copy.is_some() && self.bytes >= LARGE
     }
@@ -161,7 +162,8 @@ impl Transfer {
         }
     }
 
-    /// Accepts a page, and returns its entries; `None` if the page does not answer the open request to its sender.
+    /// Accepts a page and returns its entries, or `None` if the page is not the response to its sender's outstanding
+    /// request.
     pub fn take(
         &mut self,
         from: NodeId,
@@ -195,7 +197,8 @@ impl Transfer {
         TransferProgress { percent: percent as u8, seconds_left: left.map(|left| left.div_ceil(1000) as u32) }
     }
 
-    /// Returns the bytes of keys and values that have arrived per second; `None` if too few have arrived to tell.
+    /// Returns the rate at which keys and values have arrived, in bytes per second; `None` if too little data has
+    /// arrived to tell.
     pub fn pace(&self) -> Option<u64> {
         (self.bytes * 1000)
             .checked_div(self.advanced.since(self.began).as_millis())

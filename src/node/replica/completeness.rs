@@ -1,12 +1,12 @@
-//! The slots whose data is complete on this node.
+//! Tracks which slots have complete data on this node.
 //!
 //! Usually, every slot is complete. After the node loses its disk, all slots are incomplete. During a layout change,
 //! the slots that this node gains are incomplete. A slot becomes complete once the other replicas have sent its data
 //! ([`crate::node::repair::rebuild`]).
 //!
-//! The node coordinates no writes to an incomplete slot. After the loss of its disk, it does not serve reads of an
+//! The node does not coordinate writes to an incomplete slot. After losing its disk, it does not serve reads of an
 //! incomplete slot either, because a "not found" reply could be wrong. A node that has gained a slot does serve reads
-//! of this slot, because each of these reads also needs a quorum of the slot's previous replicas.
+//! of it, because each such read also needs a quorum of the slot's previous replicas.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
@@ -20,8 +20,8 @@ use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 use crate::storage::Position;
 
-/// The slots whose data other replicas have sent since the last data loss or the last layout change. The list of these
-/// slots is written to the log after their data, so a crash can never preserve the list but lose the data.
+/// The slots whose data other replicas have sent since the last data loss or layout change. The list is written to the
+/// log after the data, so a crash can never preserve the list but lose the data.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
@@ -31,18 +31,16 @@ pub struct Completeness {
 
 #[derive(Clone, Debug, Encode, Decode)]
 struct Note {
-    /// The data loss that made this node fetch the slots, if there was one. A stored note about a different loss is
-    /// ignored.
+    /// The data loss that caused this node to fetch the slots, if any. A stored note about a different loss is ignored.
     loss: Option<Loss>,
-    /// The ID of the newest layout at the time when the data was sent. A stored note about a different layout is
-    /// ignored.
+    /// The ID of the newest layout when the data was sent. A stored note about a different layout is ignored.
     layout: LayoutId,
     received: SlotSet,
 }
 
 impl Completeness {
-    /// Loads the record of the slots whose data was sent in an earlier run. If this record is damaged, the node has to
-    /// fetch the data again.
+    /// Loads the record of the slots whose data was received during a previous run. If this record is damaged, the node
+    /// has to refetch the data.
     pub fn open(
         identity: &Identity,
         layout: LayoutId,
@@ -58,12 +56,12 @@ impl Completeness {
         }
     }
 
-    /// Returns whether the node may answer reads of a slot.
+    /// Returns whether the node may serve reads for a slot.
     pub fn is_readable(&self, slot: Slot, identity: &Identity) -> bool {
         identity.loss().is_none() || self.received.contains(slot)
     }
 
-    /// Returns whether the data of a slot is complete on this node.
+    /// Returns whether a slot's data is complete on this node.
     pub fn is_complete(&self, slot: Slot, ctx: &Context) -> bool {
         let is_gained = ctx.placement.is_some_and(|placement| placement.gains(ctx.me(), slot));
         self.is_readable(slot, ctx.identity) && (!is_gained || self.received.contains(slot))
@@ -85,13 +83,14 @@ impl Completeness {
         &self.received
     }
 
-    /// Returns whether a log that is durable up to `durable` contains the latest record of the slots.
+    /// Returns whether the latest record of the received slots is durable, given that the log is durable up to
+    /// `durable`.
     pub fn is_durable(&self, durable: Position) -> bool {
         self.recorded <= durable
     }
 
-    /// Records that the other replicas have sent the data of `slots`. Returns whether any of these slots had not been
-    /// recorded before.
+    /// Records that the other replicas have sent the data for `slots`. Returns whether any of these slots are newly
+    /// recorded.
     pub fn add(&mut self, slots: impl Iterator<Item = Slot>, store: &mut Store, ctx: &mut Context) -> bool {
         let before = self.received.clone();
         slots.for_each(|slot| self.received.insert(slot));
@@ -105,14 +104,14 @@ impl Completeness {
     fn record(&mut self, store: &mut Store, ctx: &mut Context) {
         let layout = ctx.placement.map(Placement::id).unwrap_or_default();
         let note = Note { loss: ctx.identity.loss(), layout, received: self.received.clone() };
-        // If the note cannot be written, the node requests the data of these slots again after its next start.
+        // If the note cannot be written, the node requests these slots again after its next restart.
         if let Ok((_, position)) = store.write(keyspace::SENT, &note, ctx.disk) {
             self.recorded = position;
         }
     }
 
-    /// Forgets the slots that this node does not own under the new layout, and the slots whose replicas were different
-    /// in `before`, the previous placement.
+    /// Forgets the slots that this node does not own under the new layout, and those whose replicas differ from
+    /// `before`, the previous placement.
     pub fn relocate(&mut self, before: &Placement, store: &mut Store, ctx: &mut Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.received.is_empty()) else { return };
         let me = ctx.me();

@@ -1,14 +1,14 @@
-//! Fingerprints of sibling sets. Replicas compare fingerprints instead of whole values.
+//! Fingerprints of sibling sets. Replicas compare fingerprints instead of full values.
 
 use crate::base::checksum::Digest;
 use crate::base::codec;
 use crate::causal::siblings::{SiblingsOf, Value};
 
-/// Returns a 128-bit hash of a sibling set's clock, the dots of its versions and parts, its remembered requests and, if
-/// the key is a register, its ballots. Returns `None` if the set is empty.
+/// Returns a 128-bit hash of a sibling set's clock, the dots of its versions and parts, its remembered requests and,
+/// for a register, its ballots. Returns `None` if the set is empty.
 ///
-/// The hash does not cover the values themselves. Each dot identifies a single write, so equal dots mean equal values.
-/// If a value is damaged on disk, the checksums of the storage engine detect the damage.
+/// The hash does not cover the values themselves. Each dot identifies a single write, so equal dots imply equal values.
+/// If a value is damaged on disk, the storage engine's checksums detect it.
 pub fn fingerprint<V: Value>(siblings: &SiblingsOf<V>) -> Option<u128> {
     if siblings.is_empty() {
         return None;

@@ -1,10 +1,10 @@
-//! [`Floor`]: a series of writes below which every replica is known to have every write. A
+//! [`Floor`]: the series below which every replica is known to have every write. A
 //! [sweep](crate::node::repair::tombstones) determines the floor.
 //!
-//! If a replica stores nothing for a key, every write to this key below the floor has been deleted. The replica
-//! therefore needs no tombstone to distinguish a deleted key from a key that it has never received. If a node returns
-//! with an old value, for example on an old copy of its disk, the series of the write shows the replica that this value
-//! has been deleted.
+//! If a replica stores nothing for a key, every write to that key below the floor has been deleted, so the replica
+//! needs no tombstone to distinguish a deleted key from one it has never received. If a node comes back with a stale
+//! value, for example from an old copy of its disk, the replica can tell from the write's series that the value has
+//! been deleted.
 
 use alloc::vec::Vec;
 
@@ -15,11 +15,11 @@ use crate::node::replica::keyspace;
 use crate::ring::slots::SlotSet;
 use crate::storage::{Engine, Position, WriteError};
 
-/// In these `slots`, this node has every write in all series below `series`.
+/// A node's floor: for the slots in `slots`, the node has every write in all series below `series`.
 #[derive(Clone, Debug, Default, Hash, Encode, Decode)]
 pub struct Floor {
     series: u32,
-    /// The slots that this node replicates and whose data is complete. The floor does not apply to other slots.
+    /// The slots that this node replicates and has complete data for. The floor does not apply to other slots.
     slots: SlotSet,
 }
 
@@ -30,8 +30,8 @@ impl Floor {
         note.and_then(|bytes| keyspace::decode_value(&bytes).ok()).unwrap_or_default()
     }
 
-    /// Writes the floor to the log, and returns the position of this record. A sweep must not continue before the log
-    /// is durable up to this position.
+    /// Appends the floor to the log and returns the record's position. A sweep must not proceed until the log is
+    /// durable up to that position.
     pub fn record(&self, engine: &mut Engine, disk: &mut dyn Disk) -> Result<Position, WriteError> {
         let mut value = Vec::new();
         keyspace::encode_value(self, &mut value);
@@ -47,27 +47,27 @@ impl Floor {
         self.slots = SlotSet::default();
     }
 
-    /// Returns a floor for these slots.
+    /// Returns a floor for the given slots.
     pub fn new(series: u32, slots: impl Iterator<Item = Slot>) -> Floor {
         let mut floor = Floor { series, slots: SlotSet::default() };
         floor.place(slots);
         floor
     }
 
-    /// Applies the floor to these `slots` only. Their data must be complete on this node.
+    /// Restricts the floor to `slots`, whose data must be complete on this node.
     pub fn place(&mut self, slots: impl Iterator<Item = Slot>) {
         self.suspend();
         self.extend(slots);
     }
 
-    /// Applies the floor to further `slots`, whose data has become complete.
+    /// Extends the floor to `slots` whose data is now complete.
     pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
         if self.series > 0 {
             slots.for_each(|slot| self.slots.insert(slot));
         }
     }
 
-    /// Returns the series below which this node has every write to a slot.
+    /// Returns a slot's floor: the series below which this node has every write to that slot.
     pub fn of(&self, slot: Slot) -> u32 {
         if self.slots.contains(slot) { self.series } else { 0 }
     }

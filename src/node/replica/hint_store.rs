@@ -1,5 +1,5 @@
-//! Hints on disk. The storage engine stores hints alongside this node's own data. The engine key of a hint consists of
-//! the target node and the key of the hinted data.
+//! On-disk hints, which the storage engine stores alongside this node's own data. A hint's engine key consists of the
+//! target node and the hinted key.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,14 +25,14 @@ struct StoredHint {
 
 /// The result of [`save`].
 pub struct Saved {
-    /// The total size of the engine key and the stored value, in bytes.
+    /// The combined size of the engine key and the stored value, in bytes.
     pub bytes: usize,
-    /// The time at which the oldest write in the hint was stored, or [`LASTING`].
+    /// When the oldest write in the hint was stored, or [`LASTING`].
     pub since: WallTime,
     pub position: Position,
 }
 
-/// Adds the hints in a range of engine keys to the index. Skips hints that the index already contains.
+/// Indexes the hints in a range of engine keys, skipping any that are already indexed.
 pub fn index(
     hints: &mut HintIndex,
     range: &KeyRange,
@@ -40,13 +40,13 @@ pub fn index(
     disk: &mut dyn Disk,
 ) -> Result<(), ReadError> {
     let (from, to) = keyspace::hint_range();
-    // Appending a zero byte to a key gives the next possible key.
+    // Appending a zero byte to a key yields its immediate successor.
     let (from, to) = (from.max(range.first.to_vec()), to.min([&range.last, &[0][..]].concat()));
     store.scan_with(Engine::scan_around, from, &to, disk, |_, engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && !hints.has(target, key)
         {
-            // A damaged hint is treated as very old, so the node soon drops the hint and reports the loss.
+            // A damaged hint is treated as very old, so the node soon drops it and reports the loss.
             let since = keyspace::decode_value(value).map_or(WallTime(0), |hint: StoredHint| hint.since);
             hints.insert(target, Bytes::new(key), engine_key.len() + value.len(), since);
         }
@@ -59,7 +59,7 @@ pub fn clock(value: &[u8]) -> Option<Clock> {
     keyspace::decode_value(value).ok().map(|hint: StoredHint| hint.siblings.clock().clone())
 }
 
-/// Passes the target, the key and the clock of every hint to `each`. The clock is `None` if the hint is damaged.
+/// Calls `each` with every hint's target, key and clock. The clock is `None` if the hint is damaged.
 pub fn each(
     store: &mut Store,
     disk: &mut dyn Disk,
@@ -92,10 +92,10 @@ pub fn select(
     Ok(found)
 }
 
-/// Returns the number of hints that a scan of the disk finds.
+/// Counts the hints by scanning the disk.
 pub fn count(store: &mut Store, disk: &mut dyn Disk) -> usize {
     let mut hints = 0;
-    // If the scan fails, the count includes only the hints found before the failure.
+    // If the scan fails, only the hints found so far are counted.
     let _ = each(store, disk, |_, _, _| hints += 1);
     hints
 }
@@ -133,7 +133,7 @@ pub fn load(
     Ok(Arc::new(hint?.unwrap_or_default().siblings))
 }
 
-/// Returns the merged siblings of all hints that this node keeps for `key` and any of the `targets`.
+/// Returns the merged siblings of all hints that this node keeps for `key` on behalf of any of the `targets`.
 pub fn load_all(
     store: &mut Store,
     key: &[u8],
@@ -147,7 +147,7 @@ pub fn load_all(
     Ok(hints)
 }
 
-/// Does the same as [`load_all`], but skips hints that cannot be read.
+/// Like [`load_all`], but skips unreadable hints.
 pub fn load_readable(store: &mut Store, key: &[u8], targets: &[NodeId], disk: &mut dyn Disk) -> Siblings {
     let mut hints = Siblings::default();
     for &target in targets {

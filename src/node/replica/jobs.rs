@@ -7,15 +7,15 @@ use crate::node::fact::Fact;
 use crate::node::timer::Timer;
 use crate::storage::{JobError, JobResult};
 
-/// The pause after the first job that fails because the disk is full. Each further consecutive failure doubles the
-/// pause, at most [`DOUBLED_MAX`] times.
+/// The initial delay after a job fails on a full disk. It doubles with each consecutive failure, up to [`DOUBLED_MAX`]
+/// times.
 const PAUSE: Duration = Duration::from_millis(100);
 const DOUBLED_MAX: u32 = 6;
 
 /// The number of consecutive jobs that have failed because the disk was full.
 ///
-/// While the disk stays full, every further job fails too. Without a pause, the node would write and discard one table
-/// after another, and these tables would occupy the space that a flush needs.
+/// As long as the disk is full, every job fails. Without a delay, the node would write and discard one table after
+/// another, using up the space that a flush needs.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct JobPace {
     failed: u32,

@@ -1,5 +1,5 @@
-//! The key space of the storage engine. Sibling sets, hints and the node's own notes are stored in the same log and
-//! tables, so one sync and one recovery cover them all.
+//! The storage engine's keyspace. Sibling sets, hints and the node's own notes share the same log and tables, so a
+//! single sync or recovery covers them all.
 //!
 //! ```text
 //! 00 · slot (2, big-endian) · key            the siblings of a key; each slot is one contiguous range
@@ -10,7 +10,7 @@
 //! 05 · key                                   a promise for a register
 //! ```
 //!
-//! Entries in the two indexes have empty values. Every other value begins with its format version.
+//! Entries in the expiry and deleted-key indexes have empty values. Every other value begins with its format version.
 
 use alloc::vec::Vec;
 
@@ -31,23 +31,26 @@ const DELETED: u8 = 4;
 const PROMISE: u8 = 5;
 const FORMAT: u8 = 9;
 
-/// The engine key of the note that lists the slots whose data other replicas have sent to this node.
+/// The engine key of the note listing the slots that this node has received from other replicas.
 pub const SENT: &[u8] = &[NOTE, b's', b'e', b'n', b't'];
 
-/// The notes that no other replica can restore.
-pub const IRREPLACEABLE: [&[u8]; 3] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT];
-/// The engine key of the note that contains the [floor](crate::node::replica::floor).
+/// The engine keys of the notes that no other replica can restore.
+pub const IRREPLACEABLE: [&[u8]; 4] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE];
+/// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 
-/// The engine key of the note that contains the highest ballot of all deleted registers whose tombstones were removed.
+/// The engine key of the note holding the highest ballot of any deleted register whose tombstone has been removed.
 pub const SWEPT_BALLOT: &[u8] = &[NOTE, b'b', b'a', b'l', b'l', b'o', b't'];
 
-/// The engine key of the note that contains the highest floor of any replica that has sent slots to this node.
+/// The engine key of the note holding the highest floor of any replica that has sent slots to this node.
 pub const SWEPT_SERIES: &[u8] = &[NOTE, b's', b'w', b'e', b'p', b't'];
+
+/// The engine key of the note holding the [fence](crate::node::replica::fence).
+pub const FENCE: &[u8] = &[NOTE, b'f', b'e', b'n', b'c', b'e'];
 
 const MEMBER: u8 = b'm';
 
-/// Returns the engine key under which the description of a member is stored.
+/// Returns the engine key for a member's description.
 pub fn member_key(node: NodeId) -> [u8; 10] {
     let mut engine_key = [0; 10];
     (engine_key[0], engine_key[1]) = (NOTE, MEMBER);
@@ -55,19 +58,19 @@ pub fn member_key(node: NodeId) -> [u8; 10] {
     engine_key
 }
 
-/// Returns the range of engine keys that contains the descriptions of all members.
+/// Returns the engine key range for all member descriptions.
 pub fn members_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![NOTE, MEMBER], alloc::vec![NOTE, MEMBER + 1])
 }
 
-/// Appends to `buffer` the engine key for the data of `key`, which belongs to `slot`.
+/// Appends the engine key for the data of `key` in `slot` to `buffer`.
 pub fn data_key(slot: Slot, key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(DATA);
     buffer.extend_from_slice(&slot.0.to_be_bytes());
     buffer.extend_from_slice(key);
 }
 
-/// Returns the range of engine keys that contains the data of one slot.
+/// Returns the engine key range for one slot's data.
 pub fn slot_range(slot: Slot) -> (Vec<u8>, Vec<u8>) {
     let start = |slot: u16| [&[DATA][..], &slot.to_be_bytes()].concat();
     match slot.0.checked_add(1) {
@@ -76,12 +79,12 @@ pub fn slot_range(slot: Slot) -> (Vec<u8>, Vec<u8>) {
     }
 }
 
-/// Returns the range of engine keys that contains the data of all slots.
+/// Returns the engine key range for the data of all slots.
 pub fn data_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![DATA], alloc::vec![HINT])
 }
 
-/// Returns the slot and the key that an engine key in the data range contains, or `None` for any other engine key.
+/// Parses an engine key in the data range into its slot and key. Returns `None` for any other engine key.
 pub fn parse_data_key(engine_key: &[u8]) -> Option<(Slot, &[u8])> {
     match engine_key {
         [DATA, high, low, key @ ..] => Some((Slot(u16::from_be_bytes([*high, *low])), key)),
@@ -89,8 +92,8 @@ pub fn parse_data_key(engine_key: &[u8]) -> Option<(Slot, &[u8])> {
     }
 }
 
-/// Returns the part of the data between the engine keys `first` and `last`, both inclusive. Returns `None` if there can
-/// be no data in this range.
+/// Returns the data range between the engine keys `first` and `last` inclusive, or `None` if no data can lie between
+/// them.
 pub fn part(first: &[u8], last: &[u8]) -> Option<Part> {
     let end = (Slot(SLOTS), Bytes::default());
     let from = match parse_data_key(first) {
@@ -99,7 +102,7 @@ pub fn part(first: &[u8], last: &[u8]) -> Option<Part> {
         None => return None,
     };
     let to = match parse_data_key(last) {
-        // Appending a zero byte to a key gives the next possible key.
+        // Appending a zero byte to a key yields its immediate successor.
         Some((slot, key)) => (slot, Bytes::from([key, &[0]].concat())),
         None if *last < [DATA, 0, 0][..] => return None,
         None => end.clone(),
@@ -108,74 +111,73 @@ pub fn part(first: &[u8], last: &[u8]) -> Option<Part> {
     (from < to).then_some(Part { from, to })
 }
 
-/// Returns the engine key of a position in the key space. Scans use this engine key as a bound.
+/// Returns the engine key of a position in the keyspace, for use as a scan bound.
 pub fn place(place: &Place) -> Vec<u8> {
     let mut engine_key = Vec::with_capacity(place.1.len() + 3);
     data_key(place.0, &place.1, &mut engine_key);
     engine_key
 }
 
-/// Returns the engine entry for the siblings of a key: the engine key and the encoded value.
+/// Returns the engine entry for a key's siblings: the engine key and the encoded value.
 pub fn entry(key: &[u8], siblings: &Siblings) -> (Bytes, Bytes) {
     let mut value = Vec::new();
     encode_value(siblings, &mut value);
     (Bytes::from(place(&(slot_of(key), Bytes::new(key)))), Bytes::from(value))
 }
 
-/// Appends to `buffer` the engine key of the hint for `target` and `key`.
+/// Appends the engine key of the hint for `target` and `key` to `buffer`.
 pub fn hint_key(target: NodeId, key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(HINT);
     buffer.extend_from_slice(&target.0.to_be_bytes());
     buffer.extend_from_slice(key);
 }
 
-/// Returns the range of engine keys that contains all hints.
+/// Returns the engine key range for all hints.
 pub fn hint_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![HINT], alloc::vec![NOTE])
 }
 
-/// Returns the target and the key that an engine key in the hint range contains, or `None` for any other engine key.
+/// Parses an engine key in the hint range into its target and key. Returns `None` for any other engine key.
 pub fn parse_hint_key(engine_key: &[u8]) -> Option<(NodeId, &[u8])> {
     let (&HINT, rest) = engine_key.split_first()? else { return None };
     let (target, key) = rest.split_first_chunk::<8>()?;
     Some((NodeId(u64::from_be_bytes(*target)), key))
 }
 
-/// Returns the engine key of an entry in the index of expiring keys.
+/// Returns the engine key of an expiry index entry.
 pub fn expiry_key(until: WallTime, key: &[u8]) -> Vec<u8> {
     [&[EXPIRY][..], &until.0.to_be_bytes(), key].concat()
 }
 
-/// Returns the range of engine keys that contains the index entries of all keys that expire before `due`.
+/// Returns the engine key range for the index entries of all keys that expire before `due`.
 pub fn expiry_range(due: WallTime) -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![EXPIRY], expiry_key(due, b""))
 }
 
-/// Returns the expiry time and the key that an entry in the index of expiring keys contains, or `None` for any other
-/// engine key.
+/// Parses an expiry index entry into its expiry time and key. Returns `None` for any other engine key.
 pub fn parse_expiry_key(engine_key: &[u8]) -> Option<(WallTime, &[u8])> {
     let (&EXPIRY, rest) = engine_key.split_first()? else { return None };
     let (until, key) = rest.split_first_chunk::<8>()?;
     Some((WallTime(u64::from_be_bytes(*until)), key))
 }
 
-/// Appends to `buffer` the engine key of an entry in the index of deleted keys.
+/// Appends the engine key of an entry in the deleted-key index to `buffer`.
 pub fn deleted_key(key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(DELETED);
     buffer.extend_from_slice(key);
 }
 
-/// Returns the range of engine keys that contains the index entries of all deleted keys.
+/// Returns the engine key range for the entire deleted-key index.
 pub fn deleted_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![DELETED], alloc::vec![DELETED + 1])
 }
 
-/// Returns the key that an entry in the index of deleted keys contains, or `None` for any other engine key.
+/// Extracts the key from an entry in the deleted-key index. Returns `None` for any other engine key.
 pub fn parse_deleted_key(engine_key: &[u8]) -> Option<&[u8]> {
     engine_key.split_first().filter(|(kind, _)| **kind == DELETED).map(|(_, key)| key)
 }
 
-/// Appends to `buffer` the engine key of the promise for the register `key`.
+/// Appends the engine key of the promise for register `key` to `buffer`.
 pub fn promise_key(key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(PROMISE);
     buffer.extend_from_slice(key);
@@ -187,7 +189,7 @@ pub fn encode_value<T: Encode>(value: &T, buffer: &mut Vec<u8>) {
     codec::encode_into(value, buffer);
 }
 
-/// Decodes a value that was encoded with [`encode_value`]. The result may borrow from `bytes`.
+/// Decodes a value produced by [`encode_value`]. The result may borrow from `bytes`.
 pub fn decode_value<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T, Malformed> {
     match bytes.split_first() {
         Some((&FORMAT, body)) => codec::decode_borrowed(body),
@@ -200,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn engine_keys_can_be_parsed_and_lie_in_their_ranges() {
+    fn engine_keys_round_trip_and_fall_within_their_ranges() {
         for slot in [Slot(0), Slot(255), Slot(256), Slot(u16::MAX)] {
             let mut key = Vec::new();
             data_key(slot, b"k", &mut key);
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn the_data_between_two_engine_keys_is_a_part_of_the_key_space() {
+    fn an_engine_key_range_maps_to_the_data_range_it_covers() {
         let key = |slot: u16, key: &str| place(&(Slot(slot), Bytes::from(key)));
         let of = |first: &[u8], last: &[u8]| part(first, last).map(|part| (part.from, part.to));
         let at = |slot: u16, key: &str| (Slot(slot), Bytes::from(key));
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_in_another_format_is_refused() {
+    fn a_value_in_a_different_format_is_rejected() {
         let mut bytes = Vec::new();
         encode_value(&7u64, &mut bytes);
         assert_eq!(decode_value::<u64>(&bytes), Ok(7));

@@ -1,10 +1,11 @@
-//! The replica stores this node's data on disk, handles the requests that read and write this data, and chooses the
-//! identifiers of new writes.
+//! The replica stores this node's data on disk, serves read and write requests for it, and assigns identifiers to new
+//! writes.
 //!
-//! Every part of the node stores its data through this module. One sync of the log covers a group of writes. If a reply
-//! depends on unsynced bytes, it waits in the [`queue`].
+//! Every part of the node stores its data through this module. A single log sync covers a group of writes. A reply that
+//! depends on unsynced bytes waits in the [`queue`].
 
 pub mod completeness;
+pub mod fence;
 pub mod fingerprint;
 pub mod floor;
 pub mod hint_store;
@@ -41,11 +42,12 @@ use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
 
-/// The time between two attempts to restore the reserve of a full disk, and the time between the pieces of one attempt.
+/// The interval between attempts to restore the reserved space on a full disk, and the interval between chunks within
+/// an attempt.
 const SPACE_AGAIN: Duration = Duration::from_secs(3);
 const NEXT_PIECE: Duration = Duration::from_millis(1);
 
-/// The data of one node.
+/// A single node's data.
 #[derive(Clone, Debug, Hash)]
 pub struct Replica {
     pub(in crate::node) store: Store,
@@ -65,8 +67,8 @@ impl Replica {
         Replica { store, numbering, completeness, queue, jobs, was_full: false, are_notes_logged: false }
     }
 
-    /// Merges a sibling set from a peer, and replies once the set is on disk. If `early` is set, the node sends an
-    /// additional reply as soon as the set is in memory.
+    /// Merges a sibling set from a peer and replies once it is on disk. If `early` is set, the node also replies as
+    /// soon as the set is in memory.
     pub fn on_store(
         &mut self,
         from: NodeId,
@@ -87,7 +89,7 @@ impl Replica {
                 if early && is_complete {
                     ctx.send(from, Message::Stored { op, ack: Some(Ack::InMemory), beside: beside.clone() });
                 }
-                // The reply waits even if nothing has changed, because the stored data may not be durable yet.
+                // The reply is deferred even if nothing has changed, because the stored data may not be durable yet.
                 let ack = Some(if is_complete { Ack::OnDisk } else { Ack::OnNewDisk });
                 let reply = Message::Stored { op, ack, beside };
                 self.reply_when_durable(position, from, reply);
@@ -111,11 +113,11 @@ impl Replica {
         }
     }
 
-    /// Replies with the stored siblings of a key. If `digest` is set and the values are large, the reply contains only
-    /// the fingerprint of the siblings.
+    /// Replies with a key's stored siblings. If `digest` is set and the values are large, the reply contains only the
+    /// siblings' fingerprint.
     ///
-    /// A replica returns only data that is on its disk. Without this rule, a client could read a write that is later
-    /// lost in a crash.
+    /// A replica returns only data that is on its disk. Otherwise, a client could read a write that is later lost in a
+    /// crash.
     pub fn on_fetch(&mut self, from: NodeId, op: OpId, key: &Bytes, digest: bool, ctx: &mut Context) {
         let whole_bytes = ctx.config.limits.whole_bytes;
         let held = self.read(slot_of(key), ctx, |store, disk| match digest {
@@ -130,10 +132,9 @@ impl Replica {
         }
     }
 
-    /// Returns `held` if the newest state of the key is on disk, so that the caller can send `held` to the recipient
-    /// (`to`) immediately. If this state is not on disk yet, queues a reply that contains `held`, and returns `None`.
-    /// If the queue already contains the maximum number of replies to this recipient, queues nothing and returns a
-    /// refusal.
+    /// Returns `held` if the key's latest state is on disk, so that the caller can send it to the recipient (`to`)
+    /// immediately. Otherwise, queues a reply containing `held` and returns `None`. If the recipient has reached its
+    /// limit of queued replies, queues nothing and returns a refusal.
     pub fn tell_when_durable(
         &mut self,
         key: &Bytes,
@@ -152,8 +153,8 @@ impl Replica {
         }
     }
 
-    /// Applies `read` to the data of a slot, unless this node may have lost acknowledged writes to that slot. Returns
-    /// `None` if the read is refused or fails. A coordinator never treats `None` as "not found".
+    /// Applies `read` to a slot's data, unless this node may have lost acknowledged writes to that slot. Returns `None`
+    /// if the read is refused or fails. A coordinator never treats `None` as "not found".
     pub fn read<T>(
         &mut self,
         slot: Slot,
@@ -180,7 +181,7 @@ impl Replica {
             && placement.fetched_by(ctx.me()).all(|slot| sent.contains(slot))
     }
 
-    /// Merges `news` into the stored siblings of a key.
+    /// Merges the incoming siblings, `news`, into a key's stored siblings.
     pub fn merge(&mut self, key: &Bytes, news: &Siblings, ctx: &mut Context) -> Result<Merged, StoreError> {
         promises::note_copy(key, news, &mut self.store, ctx.disk)?;
         let mut missing = None;
@@ -198,20 +199,20 @@ impl Replica {
         self.queue.push(position, to, reply);
     }
 
-    /// Returns whether the queue already contains the maximum number of replies to `node`. If so, the caller must
-    /// refuse the request.
+    /// Returns whether `node` has reached its limit of queued replies, in which case the caller must refuse the
+    /// request.
     pub fn is_backlogged(&self, node: NodeId, ctx: &mut Context) -> bool {
         let is_full = self.queue.share(node) >= ctx.config.limits.backlog_max;
         ctx.out.facts.extend(is_full.then_some(Fact::BacklogFull));
         is_full
     }
 
-    /// Returns the number of replies that wait for the disk.
+    /// Returns the number of replies waiting for the disk.
     pub fn waiting(&self) -> usize {
         self.queue.len()
     }
 
-    /// Handles the end of a sync. If this function returns an error, the node has to halt.
+    /// Handles a completed sync. On error, the node must halt.
     pub fn synced(
         &mut self,
         ticket: SyncTicket,
@@ -226,7 +227,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Handles the end of a flush, compaction or scrub. If this function returns an error, the node has to halt.
+    /// Handles a completed flush, compaction or scrub. On error, the node must halt.
     pub fn job_done(&mut self, id: JobId, result: JobResult, ctx: &mut Context) -> Result<(), DiskError> {
         let engine = &self.store.engine;
         ctx.out.facts.extend(match &result {
@@ -242,20 +243,20 @@ impl Replica {
         self.store.engine.job_done(id, result, ctx.disk).map_err(|poisoned| poisoned.why)
     }
 
-    /// Records and returns the position up to which the log is durable. After this call, [`Replica::next_durable`]
-    /// returns the replies that waited for this position.
+    /// Records and returns the log's durable position. [`Replica::next_durable`] then yields the replies that were
+    /// waiting for it.
     pub fn note_durable(&mut self) -> Position {
         let durable = self.store.engine.durable();
         self.store.note_durable(durable);
         durable
     }
 
-    /// Removes and returns the next reply that waits for a log position up to `durable`.
+    /// Removes and returns the next reply that is waiting for a log position up to `durable`.
     pub fn next_durable(&mut self, durable: Position) -> Option<Pending> {
         self.queue.pop(durable)
     }
 
-    /// Hands the driver the syncs that are due.
+    /// Asks the driver to run any syncs that are due.
     pub fn request_syncs(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
         while let Some(request) = self.store.engine.poll_sync(ctx.disk).map_err(|poisoned| poisoned.why)? {
             ctx.out.syncs.push(request);
@@ -264,7 +265,7 @@ impl Replica {
     }
 
     /// Copies the notes that no other replica can restore to each new log. If they were only in a table, damage could
-    /// remove them for good, whereas a damaged log makes the node fetch all its data again.
+    /// destroy them permanently, whereas a damaged log makes the node refetch all its data.
     pub fn carry_notes(&mut self, disk: &mut dyn Disk) {
         let engine = &mut self.store.engine;
         if !self.are_notes_logged && !engine.is_full() {
@@ -275,7 +276,7 @@ impl Replica {
         }
     }
 
-    /// Hands the driver the jobs that are due.
+    /// Asks the driver to run any jobs that are due.
     pub fn request_jobs(&mut self, ctx: &mut Context) {
         while let Some(job) = self.store.engine.poll_job() {
             self.are_notes_logged &= !self.store.engine.is_flush(job.0);
@@ -285,7 +286,7 @@ impl Replica {
         assert!(engine.appended() >= engine.durable(), "only appended data can be durable");
     }
 
-    /// Checks whether a full disk has space again. Without these attempts, a node would stay full until it had rejected
+    /// Checks whether a full disk has space again. Without these checks, a node would stay full until it had rejected
     /// one write for each piece of its reserve.
     pub fn restore_reserve(&mut self, ctx: &mut Context) {
         let pause = if self.store.engine.restore_reserve(ctx.disk) { NEXT_PIECE } else { SPACE_AGAIN };
@@ -294,7 +295,7 @@ impl Replica {
         }
     }
 
-    /// Reports the rare events that have occurred in the engine since the last step.
+    /// Reports any rare engine events that have occurred since the last step.
     pub fn note_events(&mut self, ctx: &mut Context) {
         let ReadEvents { evicted, retried, filter_lost } = self.store.engine.take_events();
         let is_full = self.store.engine.is_full();
@@ -312,26 +313,26 @@ impl Replica {
         ctx.out.facts.extend(events.into_iter().filter_map(|(is_true, fact)| is_true.then_some(fact)));
     }
 
-    /// Returns an error if a write to the disk has failed. After such a failure, it is unknown which data is durable.
+    /// Returns an error if a disk write has failed, after which it is unknown which data is durable.
     pub fn check(&self) -> Result<(), DiskError> {
         self.store.engine.poisoned().map_or(Ok(()), |poisoned| Err(poisoned.why))
     }
 
-    /// Makes all appended data durable, and closes the engine.
+    /// Makes all appended data durable and closes the engine.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         if self.store.floor.series() > 0 && !self.store.engine.is_full() {
-            // The table with the earlier record may have been damaged, and no other replica can restore a floor.
+            // The table holding the previous record may have been damaged, and no other replica can restore a floor.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);
         }
         self.store.engine.close(disk).map_err(|poisoned| poisoned.why)
     }
 
-    /// Drops all queued replies, because after a failed sync, it is unknown which data is durable.
+    /// Drops all queued replies, because after a failed sync it is unknown which data is durable.
     pub fn halt(&mut self) {
         self.queue.clear();
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
         self.store.invariants()?;
         self.queue.invariants(self.store.engine.durable(), self.store.engine.appended())
@@ -369,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn an_early_acknowledgement_says_that_the_write_is_in_memory() {
+    fn an_early_acknowledgement_indicates_that_the_write_is_in_memory() {
         let mut bench = Bench::new(3);
         let (key, siblings) = (bench.key(true), written("value"));
         bench.act(|replica, ctx| replica.on_store(PEER, OP, &key, &siblings, true, ctx));
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_waits_for_the_disk() {
+    fn a_read_waits_until_the_data_is_durable() {
         let mut bench = Bench::new(3);
         let (key, siblings) = (bench.key(true), written("value"));
         bench.act(|replica, ctx| {

@@ -1,4 +1,4 @@
-//! Pages of key names that this node reads from its disk for listings.
+//! Reads pages of key names from this node's disk to serve key listings.
 
 use alloc::vec::Vec;
 
@@ -10,10 +10,12 @@ use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::replica::{Replica, keyspace};
 use crate::storage::Engine;
 
-/// The number of bytes after which a node stops reading keys and values for a page, even if the page is not full yet.
+/// The maximum number of key and value bytes read for one page. Reading stops at this limit even if the page is not
+/// full.
 pub const READ_MAX: usize = 1 << 20;
 
-/// Reads a page of key names from disk. Returns `None` if data in `range` is damaged, or if the disk may lack writes.
+/// Reads a page of key names from disk. Returns `None` if data in `range` is damaged, or if the disk may be missing
+/// writes.
 pub fn read(range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Option<KeyPage> {
     let placement = ctx.placement.filter(|_| ctx.identity.loss().is_none())?;
     let (me, now) = (ctx.me(), ctx.now.wall);
@@ -27,7 +29,7 @@ pub fn read(range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Opti
             return false;
         }
         bytes += key.len() + value.len();
-        // The data of a slot that has moved to other nodes may be outdated, so its keys are not listed.
+        // Data for a slot that has moved to other nodes may be stale, so its keys are not listed.
         let siblings = placement.owns(me, slot).then(|| keyspace::decode_value::<SiblingsRef>(value).ok());
         page.entries.extend(siblings.flatten().map(|siblings| KeyEntry::new(key, &siblings, now)));
         true

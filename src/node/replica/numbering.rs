@@ -1,17 +1,16 @@
-//! Identifiers for writes. This module chooses the actor and the stamp of each write that this node coordinates. The
-//! dot of a write consists of this actor and a counter, which increases with each write by the actor to the same key.
+//! Write identifiers. This module chooses the actor and stamp for each write that this node coordinates. A write's dot
+//! consists of the actor and a counter, which increases each time that actor writes to the key.
 //!
-//! A dot must identify a single write forever, and the clock of a key has to stay short, however often the node is
-//! restarted. For these reasons, the node keeps its actor for a key as long as it keeps its disk. After each start, it
-//! assigns higher counters than ever before ([`base_of_series`]). The key's clock also covers the counters that were
-//! skipped at each start. In this way, the node claims to know of all its own earlier writes to the key. This claim is
-//! true after a clean stop. After a crash, the node first asks the other replicas ([`Certainty`]). As long as any of
-//! these replicas has not responded, the node uses a spare actor.
+//! A dot must identify a single write forever, and a key's clock must stay short no matter how often the node restarts.
+//! The node therefore keeps its actor for a key for as long as it keeps its disk. After each restart, it assigns higher
+//! counters than any it has used before ([`base_of_series`]). The key's clock also covers the counters skipped at each
+//! restart, which amounts to a claim that the node knows of all its own earlier writes to the key. That claim holds
+//! after a clean shutdown. After a crash, the node first queries the other replicas ([`Certainty`]), and uses a spare
+//! actor until all of them have responded.
 //!
 //! The disk may also be an old copy, and the cluster may have swept the series to which the node would assign its new
-//! writes. The other nodes would then treat these writes as deleted. For this reason, until other nodes confirm that
-//! they know of no later start, the node uses a spare actor, and assigns its writes to a series that no sweep ever
-//! reaches.
+//! writes. The other nodes would then treat these writes as deleted. Until they confirm that they know of no later run,
+//! the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -26,39 +25,38 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 
-/// The number of gossip rounds for which the founder of a cluster waits for the nodes of an older cluster.
+/// The number of gossip rounds that a cluster's founder waits to hear from any nodes of an older cluster.
 const FOUNDING_ROUNDS: u64 = 32;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Numbering {
-    /// The source of the random numbers in actors and counters.
+    /// The source of randomness for actors and counters.
     epochs: Stream,
     life: Actor,
-    /// A lower bound for the counters of new writes.
+    /// A lower bound on the counters of new writes.
     base: u64,
-    /// A lower bound for the counters of all writes since this node started, or since the last call to
+    /// A lower bound on the counters of all writes since this node started, or since the last call to
     /// [`Numbering::doubt`].
     run_base: u64,
-    /// The counter above which the node has certainly lost none of its own writes.
+    /// The counter above which the node is guaranteed not to have lost any of its own writes.
     sure_above: u64,
-    /// The oldest series from which the node has certainly lost none of its own writes.
+    /// The oldest series from which the node is guaranteed not to have lost any of its own writes.
     sure_since: u32,
-    /// The nodes that know of no start of this node after the current start, and of no other start with the same count.
-    /// If this set contains all other replicas of a key, this node's disk is not an old copy that lacks writes to the
-    /// key.
+    /// The nodes that know of no later run of this node, and of no other run with the same count. If this set contains
+    /// all other replicas of a key, this node's disk is not an old copy that is missing writes to the key.
     confirmed_by: BTreeSet<NodeId>,
     /// The nodes in `confirmed_by` that have also sent gossip.
     heard_from: BTreeSet<NodeId>,
-    /// Whether enough nodes have confirmed the current start to prove that the node's series has not been swept.
+    /// Whether enough nodes have confirmed the current run to prove that the node's series has not been swept.
     is_current: bool,
-    /// The lower bound for the counters of new writes while `is_current` is false.
+    /// The lower bound on the counters of new writes while `is_current` is false.
     interim_base: u64,
-    /// Whether this node, since its start, has removed the data of slots that moved to other nodes. If the node gains
-    /// such a slot again, it may not know of all its own earlier writes to the slot.
+    /// Whether this node has, since startup, dropped data for slots that moved to other nodes. If the node regains such
+    /// a slot, it may not know of all its own earlier writes to the slot.
     has_dropped: bool,
-    /// Whether a crash may have destroyed the node's first writes to some keys. If the node did not ask the other
-    /// replicas before its next write to such a key, the key would get a second actor. This would be safe, but would
-    /// lengthen the key's clock.
+    /// Whether the node's first writes to some keys may have been lost in a crash. Unless the node queries the other
+    /// replicas before its next write to such a key, the key gets a second actor, which is safe but lengthens its
+    /// clock.
     lacks_keys: bool,
     loss: Option<OwnLoss>,
     /// The last stamp that this node assigned to a write.
@@ -73,23 +71,23 @@ pub struct Numbering {
 pub enum OwnLoss {
     /// Some writes may be missing, for example after a crash.
     Possible,
-    /// A write that the disk should contain is missing or damaged, so the node cannot tell what else it lacks.
+    /// A write that the disk should contain is missing or damaged, so the node cannot tell what else it has lost.
     Certain,
 }
 
-/// How much a node knows about its own earlier writes to a key.
+/// The extent to which a node knows its own earlier writes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Certainty {
     /// The node knows only of the writes on its own disk.
     Stored,
     /// All replicas have responded, so the node knows of every write that any of them has on disk.
     Asked,
-    /// Some replicas do not respond, so the node may not know of all its earlier writes.
+    /// Some replicas are not responding, so the node may not know of all its earlier writes.
     Alone,
 }
 
 impl Numbering {
-    /// Creates the numbering for one run of the node. `seed` is the random seed of this run.
+    /// Creates the write numbering state for one run of the node. `seed` is the run's random seed.
     pub fn new(identity: &Identity, seed: u64) -> Numbering {
         let mut epochs = Stream::new(seed, "node.epoch", 0);
         let base = base_of_series(identity.series, epochs.next());
@@ -113,36 +111,36 @@ impl Numbering {
         }
     }
 
-    /// Returns the current life of this node. The dots of the node's new writes contain actors of this life.
+    /// Returns this node's current life, which supplies the actors in the dots of new writes.
     pub fn life(&self) -> Actor {
         self.life
     }
 
-    /// Returns a lower bound for the counters of new writes.
+    /// Returns a lower bound on the counters of new writes.
     pub fn base(&self) -> u64 {
         if self.is_current { self.base } else { self.interim_base }
     }
 
-    /// Records that `node` knows of no start of this node after the current start.
+    /// Records that `node` knows of no later run of this node.
     pub fn confirm(&mut self, node: NodeId) {
         self.confirmed_by.insert(node);
     }
 
-    /// Does the same as [`Numbering::confirm`] for the sender of a gossip message. The message also contains the series
-    /// that the sender uses.
+    /// Like [`Numbering::confirm`], but for the sender of a gossip message, which also carries the sender's current
+    /// series.
     pub fn confirm_by_gossip(&mut self, node: NodeId) {
         self.confirm(node);
         self.heard_from.insert(node);
     }
 
-    /// Determines whether it is certain that this node's series has not been swept. A sweep needs all members, so it is
-    /// enough to know the series of a majority of the members, or of one member that is itself certain of its series.
-    /// A member needs no confirmation during its first start, because no earlier copy of its disk exists. A node that
-    /// is not a member yet does: it may have learned of the cluster from a member that runs on an old copy of its disk.
+    /// Determines whether this node can be sure that its series has not been swept. A sweep requires every member, so
+    /// it is enough to know the series of a majority of the members, or of one member that is itself certain of its
+    /// series. A member needs no confirmation during its first run, because no earlier copy of its disk exists. A node
+    /// that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
+    /// running on an old copy of its disk.
     ///
-    /// A founder that has lost its disk may found a second cluster, which gives way to the first cluster as soon as
-    /// nodes of the two clusters meet. For this reason, the only node of a new cluster waits for a while before it is
-    /// certain of its series.
+    /// A founder that has lost its disk may found a second cluster, which gives way to the first once their nodes meet.
+    /// The only node in a new cluster therefore waits a while before trusting its series.
     pub fn look_around(&mut self, ctx: &Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.is_current) else { return };
         let members = placement.layout().members();
@@ -159,21 +157,21 @@ impl Numbering {
         self.is_current = is_enough && newest <= self.series();
     }
 
-    /// Returns whether it is certain that this node's series has not been swept.
+    /// Returns whether this node's series is known not to have been swept.
     pub fn is_current(&self) -> bool {
         self.is_current
     }
 
-    /// Returns whether all other `replicas` of a key have confirmed that they know of no start of this node after the
-    /// current start. Every replica has to confirm this, because after a later start, this node may have acknowledged a
-    /// write together with any one of them.
+    /// Returns whether all other `replicas` of a key have confirmed that they know of no later run of this node. Every
+    /// replica must confirm, because a later run of this node could have acknowledged a write together with any one of
+    /// them.
     fn is_confirmed(&self, replicas: &[NodeId]) -> bool {
         replicas.iter().all(|node| *node == self.life.node || self.confirmed_by.contains(node))
     }
 
-    /// Decides whether the current life has to end. `missing` is the dot of a write that this node coordinated in its
-    /// current life and no longer has on its disk, if there is such a write. A write from before the last crash may be
-    /// missing because of the crash. If a later write is missing, the current life has to end.
+    /// Decides whether the current life must end. `missing` is the dot of a write, if any, that this node coordinated
+    /// in its current life but no longer has on disk. The last crash can explain a missing write that predates it. If a
+    /// later write is missing, the life must end.
     pub fn note_missing(&mut self, missing: Option<Dot>) {
         if missing.is_some_and(|dot| dot.counter > self.sure_above) {
             self.loss = Some(OwnLoss::Certain);
@@ -185,7 +183,7 @@ impl Numbering {
         self.loss = Some(OwnLoss::Certain);
     }
 
-    /// Records that the last run ended in a crash, so the disk may lack some of the node's own earlier writes.
+    /// Records that the last run ended in a crash, so the disk may be missing some of the node's own earlier writes.
     pub fn crashed(&mut self) {
         (self.sure_above, self.sure_since) = (self.base, self.series());
         self.lacks_keys = true;
@@ -193,7 +191,7 @@ impl Numbering {
     }
 
     /// Records that the disk may have lost some of the node's own writes during this run. Before its next write to each
-    /// key, the node asks the other replicas again.
+    /// key, the node queries the other replicas again.
     fn doubt(&mut self) {
         self.base = next_base(self.base);
         self.run_base = self.base;
@@ -202,44 +200,44 @@ impl Numbering {
         self.loss = self.loss.max(Some(OwnLoss::Possible));
     }
 
-    /// Records that this node has removed the data of a slot.
+    /// Records that this node has dropped a slot's data.
     pub fn has_dropped(&mut self) {
         self.has_dropped = true;
     }
 
-    /// Records that this node is gaining slots. The node may have owned some of these slots before.
+    /// Records that this node is gaining slots, some of which it may have owned before.
     pub fn gain(&mut self) {
         if core::mem::take(&mut self.has_dropped) {
             self.doubt();
         }
     }
 
-    /// Returns the series to which new writes belong.
+    /// Returns the series for new writes.
     pub fn series(&self) -> u32 {
         Dot { actor: self.life, counter: self.base }.series()
     }
 
-    /// Begins the series that `identity` contains.
+    /// Starts the series recorded in `identity`.
     pub fn begin_series(&mut self, identity: &Identity) {
         self.base = base_of_series(identity.series, self.epochs.next()).max(next_base(self.base));
     }
 
-    /// Returns the loss that still has to be recorded in the identity file, if there is one.
+    /// Returns the loss, if any, that has yet to be recorded in the identity file.
     pub fn loss(&self) -> Option<OwnLoss> {
         self.loss
     }
 
-    /// Returns the oldest series from which the node has certainly lost none of its own writes.
+    /// Returns the oldest series from which the node is guaranteed not to have lost any of its own writes.
     pub fn sure_since(&self) -> u32 {
         self.sure_since
     }
 
-    /// Forgets the [loss](Numbering::loss), because the identity file now contains it.
+    /// Clears the [loss](Numbering::loss) now that the identity file records it.
     pub fn recorded(&mut self) {
         self.loss = None;
     }
 
-    /// Switches to a life that has just begun.
+    /// Switches to a newly started life.
     pub fn renew(&mut self, identity: &Identity) {
         self.life = identity.actor();
         self.begin_series(identity);
@@ -252,13 +250,13 @@ impl Numbering {
         self.loss = None;
     }
 
-    /// Draws a random number for a new life.
+    /// Generates a random number for a new life.
     pub fn draw_life(&mut self) -> u64 {
         self.epochs.next()
     }
 
     /// Returns the actor for the next write to a key. `known` is the key's clock on this node, and `replicas` are the
-    /// replicas of the key. Returns `None` if the node has to ask the other replicas first.
+    /// key's replicas. Returns `None` if the node must query the other replicas first.
     pub fn actor(&mut self, known: &Clock, certainty: Certainty, replicas: &[NodeId]) -> Option<Actor> {
         if self.loss == Some(OwnLoss::Certain) {
             // The current life has ended, and a new life begins at the end of this step.
@@ -284,13 +282,13 @@ impl Numbering {
         known.of_life(spare).max().unwrap_or_else(|| spare.for_key(self.epochs.next()))
     }
 
-    /// Records that the other replicas have sent back the keys that this node had lost.
+    /// Records that the other replicas have restored the keys that this node had lost.
     pub fn has_keys(&mut self) {
         self.lacks_keys = false;
     }
 
-    /// Returns whether it is certain that this node has lost no write by `actor` to a key. `known` is the key's clock
-    /// on this node.
+    /// Returns whether this node is guaranteed not to have lost any write by `actor` to a key. `known` is the key's
+    /// clock on this node.
     fn is_sure(&self, known: &Clock, actor: Actor, is_confirmed: bool) -> bool {
         let last = Dot { actor, counter: known.highest(actor) };
         last.counter > self.run_base || (is_confirmed && last.counter > self.sure_above)
@@ -299,11 +297,11 @@ impl Numbering {
     /// Returns the actor for the next write to a key that this node does not replicate. `known` is the clock of this
     /// node's hints for the key, joined with the clock in the client's context.
     ///
-    /// The node deletes a hint after its hand-off, and the client's context may be older than the handed-off write. For
-    /// these reasons, `known` may lack dots that have already been used. The node continues with its last actor only if
-    /// it still keeps a hint for the key, and `known` covers the last dot and names its actor. In all other cases, the
-    /// write gets a new actor. (Two such actors are equal with a probability of 2^-30. Even then, their counters
-    /// differ, unless the node chose both actors during the same run.)
+    /// The node deletes a hint after handing it off, and the client's context may predate the handed-off write, so
+    /// `known` may be missing dots that have already been used. The node reuses its last actor only if it still holds a
+    /// hint for the key and `known` both covers the last dot and includes its actor. Otherwise, the write gets a new
+    /// actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both were chosen
+    /// during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
         match self.as_stand_in.get(key) {
             Some(&last) if known.covers(last) && known.names(last.actor) => last.actor,
@@ -316,29 +314,29 @@ impl Numbering {
         self.as_stand_in.insert(key.clone(), dot);
     }
 
-    /// Records that this node no longer keeps a hint for the key. When the node next coordinates a write to the key,
-    /// this write gets a new actor, which is always safe.
+    /// Records that this node no longer keeps a hint for the key. The next write it coordinates for that key gets a new
+    /// actor, which is always safe.
     pub fn hint_gone(&mut self, key: &Bytes) {
         self.as_stand_in.remove(key);
     }
 
-    /// Returns a stamp that is higher than `seen` and higher than every stamp that this node has assigned. The stamp is
-    /// the wall-clock time if this time is high enough, and otherwise the highest earlier stamp plus one. (This is the
-    /// hybrid logical clock described by Kulkarni et al. in "Logical Physical Clocks", 2014, stored in a single 64-bit
+    /// Returns a stamp that is higher than both `seen` and every stamp that this node has assigned. The stamp is the
+    /// wall-clock time if that is high enough, and otherwise the highest previous stamp plus one. (This is the hybrid
+    /// logical clock described by Kulkarni et al. in "Logical Physical Clocks", 2014, stored in a single 64-bit
     /// number.)
     ///
-    /// The only exception is a stamp that is ahead of the wall clock by more than `clock_skew_max`: such a stamp is
-    /// ignored. Without this rule, one node with a fast clock would push the stamps of all nodes ahead. With this rule,
-    /// only the writes of that node have high stamps, and they win every tie until the wall clocks of the other nodes
-    /// reach these stamps. However, stamps only decide ties between concurrent versions, so a write with a lower stamp
-    /// still replaces the versions that its client has seen.
+    /// The only exception is a stamp more than `clock_skew_max` ahead of the wall clock, which is ignored. Otherwise,
+    /// one node with a fast clock would drag every node's stamps forward. As it is, only that node's writes have high
+    /// stamps, and they win every tie until the other nodes' wall clocks catch up. Stamps only break ties between
+    /// concurrent versions, however, so a write with a lower stamp still replaces the versions that its client has
+    /// seen.
     pub fn stamp(&mut self, seen: WallTime, ctx: &mut Context) -> WallTime {
         let ceiling = WallTime(ctx.now.wall.0.saturating_add(ctx.config.clock_skew_max.0));
         if seen > ceiling {
             ctx.fact(Fact::StampRefused);
         }
-        // The same limit applies to this node's last stamp, because the wall clock may have been set back after this
-        // stamp was assigned.
+        // The same limit applies to this node's last stamp, because the wall clock may have been set back since it was
+        // assigned.
         ctx.out.facts.extend((self.last_stamp > ceiling).then_some(Fact::ClockSetBack));
         let adopted = [seen, self.last_stamp].into_iter().filter(|&stamp| stamp <= ceiling).max();
         let floor = adopted.map_or(0, |stamp| stamp.0.saturating_add(1));
@@ -346,8 +344,8 @@ impl Numbering {
         self.last_stamp
     }
 
-    /// Checks the invariant that holds between two steps: the node never remembers more stand-in dots than `hints`, the
-    /// number of hints that it keeps.
+    /// Checks the invariant that holds between steps: the node never tracks more stand-in dots than `hints`, the number
+    /// of hints that it keeps.
     pub fn invariants(&self, hints: usize) -> Result<(), Broken> {
         holds(
             self.as_stand_in.len() <= hints,
@@ -365,24 +363,24 @@ mod tests {
 
     const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-    /// Returns the numbering of a node that has stopped cleanly and started again with this `series`. The series is
+    /// Returns the numbering of a node that has shut down cleanly and restarted with the given `series`. The series is
     /// known not to have been swept.
     fn start(identity: &Identity, series: u32) -> Numbering {
         let numbering = Numbering::new(&Identity { series, ..identity.clone() }, u64::from(series));
         Numbering { is_current: true, ..numbering }
     }
 
-    /// Adds a write by `actor` to the clock of a key. The writer knows of all earlier writes by this actor.
+    /// Adds a write by `actor` to a key's clock. The writer knows of all the actor's earlier writes.
     fn write(numbering: &Numbering, clock: &mut Clock, actor: Actor) {
         clock.claim(clock.next_dot(actor, numbering.base()));
     }
 
     #[test]
-    fn an_actor_survives_a_clean_stop_once_all_other_replicas_confirm_the_start() {
+    fn an_actor_survives_a_clean_shutdown_once_all_other_replicas_confirm_the_restart() {
         let identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut first = start(&identity, 1);
-        let actor = first.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no question");
+        let actor = first.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         write(&first, &mut clock, actor);
         assert_eq!(first.actor(&clock, Certainty::Stored, &REPLICAS), Some(actor));
         let mut second = start(&identity, 2);
@@ -391,7 +389,7 @@ mod tests {
         assert_eq!(
             second.actor(&clock, Certainty::Stored, &REPLICAS),
             None,
-            "node 3 may know of a later start"
+            "node 3 may know of a later run"
         );
         let spare = second.actor(&clock, Certainty::Alone, &REPLICAS).expect("node 3 does not respond");
         assert!(spare.is_spare());
@@ -406,14 +404,14 @@ mod tests {
         let identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut before = start(&identity, 1);
-        let actor = before.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no question");
+        let actor = before.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         write(&before, &mut clock, actor);
         let mut after = start(&identity, 2);
         REPLICAS.into_iter().for_each(|node| after.confirm(node));
         after.crashed();
         assert_eq!((after.loss(), after.sure_since()), (Some(OwnLoss::Possible), 2));
         assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None);
-        let spare = after.actor(&clock, Certainty::Alone, &REPLICAS).expect("the node is alone");
+        let spare = after.actor(&clock, Certainty::Alone, &REPLICAS).expect("a spare is used");
         assert!(spare.is_spare() && spare != actor);
         write(&after, &mut clock, spare);
         assert_eq!(
@@ -427,7 +425,7 @@ mod tests {
         assert_eq!(
             after.actor(&clock, Certainty::Stored, &REPLICAS),
             Some(actor),
-            "one question per key is enough"
+            "one query per key is enough"
         );
         after.doubt();
         assert_eq!(
@@ -437,9 +435,9 @@ mod tests {
         );
     }
 
-    /// The node may have removed the data of its own newest writes.
+    /// The node may have dropped its own most recent writes.
     #[test]
-    fn a_node_that_regains_a_slot_asks_for_its_earlier_writes() {
+    fn a_node_that_regains_a_slot_queries_replicas_for_its_earlier_writes() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);
         numbering.gain();
         assert_eq!(numbering.loss(), None, "the node has never owned these slots");
@@ -453,17 +451,16 @@ mod tests {
         let mut identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut numbering = start(&identity, 2);
-        let actor =
-            numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no question");
+        let actor = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         let dot = clock.next_dot(actor, numbering.base());
         clock.claim(dot);
         numbering.crashed();
         numbering.note_missing(None);
         numbering.note_missing(Some(Dot { actor, counter: base_of_series(1, 5) }));
-        assert_eq!(numbering.loss(), Some(OwnLoss::Possible), "the crash explains what is missing");
+        assert_eq!(numbering.loss(), Some(OwnLoss::Possible), "the crash explains the loss");
         numbering.note_missing(Some(dot));
         assert_eq!(numbering.loss(), Some(OwnLoss::Certain));
-        let between = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("the node need not ask");
+        let between = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("no query is needed");
         assert!(between.is_guest());
         identity.life += 1;
         numbering.renew(&identity);
@@ -478,7 +475,7 @@ mod tests {
 
     /// The disk may be an old copy, and the cluster may have swept the node's series.
     #[test]
-    fn until_a_start_is_confirmed_no_sweep_reaches_its_writes() {
+    fn writes_are_exempt_from_sweeps_until_the_restart_is_confirmed() {
         let mut bench = Bench::new(3);
         let identity = &mut bench.shared.identity;
         (identity.series, identity.generation) = (2, Generation::nth(2));
@@ -486,7 +483,7 @@ mod tests {
         bench.act(|_, ctx| {
             numbering.look_around(ctx);
             assert_eq!(numbering.actor(&clock, Certainty::Stored, &REPLICAS), None);
-            let spare = numbering.actor(&clock, Certainty::Alone, &REPLICAS).expect("no answer will come");
+            let spare = numbering.actor(&clock, Certainty::Alone, &REPLICAS).expect("no reply is expected");
             let dot = clock.next_dot(spare, numbering.base());
             assert!(spare.is_spare() && dot.series() > SERIES_MAX);
             clock.claim(dot);
@@ -497,12 +494,12 @@ mod tests {
             numbering.confirm_by_gossip(NodeId(2));
             numbering.look_around(ctx);
             let actor =
-                numbering.actor(&clock, Certainty::Asked, &REPLICAS).expect("a majority has answered");
+                numbering.actor(&clock, Certainty::Asked, &REPLICAS).expect("a majority has responded");
             assert!(!actor.is_spare() && clock.next_dot(actor, numbering.base()).series() == 2);
         });
     }
 
-    /// A client's context may be older than the last write that the stand-in has handed off.
+    /// A client's context may predate the last write that the stand-in has handed off.
     #[test]
     fn a_stand_in_reuses_an_actor_only_if_it_keeps_a_hint_and_knows_the_last_dot() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);
@@ -510,15 +507,15 @@ mod tests {
         let actor = numbering.stand_in_actor(&key, &clock);
         let dot = clock.next_dot(actor, numbering.base());
         numbering.numbered_as_stand_in(&key, dot);
-        assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "the last dot is not known");
+        assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "the last dot is unknown");
         clock.record(dot);
         assert_eq!(numbering.stand_in_actor(&key, &clock), actor);
         numbering.hint_gone(&key);
         assert_ne!(numbering.stand_in_actor(&key, &clock), actor);
     }
 
-    /// An earlier version of the code remembered only about 4,000 keys, and forgot the smallest key first. Each further
-    /// write to a forgotten key got a new actor, until the key's clock was full and no further write was possible.
+    /// An earlier version of the code tracked only about 4,000 keys and evicted the smallest first. Each subsequent
+    /// write to an evicted key got a new actor, until the key's clock was full and no more writes were possible.
     #[test]
     fn a_stand_in_for_many_keys_reuses_the_actor_of_each_key() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);
@@ -538,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_rise_and_ignore_clocks_that_run_far_ahead() {
+    fn stamps_increase_and_ignore_clocks_that_run_far_ahead() {
         let mut bench = Bench::new(3);
         let now = bench.now.wall;
         let far = WallTime(now.0 + 10 * bench.shared.config.clock_skew_max.0);
@@ -552,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_from_before_the_clock_was_set_back_is_ignored() {
+    fn a_stamp_assigned_before_the_clock_was_set_back_is_ignored() {
         let mut bench = Bench::new(3);
         let (now, stamp) = (bench.now, |bench: &mut Bench| {
             bench.act(|replica, ctx| replica.numbering.stamp(WallTime(0), ctx))

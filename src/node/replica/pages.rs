@@ -17,12 +17,12 @@ use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part};
 use crate::storage::{Engine, ReadError};
 
-/// The number of unwanted entries in a row after which a scan jumps to the next wanted slot.
+/// The number of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
 const JUMP_AFTER: usize = 16;
-/// The maximum number of jumps for one page. Each jump has to search every level of tables again.
+/// The maximum number of seeks per page. Each seek has to search every table level again.
 const JUMPS_MAX: usize = 32;
 
-/// Lists up to `max` keys of a Merkle leaf in key order, each with the fingerprint of its siblings.
+/// Lists up to `max` keys from a Merkle leaf in key order, each with the fingerprint of its siblings.
 pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> Result<Listing, ReadError> {
     let (mut from, to) = keyspace::slot_range(span.slot);
     if let Some(after) = &span.after {
@@ -44,7 +44,7 @@ pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> 
     Ok(listing)
 }
 
-/// Returns up to `max` keys of a slot.
+/// Returns up to `max` keys from a slot.
 pub fn keys(store: &mut Store, slot: Slot, max: usize, disk: &mut dyn Disk) -> Result<Vec<Bytes>, ReadError> {
     let (from, to) = keyspace::slot_range(slot);
     let mut keys = Vec::new();
@@ -55,8 +55,8 @@ pub fn keys(store: &mut Store, slot: Slot, max: usize, disk: &mut dyn Disk) -> R
     Ok(keys)
 }
 
-/// Reads a page of `part`. The page contains only data of slots that are `shared` with the requesting node. It also
-/// lists the ranges in these slots that are damaged on this node.
+/// Reads a page of `part`, restricted to the slots `shared` with the requesting node. The page also lists any ranges in
+/// those slots that are damaged on this node.
 pub fn gather(
     store: &mut Store,
     part: Part,
@@ -77,7 +77,7 @@ pub fn gather(
     Ok(content)
 }
 
-/// Adds entries to an empty page until it is full. The scan jumps over slots that are not `shared`.
+/// Fills an empty page with entries, skipping slots that are not `shared`.
 fn fill(
     content: &mut Content,
     store: &mut Store,

@@ -1,16 +1,26 @@
 //! Stores this replica's promises for registers ([`Promise`]).
 
 use crate::base::bytes::Bytes;
-use crate::base::codec::BorrowDecode;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 use crate::disk::Disk;
-use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
+use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
 
 /// Loads the promise for a register whose stored state is `held`.
 pub fn load(
+    key: &[u8],
+    held: &Siblings,
+    store: &mut Store,
+    disk: &mut dyn Disk,
+) -> Result<Promise, StoreError> {
+    let (promise, fence) = (recorded(key, held, store, disk)?, fence::load(store, disk)?);
+    let copied = held.ballot().filter(|&own| own < fence).unwrap_or(promise.copied);
+    Ok(Promise { least: promise.least.max(fence), copied })
+}
+
+fn recorded(
     key: &[u8],
     held: &Siblings,
     store: &mut Store,
@@ -27,11 +37,12 @@ pub fn load(
 }
 
 pub fn save(key: &[u8], promise: &Promise, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    store.fence.promised = store.fence.promised.max(promise.least);
     let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
     store.with_key(promise_key, |store, engine_key| store.write(engine_key, promise, disk)).map(drop)
 }
 
-/// Records that a merge is about to replace the state of a register with `news`. This replica has not voted for `news`.
+/// Records that a merge is about to replace a register's state with `news`. This replica has not voted for `news`.
 pub fn note_copy(
     key: &Bytes,
     news: &Siblings,
@@ -47,8 +58,8 @@ pub fn note_copy(
     save(key, &Promise { copied, ..promise }, store, disk)
 }
 
-/// Removes the promise for a register that is about to be removed. A proposal from before the removal must not bring
-/// the register back, so the replica continues to ignore older ballots.
+/// Removes the promise for a register that is about to be removed. A proposal from before the removal must not
+/// resurrect the register, so the replica continues to ignore older ballots.
 pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     let held = store.load(key, disk)?;
     let least =
@@ -62,32 +73,22 @@ pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(),
 }
 
 fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, StoreError> {
-    note(keyspace::SWEPT_BALLOT, store, disk)
+    store.note(keyspace::SWEPT_BALLOT, disk)
 }
 
-/// Returns a series above those of all registers that were removed by this replica, or by the replicas from which it
-/// has received its slots. A missing register continues with the revisions of this series.
+/// Returns a series higher than that of any register removed by this replica or by the replicas it received its slots
+/// from. Revisions of a missing register resume from this series.
 pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, StoreError> {
-    Ok(store.floor.series().max(note(keyspace::SWEPT_SERIES, store, disk)?))
+    Ok(store.floor.series().max(store.note(keyspace::SWEPT_SERIES, disk)?))
 }
 
-/// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot always adopt this series
-/// as its floor, because a floor also claims that the node has all older writes.
+/// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot always adopt this series as
+/// its floor, because a floor also asserts that the node has all older writes.
 pub fn inherit_swept(series: u32, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     if series > store.floor.series() && series > swept_series(store, disk)? {
         store.write(keyspace::SWEPT_SERIES, &series, disk)?;
     }
     Ok(())
-}
-
-fn note<T: Default + for<'a> BorrowDecode<'a, ()>>(
-    key: &[u8],
-    store: &mut Store,
-    disk: &mut dyn Disk,
-) -> Result<T, StoreError> {
-    let bytes = store.engine.get(key, disk).map_err(|_| StoreError::Damaged)?;
-    let note = bytes.map(|bytes| keyspace::decode_value(&bytes)).transpose();
-    Ok(note.map_err(|_| StoreError::Damaged)?.unwrap_or_default())
 }
 
 #[cfg(test)]

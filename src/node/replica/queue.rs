@@ -1,4 +1,4 @@
-//! Replies that wait for the disk. A reply that depends on bytes in the log stays in this queue until these bytes are
+//! Replies waiting for the disk. A reply that depends on bytes in the log stays in this queue until those bytes are
 //! durable.
 //!
 //! Every acknowledgement of durable data passes through this queue.
@@ -17,7 +17,7 @@ pub struct Pending {
     pub reply: Message,
 }
 
-/// Replies, sorted by the log position that they wait for.
+/// Replies, ordered by the log position they are waiting for.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DurableQueue {
     waiting: VecDeque<(Position, Pending)>,
@@ -26,14 +26,14 @@ pub struct DurableQueue {
 }
 
 impl DurableQueue {
-    /// Holds `reply` back until the log is durable up to `position`.
+    /// Queues `reply` until the log is durable up to `position`.
     pub fn push(&mut self, position: Position, to: NodeId, reply: Message) {
         assert!(self.waiting.back().is_none_or(|last| last.0 <= position), "log positions never decrease");
         *self.shares.entry(to).or_default() += 1;
         self.waiting.push_back((position, Pending { to, reply }));
     }
 
-    /// Removes and returns the first reply in the queue if the bytes that it depends on are durable.
+    /// Removes and returns the first reply in the queue if the bytes it depends on are durable.
     pub fn pop(&mut self, durable: Position) -> Option<Pending> {
         let (_, pending) = self.waiting.pop_front_if(|waiting| waiting.0 <= durable)?;
         let share = self.shares.get_mut(&pending.to).expect("every reply in the queue is counted");
@@ -44,8 +44,8 @@ impl DurableQueue {
         Some(pending)
     }
 
-    /// Returns the number of queued replies for `node`. Each node has its own limit, so a node that floods its peers
-    /// with requests does not crowd out other nodes.
+    /// Returns the number of queued replies for `node`. Each node has its own limit, so one that floods its peers with
+    /// requests cannot crowd out the others.
     pub fn share(&self, node: NodeId) -> u32 {
         self.shares.get(&node).copied().unwrap_or(0)
     }
@@ -62,7 +62,7 @@ impl DurableQueue {
         *self = DurableQueue::default();
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self, durable: Position, appended: Position) -> Result<(), Broken> {
         let counted: u64 = self.shares.values().map(|&count| u64::from(count)).sum();
         holds(counted == self.waiting.len() as u64, "every queued reply is counted for its recipient")?;
@@ -70,7 +70,7 @@ impl DurableQueue {
     }
 }
 
-/// Checks that entries are in log order and wait for positions that have been written but are not durable yet. An entry
+/// Checks that entries are in log order and are waiting for positions that are written but not yet durable. An entry
 /// for a durable position should have left the queue, and an entry for an unwritten position would wait forever.
 pub fn in_log_order<T>(
     queue: &VecDeque<(Position, T)>,
@@ -78,7 +78,7 @@ pub fn in_log_order<T>(
     appended: Position,
 ) -> Result<(), Broken> {
     let (Some((first, _)), Some((last, _))) = (queue.front(), queue.back()) else { return Ok(()) };
-    holds(first <= last, "entries wait for the disk in log order")?;
+    holds(first <= last, "queued entries are in log order")?;
     holds(*first > durable, "an entry leaves the queue once its position is durable")?;
     holds(*last <= appended, "no entry waits for a position that was never written")
 }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn every_node_has_a_share_of_its_own() {
+    fn queued_replies_are_counted_per_recipient() {
         let mut queue = DurableQueue::default();
         (0..3).for_each(|op| queue.push(Position(1), NodeId(1), reply(op)));
         queue.push(Position(1), NodeId(2), reply(3));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_out_of_order_or_out_of_bounds_is_detected() {
+    fn an_out_of_order_or_out_of_bounds_queue_is_detected() {
         let broken = |positions: &[u64]| {
             let queue = positions.iter().map(|&position| (Position(position), ())).collect();
             in_log_order(&queue, Position(3), Position(7)).err()

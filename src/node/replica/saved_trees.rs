@@ -1,6 +1,6 @@
-//! [`SavedTrees`]: the Merkle trees of a node that has stopped cleanly. They spare the next start a scan of all data.
+//! [`SavedTrees`]: Merkle trees saved during a clean shutdown, to avoid a full data scan on restart.
 //!
-//! The file is only a cache. Recovery removes it, and a node that cannot use it computes its trees again.
+//! The file is only a cache. Recovery removes it, and a node that cannot use the file recomputes its trees.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::limits::DECODE_LIMIT;
@@ -20,14 +20,14 @@ const FILE: WholeFile = WholeFile {
 
 #[derive(Encode, Decode)]
 pub struct SavedTrees {
-    /// The birth number of the disk, the count of the generation that may use the trees, and the end of the log. A
-    /// crash can undo the removal of the file, so its presence proves nothing.
+    /// The disk's birth number, the count of the generation allowed to use the trees, and the log's end position. A
+    /// crash can undo the file's removal, so its presence proves nothing.
     valid_for: (u64, u32, u64),
     forest: Forest,
 }
 
 impl SavedTrees {
-    /// Saves the trees of a closed store, if they match its data and the disk accepts them.
+    /// Saves the trees of a closed store, if they match its data and can be written to disk.
     pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
         if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()).cloned() {
             let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);

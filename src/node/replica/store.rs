@@ -6,11 +6,12 @@ use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
 use crate::base::bytes::Bytes;
-use crate::base::codec::Encode;
+use crate::base::codec::{BorrowDecode, Encode};
 use crate::base::id::Slot;
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::SLOTS;
 use crate::base::map::Map;
+use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::disk::Disk;
@@ -22,15 +23,13 @@ use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, Position, ReadError, WriteError};
 
-/// A scan function of the engine.
+/// One of the engine's scan functions.
 type Scan = fn(&mut Engine, &[u8], &[u8], usize, &mut dyn Disk) -> Result<Vec<(Bytes, Bytes)>, ReadError>;
 
-/// The number of entries in the first batch of a scan. This batch is small because many callers stop after a few
-/// entries.
+/// The number of entries in the first batch of a scan, kept small because many callers stop after a few entries.
 const FIRST_BATCH: usize = 16;
 
-/// The number of bytes of a value that count as one additional entry during a recount. Reading this many bytes takes
-/// about as long as reading an entry.
+/// The number of value bytes that count as one extra entry during a recount, since the read cost is about the same.
 const RECOUNTED_AS_ONE: usize = 4 << 10;
 
 /// The sibling sets on this node's disk, by key.
@@ -38,21 +37,32 @@ const RECOUNTED_AS_ONE: usize = 4 << 10;
 pub struct Store {
     pub(in crate::node) engine: Engine,
     pub(in crate::node) forest: Forest,
-    /// The first slot whose tree has not been computed since the node started; `None` if there is no such slot.
+    /// The first slot whose tree has not been computed since startup, if any.
     uncounted: Option<Slot>,
-    /// Whether some trees have to be computed again because of damage.
+    /// Whether some trees have to be recomputed because of damage.
     pub(in crate::node) awaits_recount: bool,
     pub(in crate::node) floor: Floor,
-    /// The keys whose newest state is not durable yet, each with the log position of that state.
+    pub(in crate::node) fence: FenceState,
+    /// The keys whose latest state is not yet durable, each with the log position of that state.
     unsynced: Map<Bytes, Position>,
-    /// The keys of `unsynced` in log order, each with its position. A key that was written several times has several
-    /// entries.
+    /// The keys of `unsynced` in log order, each with its position. A key written more than once has multiple entries.
     syncing: VecDeque<(Position, Bytes)>,
     scratch: Scratch,
 }
 
+/// What the store keeps in memory about the [fence](crate::node::replica::fence).
+#[derive(Clone, Debug, Default, Hash)]
+pub struct FenceState {
+    /// The fence, or `None` if it has not been read since startup.
+    pub ballot: Option<RegisterBallot>,
+    /// Whether the fence has been raised but could not be written to the log.
+    pub is_unrecorded: bool,
+    /// The highest ballot that this replica has promised since startup.
+    pub promised: RegisterBallot,
+}
+
 /// Buffers for encoding keys and values, and for reading a value that is about to change. Their contents are
-/// meaningless between two calls, so hashes and clones ignore them.
+/// meaningless between calls, so hashes and clones ignore them.
 #[derive(Debug, Default)]
 struct Scratch {
     value: Vec<u8>,
@@ -60,11 +70,11 @@ struct Scratch {
     stored: Vec<u8>,
 }
 
-/// The stored value of a key, in a buffer that [`Store::put_back`] returns to the store.
+/// A key's stored value, in a buffer that [`Store::put_back`] returns to the store.
 pub struct Stored {
     bytes: Vec<u8>,
     is_there: bool,
-    /// The series below which this node has every write to the key.
+    /// The key's floor: the series below which this node has every write to the key.
     pub floor: u32,
 }
 
@@ -86,16 +96,16 @@ impl Hash for Scratch {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// The reason why a sibling set was not stored. In each of these cases, the stored data is unchanged.
+/// An error that prevented a sibling set from being stored. In every case, the stored data is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreError {
     /// The stored copy is damaged, so new data cannot be merged into it.
     Damaged,
-    /// Too much background work is pending in the engine.
+    /// The engine has too much background work pending.
     Overloaded,
     /// The disk is full.
     Full,
-    /// The merged set would exceed the limits for one key.
+    /// The merged set would exceed the per-key limits.
     TooLarge,
     /// The engine has failed, and the node is about to halt.
     Poisoned,
@@ -115,14 +125,13 @@ impl From<WriteError> for StoreError {
 /// The result of a merge.
 pub struct Merged {
     pub changed: bool,
-    /// A log position that covers the data of the key. Once the log is durable up to this position, the key's data is
-    /// durable too.
+    /// A log position covering the key's data: once the log is durable up to this position, so is the data.
     pub position: Position,
     /// The siblings that were stored before the merge, without their values, or `None` if the received data covers
-    /// these siblings.
+    /// them.
     pub beside: Option<Box<Siblings>>,
     /// An empty set of siblings with this node's floor, if the received data belongs to a deleted key whose tombstone
-    /// has been removed. When the sender merges this set, it removes the data as well.
+    /// has been removed. Merging this set makes the sender remove the data as well.
     pub swept: Option<Siblings>,
 }
 
@@ -144,8 +153,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Computes the next missing trees, for about `max` entries. The trees omit damaged keys, so the other replicas
-    /// treat these keys as missing and send their own copies.
+    /// Computes the next batch of missing trees, covering about `max` entries. The trees omit damaged keys, so the
+    /// other replicas treat these keys as missing and send their own copies.
     pub fn count(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
         if let Some(first) = self.uncounted {
             self.uncounted = self.recount((first, Slot(SLOTS - 1)), max, disk)?;
@@ -154,7 +163,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns whether some trees have not been computed yet. Until then, the forest says nothing about the data.
+    /// Returns whether any trees have yet to be computed. Until all of them are ready, the forest does not reflect the
+    /// data.
     pub fn is_counting(&self) -> bool {
         self.uncounted.is_some()
     }
@@ -164,15 +174,15 @@ impl Store {
         (!self.is_counting() && !self.awaits_recount && !self.engine.is_damaged()).then_some(&self.forest)
     }
 
-    /// Opens a disk only to read its data. The Merkle forest is not built, so only [`Store::load`], [`Store::appended`]
-    /// and the functions that load hints work.
+    /// Opens a disk solely to read its data. The Merkle forest is not built, so only [`Store::load`],
+    /// [`Store::appended`] and the functions that load hints work.
     pub fn look(config: storage::Config, disk: &mut dyn Disk) -> Result<Store, storage::OpenError> {
         let (engine, _) = Engine::open(config, disk)?;
         Ok(Store::over(engine, disk))
     }
 
-    /// Creates a store with an empty forest. First rereads the blocks that are known to be damaged, because they may be
-    /// readable now.
+    /// Creates a store with an empty forest. First rereads any blocks known to be damaged, in case they have become
+    /// readable.
     fn over(mut engine: Engine, disk: &mut dyn Disk) -> Store {
         engine.look_again(disk);
         let floor = Floor::load(&mut engine, disk);
@@ -183,28 +193,29 @@ impl Store {
             uncounted: Some(Slot(0)),
             awaits_recount: false,
             floor,
+            fence: FenceState::default(),
             unsynced,
             syncing,
             scratch: Scratch::default(),
         }
     }
 
-    /// Returns the last position of the log.
+    /// Returns the log's end position.
     pub fn appended(&self) -> Position {
         self.engine.appended()
     }
 
-    /// Returns the series below which this node has every write to a key.
+    /// Returns a key's floor: the series below which this node has every write to that key.
     pub fn floor_of(&self, key: &[u8]) -> u32 {
         self.floor.of(slot_of(key))
     }
 
-    /// Returns the series of the floor, whatever slots it applies to.
+    /// Returns the floor's series, regardless of which slots it applies to.
     pub fn floor_series(&self) -> u32 {
         self.floor.series()
     }
 
-    /// Returns the stored siblings of a key, or an empty set if nothing is stored.
+    /// Returns a key's stored siblings, or an empty set if nothing is stored.
     pub fn load(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Siblings, StoreError> {
         let found = self.with_key(data_key(key), |store, engine_key| {
             store.engine.get_with(engine_key, disk, |bytes| keyspace::decode_value(bytes))
@@ -214,7 +225,7 @@ impl Store {
         Ok(found.unwrap_or_else(|| Siblings::missing(self.floor_of(key))))
     }
 
-    /// Applies `look` to the stored siblings of a key in place, without copying them.
+    /// Applies `look` to a key's stored siblings in place, without copying them.
     pub fn look_at<T>(
         &mut self,
         key: &[u8],
@@ -233,7 +244,7 @@ impl Store {
         }
     }
 
-    /// Reads the current value of a key before a write changes this value.
+    /// Reads a key's current value before a write changes it.
     pub fn read_out(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Stored, StoreError> {
         let mut bytes = core::mem::take(&mut self.scratch.stored);
         bytes.clear();
@@ -244,12 +255,12 @@ impl Store {
         Ok(Stored { bytes, is_there, floor: self.floor_of(key) })
     }
 
-    /// Gives the buffer from [`Store::read_out`] back to the store.
+    /// Returns the buffer from [`Store::read_out`] to the store.
     pub fn put_back(&mut self, stored: Stored) {
         self.scratch.stored = stored.bytes;
     }
 
-    /// Encodes an engine key into the buffer for keys, and passes the key to `act`.
+    /// Encodes an engine key into the key buffer and passes the key to `act`.
     pub(in crate::node) fn with_key<T>(
         &mut self,
         encode: impl FnOnce(&mut Vec<u8>),
@@ -263,7 +274,7 @@ impl Store {
         result
     }
 
-    /// Returns whether the newest state of a key would survive a crash.
+    /// Returns whether a key's latest state would survive a crash.
     pub fn is_durable(&self, key: &[u8]) -> bool {
         !self.unsynced.contains(key)
     }
@@ -271,7 +282,7 @@ impl Store {
     /// Records that the log is durable up to `durable`.
     pub fn note_durable(&mut self, durable: Position) {
         while let Some((_, key)) = self.syncing.pop_front_if(|entry| entry.0 <= durable) {
-            // A key that has been written again in the meantime has to wait for its later position.
+            // A key that has since been rewritten must wait for its later position.
             if self.unsynced.get(&key).is_some_and(|&position| position <= durable) {
                 self.unsynced.remove(&key);
             }
@@ -279,13 +290,13 @@ impl Store {
         assert!(self.syncing.len() >= self.unsynced.len(), "every unsynced key has a position to wait for");
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
         holds(self.syncing.len() >= self.unsynced.len(), "every unsynced key has a position to wait for")?;
         in_log_order(&self.syncing, self.engine.durable(), self.engine.appended())
     }
 
-    /// Replaces the stored siblings of a key. `before` must be the fingerprint of the replaced set. If `after` is
+    /// Replaces a key's stored siblings. `before` must be the fingerprint of the set being replaced. If `after` is
     /// empty, nothing is stored for the key.
     pub fn save(
         &mut self,
@@ -295,7 +306,7 @@ impl Store {
         disk: &mut dyn Disk,
     ) -> Result<Position, StoreError> {
         let slot = slot_of(key);
-        // The index entry is written first, so that no crash leaves an expiring key without an index entry.
+        // The index entry is written first, so that a crash cannot leave an expiring key unindexed.
         if let Some(until) = after.until() {
             self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
         }
@@ -322,8 +333,8 @@ impl Store {
         Ok(())
     }
 
-    /// Merges `news` into the stored siblings of a key. `life` is the current life of this node. If `news` covers a
-    /// write of this life that the stored siblings do not cover, sets `missing` to the dot of this write.
+    /// Merges `news` into a key's stored siblings. `life` is this node's current life. If `news` covers a write from
+    /// that life and the stored siblings do not, sets `missing` to the write's dot.
     pub fn merge(
         &mut self,
         key: &Bytes,
@@ -355,10 +366,9 @@ impl Store {
         Ok(Merged { changed: true, position, beside, swept })
     }
 
-    /// Recomputes the Merkle trees of the slots from `first` to `last`. Damaged entries are left out. One scan covers
-    /// all these slots, because most slots in a damaged range are empty, and a separate scan for each slot would read
-    /// every table again. Stops after about `max` entries, and returns the first slot whose tree has not been
-    /// recomputed, if there is one.
+    /// Recomputes the Merkle trees for slots `first` to `last`, skipping damaged entries. A single scan covers all the
+    /// slots, because most slots in a damaged range are empty and scanning each one separately would reread every
+    /// table. Stops after about `max` entries and returns the first slot, if any, whose tree has not been recomputed.
     pub fn recount(
         &mut self,
         (first, last): (Slot, Slot),
@@ -386,7 +396,18 @@ impl Store {
         Ok(left)
     }
 
-    /// Writes a value, and returns its encoded length and its position in the log.
+    /// Reads one of the node's own notes. A missing note has its default value.
+    pub(in crate::node) fn note<T: Default + for<'a> BorrowDecode<'a, ()>>(
+        &mut self,
+        engine_key: &[u8],
+        disk: &mut dyn Disk,
+    ) -> Result<T, StoreError> {
+        let bytes = self.engine.get(engine_key, disk).map_err(|_| StoreError::Damaged)?;
+        let note = bytes.map(|bytes| keyspace::decode_value(&bytes)).transpose();
+        Ok(note.map_err(|_| StoreError::Damaged)?.unwrap_or_default())
+    }
+
+    /// Writes a value and returns its encoded length and log position.
     pub(in crate::node) fn write<T: Encode>(
         &mut self,
         engine_key: &[u8],
@@ -399,7 +420,7 @@ impl Store {
         Ok((bytes.len(), self.engine.put(engine_key, Some(bytes), disk)?))
     }
 
-    /// Passes every entry of a range to `each`, in key order, until `each` returns false.
+    /// Calls `each` on every entry in a range, in key order, until `each` returns false.
     pub(in crate::node) fn scan_with(
         &mut self,
         scan: Scan,
@@ -418,7 +439,7 @@ impl Store {
                 }
             }
             match batch.last() {
-                // Appending a zero byte to a key gives the next possible key.
+                // Appending a zero byte to a key yields its immediate successor.
                 Some((last, _)) if batch.len() == entries => from = [last, &[0][..]].concat(),
                 _ => return Ok(()),
             }

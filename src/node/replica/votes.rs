@@ -1,4 +1,4 @@
-//! Replies to the proposers of changes to registers ([`quorum::register`](crate::quorum::register)).
+//! Handles requests from nodes that propose register changes ([`quorum::register`](crate::quorum::register)).
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -17,7 +17,7 @@ use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
-/// Replies to a proposer once everything that the reply depends on is on disk.
+/// Replies to a proposer once everything the reply depends on is on disk.
 pub fn on_ask(
     from: NodeId,
     op: OpId,
@@ -28,11 +28,11 @@ pub fn on_ask(
 ) {
     let Some(placement) = ctx.placement else { return ctx.fact(Fact::VoteRefused) };
     if ask.ballot().is_some_and(|ballot| ballot.is_outdated(placement.history().versions())) {
-        // The proposer begins again as soon as it knows the new layouts.
+        // The proposer starts over once it learns of the new layouts.
         ctx.fact(Fact::OutdatedRefused);
         return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
     }
-    // Only a faulty node asks for votes on a key that is not a register.
+    // Only a faulty node requests votes on a key that is not a register.
     let may_vote = placement.is_strong(key) && may_vote(slot_of(key), placement, replica, ctx);
     let answer = match may_vote && !replica.is_backlogged(from, ctx) {
         true => vote(key, ask, replica, ctx).unwrap_or_else(|error| {
@@ -54,10 +54,10 @@ pub fn on_ask(
     }
 }
 
-/// Returns whether this node remembers all its votes on the registers of a slot.
+/// Returns whether this node remembers all its votes on a slot's registers.
 fn may_vote(slot: Slot, placement: &Placement, replica: &Replica, ctx: &mut Context) -> bool {
     let layouts = placement.history().layouts();
-    // After the loss of its disk, a node votes again once all layouts contain the new disk.
+    // After losing its disk, a node resumes voting once all layouts list its new disk.
     let is_known = |layout: &Layout| layout.member(ctx.me()).is_none() || ctx.identity.is_known_to(layout);
     let is_able = placement.owns(ctx.me(), slot)
         && replica.completeness.is_readable(slot, ctx.identity)
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_keys_with_a_prefix_in_the_layout_are_registers() {
+    fn only_keys_with_a_strong_prefix_from_the_layout_are_registers() {
         let mut bench = Bench::new(3);
         let mut layout = bench.placement.layout().clone();
         layout.strong = StrongPrefixes::new(["lock:".into()]);

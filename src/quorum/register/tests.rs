@@ -1,5 +1,5 @@
-//! Random schedules for one register while its replica set changes. Messages may be delayed, lost or delivered twice,
-//! and proposers may give up at any time. Each change appends its own number to the value, so every state shows which
+//! Random schedules for one register while its replica set changes. Messages may be delayed, lost or duplicated, and
+//! proposers may give up at any time. Each change appends its own number to the value, so every state shows which
 //! changes it contains.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ const CHANGES: [(&[u64], &[u64]); 6] = [
 struct Replica {
     held: Arc<Siblings>,
     promise: Promise,
-    /// The layouts in force, as far as the replica knows: 0 for the first, 1 for both, 2 for the second.
+    /// The replica's view of the layouts in force: 0 for the first, 1 for both, 2 for the second.
     layouts: u32,
 }
 
@@ -41,7 +41,7 @@ struct Replica {
 enum Phase {
     Look,
     Promise,
-    /// This state is the proposer's own proposal, or an existing state that is repeated for a read.
+    /// The state to accept: either the proposer's own, or an existing state that is re-proposed for a read.
     Accept(Arc<Siblings>),
 }
 
@@ -63,7 +63,7 @@ struct Proposer {
     layouts: u32,
     round: u64,
     open: Option<Open>,
-    /// This proposer's last chosen state. The replicas that accepted it have also promised the next ballot.
+    /// This proposer's most recently chosen state. The replicas that accepted it have also promised the next ballot.
     hand: Option<Arc<Siblings>>,
 }
 
@@ -134,7 +134,7 @@ impl Run {
         let mask = |set: &[u64]| replicas.mask(|node| set.contains(&node.0));
         let sets = [mask(new), mask(old)];
         let replicas = if layouts == 1 { replicas.in_sets(&sets) } else { replicas };
-        let need = replicas.need(Level::Quorum).expect("a quorum is possible");
+        let need = replicas.need(Level::Quorum).expect("a quorum is achievable");
         Poll::new(replicas, need)
     }
 
@@ -147,7 +147,7 @@ impl Run {
             proposer.hand = None;
             proposer.round += 1;
         }
-        let open = proposer.open.as_mut().expect("an operation is open");
+        let open = proposer.open.as_mut().expect("an operation is in progress");
         if matches!(phase, Phase::Promise) {
             let (newest, oldest) = [(1, 1), (2, 1), (2, 2)][layouts as usize];
             open.ballot =
@@ -183,16 +183,16 @@ impl Run {
             Some(state) if is_write => {
                 let ballot = state.ballot().expect("the state has a ballot").next();
                 proposer.round = ballot.round;
-                proposer.open.as_mut().expect("an operation is open").ballot = ballot;
+                proposer.open.as_mut().expect("an operation is in progress").ballot = ballot;
                 self.propose(at, &state);
             }
             _ => self.ask(at, if is_write { Phase::Promise } else { Phase::Look }),
         }
     }
 
-    /// Proposes the state that follows `base`. A retry does not apply its change again.
+    /// Proposes the state that follows `base`. A retry does not reapply its change.
     fn propose(&mut self, at: usize, base: &Siblings) {
-        let open = self.proposers[at].open.as_mut().expect("an operation is open");
+        let open = self.proposers[at].open.as_mut().expect("an operation is in progress");
         let (number, ballot) = (open.number.to_string(), open.ballot);
         let is_included = numbers(&text(base)).contains(&number);
         let includes = |ballot| base.accepted().is_some_and(|base| base.includes(ballot) == Some(true));
@@ -212,14 +212,14 @@ impl Run {
     }
 
     fn finish(&mut self, at: usize, state: &Arc<Siblings>) {
-        let open = self.proposers[at].open.take().expect("an operation is open");
+        let open = self.proposers[at].open.take().expect("an operation is in progress");
         let result = text(state);
         let found = numbers(&result);
         assert!(open.must.is_subset(&found), "lost: {:?} of {found:?}", open.must.difference(&found));
         for earlier in &self.results {
             let (short, long) =
                 if earlier.len() <= result.len() { (earlier, &result) } else { (&result, earlier) };
-            assert!(long.starts_with(short.as_str()), "two histories: {short} and {long}");
+            assert!(long.starts_with(short.as_str()), "divergent histories: {short} and {long}");
         }
         assert_eq!(found.len(), result.split_whitespace().count(), "a change was applied twice: {result}");
         self.acknowledged.extend(found);
@@ -354,7 +354,7 @@ fn no_acknowledged_change_is_lost_or_applied_twice() {
 }
 
 #[test]
-fn a_state_from_before_a_sweep_is_refused() {
+fn a_state_that_predates_a_sweep_is_refused() {
     let ballot = RegisterBallot { round: 3, ..RegisterBallot::default() };
     let proposed_in = |series| {
         let (mut state, above) = (Siblings::default(), last_before(series));
@@ -369,7 +369,7 @@ fn a_state_from_before_a_sweep_is_refused() {
     assert_eq!(reply(2), RegisterAnswer::Accepted);
 }
 
-/// The client is told how many disks have its write.
+/// The reply to the client reports how many replicas have the write on disk.
 #[test]
 fn only_replicas_that_have_the_agreed_state_count_as_acknowledgements() {
     let state = |round| {

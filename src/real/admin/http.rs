@@ -1,8 +1,8 @@
-//! The server for the HTTP port.
+//! The HTTP server.
 //!
-//! Anyone may ask whether the node is healthy and whether it is ready. The node answers other requests only if it would
-//! also accept commands from a Redis client on the same connection ([`Entrance`]). If users are configured, these
-//! requests must also contain the name and the password of a user.
+//! The health and readiness checks are open to anyone. The node serves other requests only if it would also accept
+//! commands from a Redis client on the same connection ([`Entrance`]). If users are configured, those requests must
+//! also include a username and password.
 
 use std::io;
 use std::path::PathBuf;
@@ -23,11 +23,11 @@ use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
 use crate::real::tls::transport::Transport;
 
-/// The maximum number of simultaneous connections.
+/// The maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 64;
-/// The maximum duration of a connection.
+/// The maximum lifetime of a connection.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The web page that shows the state of the cluster. Its script requests `/status` every second.
+/// The cluster status page. Its script polls `/status` every second.
 const PAGE: &str = include_str!("page.html");
 
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl Serve for Admin {
         CONNECTIONS_MAX
     }
 
-    /// Answers one request. The connection always remains a stranger (see `Strangers`), so it can be closed at any time
+    /// Serves one request. The connection always remains a stranger (see `Strangers`), so it can be closed at any time
     /// to make room for a new one.
     async fn serve(self, stream: Stream, _proof: Proof, mut stop: watch::Receiver<bool>) {
         tokio::select! {
@@ -95,7 +95,7 @@ impl Admin {
         }
         let is_known = request.login.as_ref().is_some_and(|login| self.users.find(login).is_ok());
         if !self.users.is_empty() && !is_known {
-            return Response::text("401 Unauthorized", "a user name and a password are required");
+            return Response::text("401 Unauthorized", "a username and password are required");
         }
         let show: fn(&Snapshot) -> Response = match path {
             "/" => return Response { status: "200 OK", kind: "text/html; charset=utf-8", body: PAGE.into() },
@@ -110,7 +110,7 @@ impl Admin {
         };
         match self.camera.snapshot().await {
             Some(now) => show(&now),
-            None => Response::text("503 Service Unavailable", "the node does not respond"),
+            None => Response::text("503 Service Unavailable", "the node is not responding"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `/metrics`: the state of the node in the Prometheus text format.
+//! `/metrics`: the node's state in the Prometheus text format.
 
 use std::fmt::{Display, Write};
 use std::string::String;
@@ -21,7 +21,7 @@ pub fn response(now: &Snapshot) -> Response {
 struct Metrics(String);
 
 impl Metrics {
-    /// Writes the description of a metric. The values of the metric must follow.
+    /// Writes a metric's HELP and TYPE lines. The metric's samples must be written next.
     fn describe(&mut self, name: &str, kind: &str, help: &str) {
         let _infallible = writeln!(self.0, "# HELP kvnode_{name} {help}\n# TYPE kvnode_{name} {kind}");
     }
@@ -35,7 +35,7 @@ impl Metrics {
         self.value(name, "", value);
     }
 
-    /// Writes a counter that has a separate count for each value of `label`.
+    /// Writes a counter with one series per value of `label`.
     fn counters<'a>(
         &mut self,
         name: &str,
@@ -64,16 +64,16 @@ impl Metrics {
     }
 }
 
-/// Writes the metrics that describe the state of the node and of the cluster.
+/// Writes the metrics for node and cluster state.
 fn state(out: &mut Metrics, now: &Snapshot) {
     let (report, status) = (&now.report, &now.report.status);
-    out.describe("info", "gauge", "The version of the program, and the identifier of the node.");
+    out.describe("info", "gauge", "The program version and node ID.");
     let labels = std::format!("{{version=\"{}\",node=\"{}\"}}", env!("CARGO_PKG_VERSION"), status.node);
     out.value("info", &labels, 1);
     out.gauge("uptime_seconds", "The time since the node started.", report.uptime.as_millis() / 1000);
     let ready = u8::from(report.is_ready());
-    out.gauge("ready", "Whether the node can serve requests with its default consistency.", ready);
-    out.describe("members", "gauge", "The number of nodes in each state, as this node sees them.");
+    out.gauge("ready", "Whether the node can serve requests at its default consistency level.", ready);
+    out.describe("members", "gauge", "The number of nodes in each state, as seen by this node.");
     for state in [Reachability::Up, Reachability::Unreachable, Reachability::Down] {
         let count = status.members.iter().filter(|member| member.state == state).count();
         out.value("members", &std::format!("{{state=\"{}\"}}", state.name()), count);
@@ -89,51 +89,43 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The version of the newest layout, or 0 while the cluster is forming.",
         status.layout,
     );
-    out.gauge("slots_short", "The number of slots with a replica that does not respond.", status.slots_short);
+    out.gauge("slots_short", "The number of slots with an unresponsive replica.", status.slots_short);
     let unserved = u32::from(SLOTS) - report.slots_served;
     out.gauge(
         "slots_unserved",
-        "The number of slots without enough nodes for the default consistency.",
+        "The number of slots with too few nodes for the default consistency level.",
         unserved,
     );
-    out.gauge(
-        "nodes_wanted",
-        "The number of members that the cluster should have for its load.",
-        status.nodes_wanted,
-    );
+    out.gauge("nodes_wanted", "The recommended cluster size for the current load.", status.nodes_wanted);
     let ratio = |percent: u8| f64::from(percent) / 100.0;
     out.gauge(
         "mean_busy_ratio",
-        "The mean share of the time in which the members work.",
+        "The mean fraction of time that the members are busy.",
         ratio(status.load.busy),
     );
     out.gauge(
         "mean_disk_ratio",
-        "The mean used share of the members' file systems.",
+        "The mean utilisation of the members' file systems.",
         ratio(status.load.fill),
     );
     let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
-    out.gauge("repair_age_seconds", "The age of the last complete comparison with all other replicas.", age);
-    out.gauge("hints", "The number of writes that this node keeps for other nodes.", status.hints);
-    out.gauge("damaged_tables", "The number of tables with damaged parts.", status.damaged_tables);
+    out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
+    out.gauge("hints", "The number of writes that this node is holding for other nodes.", status.hints);
+    out.gauge("damaged_tables", "The number of tables that contain damaged data.", status.damaged_tables);
     let rebuilding = u8::from(status.rebuilding);
     out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
     out.gauge("disk_bytes", "The total size of the files in the data directory.", now.disk);
     out.gauge("clients", "The number of client connections.", now.clients);
 }
 
-/// Writes the metrics that describe the node's finished and pending work.
+/// Writes the metrics for the node's completed and pending work.
 fn work(out: &mut Metrics, now: &Snapshot) {
     let (report, counters) = (&now.report, &now.report.counters);
-    out.gauge("open_operations", "The number of unfinished operations.", report.status.open_ops);
-    out.gauge("queue_events", "The number of inputs that are waiting for the node.", report.queue.events);
-    out.gauge(
-        "queue_bytes",
-        "The total size of the inputs that are waiting for the node.",
-        report.queue.bytes,
-    );
+    out.gauge("open_operations", "The number of operations in progress.", report.status.open_ops);
+    out.gauge("queue_events", "The number of inputs in the node's queue.", report.queue.events);
+    out.gauge("queue_bytes", "The total size of the inputs in the node's queue.", report.queue.bytes);
     out.gauge("requests_in_progress", "The number of client requests in progress.", report.queue.requests);
-    out.describe("request_seconds", "histogram", "The time from the arrival of a request to its result.");
+    out.describe("request_seconds", "histogram", "Request latency, from arrival to result.");
     for (kind, histogram) in KINDS.iter().zip(&counters.requests) {
         out.histogram("request_seconds", &std::format!("kind=\"{kind}\","), histogram);
     }
@@ -151,12 +143,7 @@ fn work(out: &mut Metrics, now: &Snapshot) {
         ("dropped", counters.frames_dropped),
         ("refused", counters.frames_refused),
     ];
-    out.counters("frames_total", "The number of frames to and from other nodes.", "fate", frames);
+    out.counters("frames_total", "The number of frames exchanged with peers.", "fate", frames);
     let facts = Fact::ALL.iter().map(|&fact| (fact.name(), counters.times(fact)));
-    out.counters(
-        "facts_total",
-        "The number of times that each event has occurred in the node.",
-        "fact",
-        facts,
-    );
+    out.counters("facts_total", "The number of times each event has occurred on this node.", "fact", facts);
 }

@@ -1,4 +1,4 @@
-//! The HTTP port, through which operators and their tools observe a node. The port is read-only.
+//! The read-only HTTP port, which operators and their tools use to monitor a node.
 
 pub mod http;
 pub mod metrics;

@@ -1,4 +1,4 @@
-//! Parses HTTP/1.1 requests, and formats the responses. Only `GET` is supported, with one request per connection.
+//! Parses HTTP/1.1 requests and formats responses. Only `GET` is supported, with one request per connection.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -15,20 +15,20 @@ use crate::real::redis::users::Login;
 const REQUEST_MAX: usize = 8 << 10;
 /// The maximum number of header fields in a request.
 const FIELDS_MAX: usize = 64;
-/// The maximum total length of a user's name and password, in bytes.
+/// The maximum combined length of a username and password, in bytes.
 const LOGIN_MAX: usize = 512;
 
 /// A request to read the resource at `path`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Request {
     pub path: String,
-    /// The name and the password of the user, if the request contains them.
+    /// The username and password, if provided.
     pub login: Option<Login>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Response {
-    /// The status code and the reason phrase, such as `200 OK`.
+    /// The status code and reason phrase, such as `200 OK`.
     pub status: &'static str,
     pub kind: &'static str,
     pub body: String,
@@ -41,11 +41,11 @@ impl Response {
 
     pub fn bytes(&self) -> Vec<u8> {
         let Response { status, kind, body } = self;
-        // Browsers ask the user for a password only if this header field is present.
+        // Browsers prompt for a password only if this header field is present.
         let login =
             if status.starts_with("401") { "WWW-Authenticate: Basic realm=\"kvnode\"\r\n" } else { "" };
         let length = body.len();
-        // The status page contains its own styles and script. The policy blocks everything from other servers.
+        // The status page's styles and script are inline. The policy blocks all content from other origins.
         format!(
             "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n{login}Connection: close\r\n\
              Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nX-Frame-Options: DENY\r\n\
@@ -56,7 +56,7 @@ impl Response {
     }
 }
 
-/// Parses the request in `bytes`. Returns `None` if the request is incomplete. If the request is refused, the error is
+/// Parses the request in `bytes`. Returns `None` if the request is incomplete. If the request is rejected, the error is
 /// the response to send.
 pub fn parse(bytes: &[u8]) -> Result<Option<Request>, Response> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
@@ -70,7 +70,7 @@ pub fn parse(bytes: &[u8]) -> Result<Option<Request>, Response> {
         Err(error) => return Err(Response::text("400 Bad Request", &format!("{error}"))),
     }
     if request.method != Some("GET") {
-        return Err(Response::text("405 Method Not Allowed", "this port answers only GET requests"));
+        return Err(Response::text("405 Method Not Allowed", "this port accepts only GET requests"));
     }
     let path = request.path.unwrap_or_default();
     let path = path.split('?').next().unwrap_or_default().to_owned();
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     fn status(request: &[u8]) -> &'static str {
-        parse(request).expect_err("the request is refused").status
+        parse(request).expect_err("the request is rejected").status
     }
 
     #[test]

@@ -12,9 +12,9 @@ use crate::real::host::inbox::{Answer, Event, Ticket};
 use crate::real::host::report::Report;
 use crate::real::redis::server::Server;
 
-/// The maximum time to wait for the node's report, and then for the size of its files.
+/// The timeout for obtaining the node's report, and again for measuring the total size of its files.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a snapshot is reused. Even a flood of requests therefore creates little work for the node.
+/// How long a snapshot is cached, so that even a flood of requests creates little work for the node.
 const FRESH: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub struct Snapshot {
     pub clients: usize,
 }
 
-/// The latest snapshot, and the time at which it was taken.
+/// The latest snapshot and its timestamp.
 type Latest = Option<(Instant, Arc<Snapshot>)>;
 
 /// The source of a node's snapshots.
@@ -44,7 +44,7 @@ impl Camera {
 
     /// Returns a recent snapshot, or `None` if the node or its disk does not respond.
     pub async fn snapshot(&self) -> Option<Arc<Snapshot>> {
-        // If a request arrives while the node is preparing an answer, the request waits for the same answer.
+        // A request that arrives while the node is preparing a response waits for that response and shares it.
         let mut latest = self.latest.lock().await;
         if let Some((since, snapshot)) = &*latest
             && since.elapsed() < FRESH
@@ -56,7 +56,7 @@ impl Camera {
         let Ok(Some((_, _, Answer::Report(report)))) = timeout(PATIENCE, answers.recv()).await else {
             return None;
         };
-        // A disk that hangs must not block the threads that handle sockets.
+        // A hung disk must not block the threads that handle sockets.
         let data = self.data.clone();
         let disk = timeout(PATIENCE, tokio::task::spawn_blocking(move || size(&data))).await.ok()?.ok()?;
         let snapshot = Arc::new(Snapshot { report: *report, disk, clients: self.server.roll.count() });

@@ -1,4 +1,4 @@
-//! `/status`: the state of the node as JSON.
+//! `/status`: the node's state as JSON.
 
 use std::format;
 use std::string::String;
@@ -52,7 +52,7 @@ fn value(now: &Snapshot) -> Value {
     })
 }
 
-/// Returns the number of durations in each bucket, and the sum of all durations.
+/// Returns the count for each bucket and the sum of all durations.
 fn histogram(histogram: &Histogram) -> Value {
     json!({ "counts": histogram.counts, "sum_seconds": histogram.sum.as_secs_f64() })
 }

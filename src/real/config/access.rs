@@ -1,7 +1,7 @@
-//! Reads the settings that determine who may connect to a node.
+//! Reads the settings that control who may connect to a node.
 //!
-//! A confidential value can be in the configuration itself, in another file (`"file:/run/secrets/kvnode"`), or in an
-//! environment variable (`"env:KVNODE_SECRET"`).
+//! A confidential value can be given inline, in a separate file (`"file:/run/secrets/kvnode"`), or in an environment
+//! variable (`"env:KVNODE_SECRET"`).
 
 use std::borrow::ToOwned;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::real::hex;
 use crate::real::peers::secret::{Secret, Secrets};
 use crate::real::redis::users::{DEFAULT, Right, User, Users, hash};
 
-/// Reads the secret of this node, and the second secret that the node also accepts while the first is being replaced.
+/// Reads this node's secret and the second secret, which the node also accepts during rotation.
 pub fn secrets(first: &Option<Field>, second: &Option<Field>) -> Result<Secrets, Problem> {
     if let (None, Some(second)) = (first, second) {
         return Err(Problem::at(
@@ -40,7 +40,7 @@ fn secret(name: &str, field: &Field) -> Result<Secret, Problem> {
         .ok_or_else(|| wrong(name, "64 hexadecimal digits; `kvnode secret` prints a new secret"))
 }
 
-/// The settings of a user: a table in `[users]`.
+/// A user's settings: a table in `[users]`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
@@ -49,7 +49,7 @@ pub struct Entry {
     prefixes: Option<Spanned<Vec<Field>>>,
 }
 
-/// Reads the users. `password` belongs to the `default` user, which may send any command.
+/// Reads the users. `password` belongs to the `default` user, which may run any command.
 pub fn users(password: &Option<Field>, entries: &BTreeMap<Spanned<String>, Entry>) -> Result<Users, Problem> {
     let mut users = Vec::new();
     if let Some(field) = password {
@@ -65,7 +65,7 @@ pub fn users(password: &Option<Field>, entries: &BTreeMap<Spanned<String>, Entry
         if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Problem::at(
                 name.span(),
-                "this user name is not allowed",
+                "this username is not allowed",
                 "letters, digits and punctuation",
             ));
         }
@@ -88,20 +88,21 @@ pub fn users(password: &Option<Field>, entries: &BTreeMap<Spanned<String>, Entry
 fn prefixes(entry: &Entry, right: Right) -> Result<Vec<String>, Problem> {
     let Some(list) = &entry.prefixes else { return Ok(Vec::new()) };
     if right == Right::Admin {
-        let message = "prefixes cannot restrict an admin, who can back up all keys";
-        return Err(Problem::at(list.span(), message, "the rights read or write, or no `prefixes`"));
+        let message = "admins cannot be restricted to prefixes, because they can back up all keys";
+        return Err(Problem::at(list.span(), message, "read or write rights, or no `prefixes`"));
     }
     if list.get_ref().is_empty() {
         return Err(Problem::at(
             list.span(),
             "the list is empty",
-            "at least one prefix, or no `prefixes` for all keys",
+            "at least one prefix; omit `prefixes` to allow all keys",
         ));
     }
     list.get_ref().iter().map(field::name).collect()
 }
 
-/// Returns the hash of the password in `field`. The field can also contain the hash itself, after `sha256:`.
+/// Returns the hash of the password in `field`. Alternatively, the field may contain the hash itself, prefixed with
+/// `sha256:`.
 fn password_hash(name: &str, field: &Field) -> Result<[u8; 32], Problem> {
     let text = confidential(field)?;
     match text.strip_prefix("sha256:") {
@@ -111,7 +112,7 @@ fn password_hash(name: &str, field: &Field) -> Result<[u8; 32], Problem> {
     }
 }
 
-/// Returns an error if other machines can reach `address`, unless the port is protected. `guard` is the name of the
+/// Returns an error if other machines can reach `address` and the port is unprotected. `guard` is the name of the
 /// setting that would protect it.
 pub fn guard(
     guard: &str,
@@ -131,7 +132,7 @@ pub fn guard(
 
 /// Returns the confidential value that `field` contains or refers to.
 fn confidential(field: &Field) -> Result<String, Problem> {
-    let Some(text) = field.get_ref().as_str() else { return refuse(field, "a string in quotes") };
+    let Some(text) = field.get_ref().as_str() else { return refuse(field, "a quoted string") };
     let found = match text.split_once(':') {
         Some(("file", path)) => {
             fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))
@@ -147,8 +148,8 @@ fn confidential(field: &Field) -> Result<String, Problem> {
     }
 }
 
-/// Returns the error for an invalid confidential value. The error has no position: a report with a position would quote
-/// the line with the value, and reports often end up in logs.
+/// Returns the error for an invalid confidential value. It omits the position, because the report would otherwise quote
+/// the line containing the value, and reports often end up in logs.
 fn wrong(name: &str, allowed: &str) -> Problem {
     Problem {
         span: None,
@@ -170,17 +171,17 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_can_be_in_the_configuration_or_in_a_file() {
+    fn a_secret_can_be_set_inline_or_read_from_a_file() {
         let [one, two] = [0, 1].map(|_| Secret::random().expect("random numbers are available"));
         let path = env::temp_dir().join(format!("kvnode-secret-{}", std::process::id()));
-        fs::write(&path, format!("{}\n", two.text())).expect("the file can be written");
+        fs::write(&path, format!("{}\n", two.text())).expect("the file is writable");
         let text = format!("secret = '{}'\nsecond_secret = 'file:{}'", one.text(), path.display());
         let accepted = config(&text).expect("both secrets are valid").trust.secrets;
         fs::remove_file(&path).expect("the file exists");
         assert_eq!(accepted.all(), [one, two]);
-        let missing = config(&text).expect_err("the file is gone");
+        let missing = config(&text).expect_err("the file was deleted");
         assert!(missing.message.contains("cannot read ") && missing.span.is_some(), "{missing:?}");
-        let unset = config("secret = 'env:KVNODE_UNSET'").expect_err("there is no such variable");
+        let unset = config("secret = 'env:KVNODE_UNSET'").expect_err("the variable is not set");
         assert_eq!(unset.message, "KVNODE_UNSET: environment variable not found");
         assert!(
             config(&format!(
@@ -205,7 +206,7 @@ mod tests {
         for (wrong, said) in [
             ("password = ''", "the value of `password` is not valid"),
             ("password = 'sha256:12'", "the value of `password` is not valid"),
-            ("[users.'a b']\npassword = 'p'\nrights = 'read'", "this user name is not allowed"),
+            ("[users.'a b']\npassword = 'p'\nrights = 'read'", "this username is not allowed"),
             ("[users.a]\npassword = 'p'\nrights = 'all'", "\"all\" is not allowed here"),
             (
                 "password = 'p'\n[users.default]\npassword = 'p'\nrights = 'read'",
@@ -217,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_open_to_other_machines_needs_protection() {
+    fn a_port_exposed_to_other_machines_needs_protection() {
         let peer = MINIMAL.replace("127.0.0.1:2", "10.0.0.5:2");
         let client = MINIMAL.replace("127.0.0.1:1", "0.0.0.0:1").replace("127.0.0.1:2", "[::1]:2");
         let secret = Secret::random().expect("random numbers are available").text();
@@ -226,11 +227,9 @@ mod tests {
             (&client, "password = 'p'".to_owned(), "'0.0.0.0:1'"),
         ] {
             let problem = read(text, &Overrides::default()).expect_err("the port is not protected");
-            assert_eq!(&text[problem.span.expect("the problem has a position")], place);
+            assert_eq!(&text[problem.span.expect("the error has a location")], place);
             let name = guard.split(' ').next().expect("the setting has a name");
-            assert!(
-                problem.allowed.expect("the problem suggests a remedy").contains(&format!("set `{name}`"))
-            );
+            assert!(problem.allowed.expect("the error suggests a fix").contains(&format!("set `{name}`")));
             for more in [guard.as_str(), "insecure = true"] {
                 read(&format!("{text}{more}"), &Overrides::default()).expect(more);
             }
@@ -241,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_never_quotes_a_secret() {
+    fn errors_and_debug_output_never_reveal_a_secret() {
         let text = format!("{MINIMAL}secret = 'hunter2'");
         let report =
             config("secret = 'hunter2'").expect_err("the secret is too short").render("node.toml", &text);

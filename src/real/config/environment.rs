@@ -1,6 +1,6 @@
-//! Reads the configuration of a node from environment variables, so that all containers of a cluster can share one
-//! manifest. The name of a variable consists of `KVNODE_` and the name of the setting in capitals, with `_` instead of
-//! `.`: `KVNODE_LIMITS_VALUE_MAX` sets `limits.value_max`.
+//! Reads a node's configuration from environment variables, so that all containers in a cluster can share one manifest.
+//! A variable's name is `KVNODE_` followed by the setting's name in upper case, with `_` instead of `.`:
+//! `KVNODE_LIMITS_VALUE_MAX` sets `limits.value_max`.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -11,9 +11,9 @@ use toml::{Table, Value};
 
 use crate::file;
 
-/// The prefix of the variables that contain settings.
+/// The prefix of the environment variables that hold settings.
 const PREFIX: &str = "KVNODE_";
-/// Variables that have the same prefix, but do not contain settings.
+/// Variables that share the prefix but are not settings.
 const OTHERS: [&str; 2] = ["KVNODE_LOG", "KVNODE_USER"];
 
 /// Settings whose values are always strings, even if they look like numbers.
@@ -30,7 +30,7 @@ const TEXTS: [&str; 11] = [
     "peer_tls.ca",
     "peer_tls.name",
 ];
-/// Settings whose values must not be quoted in error messages.
+/// Settings whose values must not appear in error messages.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
 const OTHER_SETTINGS: [&str; 41] = [
     "sync",
@@ -76,12 +76,12 @@ const OTHER_SETTINGS: [&str; 41] = [
     "redis.transactions",
 ];
 
-/// Settings that were read from environment variables.
+/// Settings read from environment variables.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// The settings, in the format of `node.toml`.
+    /// The settings, in `node.toml` format.
     pub text: String,
-    /// The variables that have the prefix, but do not match any setting.
+    /// The variables that have the prefix but do not match any setting.
     pub unknown: Vec<String>,
 }
 
@@ -102,12 +102,12 @@ impl Environment {
     }
 }
 
-/// Returns the name of the variable for a setting.
+/// Returns the variable name for a setting.
 fn name_of(setting: &str) -> String {
     format!("{PREFIX}{}", setting.to_ascii_uppercase().replace('.', "_"))
 }
 
-/// Returns a value in TOML syntax.
+/// Formats a value in TOML syntax.
 fn field(setting: &str, variable: &str, value: &str) -> String {
     let quoted = |text: &str| Value::String(text.to_owned()).to_string();
     if CONFIDENTIAL.contains(&setting) && !value.starts_with("file:") {
@@ -143,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn every_setting_has_a_variable() {
+    fn every_setting_has_an_environment_variable() {
         let text = of(&[]).text;
         let settings = explain(&text, &Overrides::default()).expect("the configuration is valid");
         let known: BTreeSet<&str> = TEXTS.into_iter().chain(CONFIDENTIAL).chain(OTHER_SETTINGS).collect();
         let mut settings: BTreeSet<&str> = settings.iter().map(|setting| &*setting.name).collect();
-        // `users` is a table, and `consistency` only sets other settings.
+        // `users` is a table, and `consistency` is only shorthand for other settings.
         assert!(settings.remove("users") && settings.insert("replication.consistency"));
         assert_eq!(known, settings);
     }
@@ -173,8 +173,7 @@ mod tests {
             "{}",
             found.text
         );
-        let problem =
-            read(&found.text, &Overrides::default()).expect_err("the file with the secret does not exist");
+        let problem = read(&found.text, &Overrides::default()).expect_err("the secret file does not exist");
         assert!(problem.message.contains("/nowhere"), "{problem:?}");
 
         let text =
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_cannot_add_other_settings() {
+    fn a_value_cannot_inject_other_settings() {
         let found = of(&[("LIMITS_OPS_MAX", "1\nlimits.value_max = 5")]);
         assert!(read(&found.text, &Overrides::default()).is_err(), "{}", found.text);
     }

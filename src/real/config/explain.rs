@@ -1,4 +1,4 @@
-//! Lists the settings in effect, and shows where each of them was set.
+//! Lists the effective settings and where each one was set.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -13,20 +13,20 @@ use crate::real::config::{CLUSTER, NodeConfig, Overrides, read};
 use crate::real::redis::server::Transactions;
 use crate::real::tls::mutual;
 
-/// The settings that contain confidential values, which are never shown.
+/// The settings with confidential values, which are never shown.
 const CONFIDENTIAL: [&str; 3] = ["secret", "second_secret", "password"];
 
-/// A setting in effect.
+/// An effective setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The name, including the name of its table, such as `limits.value_max`.
+    /// The setting's name, qualified by its table, such as `limits.value_max`.
     pub name: String,
     pub value: String,
     /// The source of the value: `default`, `file`, `command line`, another file, or an environment variable.
     pub source: String,
 }
 
-/// Returns all settings of a node that is started with this configuration file and these `overrides`.
+/// Returns all settings for a node started with the given configuration file and `overrides`.
 pub fn explain(text: &str, overrides: &Overrides) -> Result<Vec<Setting>, Problem> {
     let config = read(text, overrides)?;
     let table: Table = file::read(text)?;
@@ -59,7 +59,7 @@ fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
     }
 }
 
-/// Returns the name and the value of each setting, in the same order as in `deploy/node.toml`.
+/// Returns each setting's name and value, in the order used in `deploy/node.toml`.
 fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
     let text =
         |name: &str, default: &str| find(table, name).and_then(Value::as_str).unwrap_or(default).to_owned();
@@ -137,7 +137,7 @@ mod tests {
         text.replace("file:/etc/kvnode/password", "open sesame")
     }
 
-    /// Returns the names of all settings in `table` and in the tables that it contains.
+    /// Returns the names of all settings in `table` and its nested tables.
     fn names(table: &Table, prefix: &str) -> Vec<String> {
         let names = table.iter().flat_map(|(name, value)| match value {
             Value::Table(inner) => names(inner, &format!("{name}.")),
@@ -150,7 +150,7 @@ mod tests {
     fn every_setting_in_the_example_is_listed() {
         let settings = explain(&example(), &Overrides::default()).expect("the example is valid");
         let table: Table = file::read(&example()).expect("the example is valid");
-        // `consistency` is not listed itself, because it only sets r, w and sloppy.
+        // `consistency` is not listed itself, because it is only shorthand for r, w and sloppy.
         for name in names(&table, "").into_iter().filter(|name| name != "replication.consistency") {
             let setting = settings.iter().find(|setting| setting.name == name);
             assert_eq!(setting.unwrap_or_else(|| panic!("{name} is missing")).source, "file");

@@ -1,5 +1,5 @@
-//! Readers for the fields of `node.toml`. Each reader checks the type and the range of a value. If the check fails, the
-//! error lists the allowed values.
+//! Readers for the fields of `node.toml`. Each reader checks a value's type and range, and lists the allowed values if
+//! the check fails.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -14,11 +14,11 @@ use crate::base::limits::NAME_MAX;
 use crate::base::time::{Duration, SPANS};
 use crate::file::Problem;
 
-/// A value of any type, with its position in the file. The readers below check the type themselves, so that a wrong
-/// type causes the same kind of error message as a wrong value.
+/// A value of any type, with its position in the file. The readers below check the type themselves, so that a type
+/// mismatch produces the same kind of error message as an invalid value.
 pub type Field = Spanned<Value>;
 
-/// Returns the error for a `field` whose value is invalid. The error states which values are `allowed`.
+/// Returns the error for an invalid `field`, listing the `allowed` values.
 pub fn refuse<T>(field: &Field, allowed: impl Into<String>) -> Result<T, Problem> {
     let message = match field.get_ref() {
         Value::Table(_) | Value::Array(_) => {
@@ -33,7 +33,7 @@ fn text(field: &Field) -> &str {
     field.get_ref().as_str().unwrap_or_default()
 }
 
-/// Reads a nonempty string that is short enough for a name.
+/// Reads a name: a non-empty string of limited length.
 pub fn name(field: &Field) -> Result<String, Problem> {
     match text(field) {
         name if (1..=NAME_MAX).contains(&name.len()) => Ok(name.to_owned()),
@@ -41,7 +41,7 @@ pub fn name(field: &Field) -> Result<String, Problem> {
     }
 }
 
-/// Reads a whole number in `range`.
+/// Reads an integer in `range`.
 pub fn whole<T: TryFrom<i64>>(field: &Field, range: RangeInclusive<i64>) -> Result<T, Problem> {
     let number = field.get_ref().as_integer().filter(|number| range.contains(number));
     match number.and_then(|number| T::try_from(number).ok()) {
@@ -59,12 +59,12 @@ pub fn truth(field: &Field) -> Result<bool, Problem> {
 pub fn socket(field: &Field) -> Result<SocketAddr, Problem> {
     match listen_address(text(field)) {
         Some(address) => Ok(address),
-        None => refuse(field, "an IP address and a port, such as \"127.0.0.1:6379\""),
+        None => refuse(field, "an IP address and port, such as \"127.0.0.1:6379\""),
     }
 }
 
-/// Parses an IP address and a port to listen on. Port 0 is refused, because clients would not know which port the
-/// system assigned.
+/// Parses an IP address and port to listen on. Port 0 is rejected, because clients would not know which port the system
+/// assigned.
 pub fn listen_address(text: &str) -> Option<SocketAddr> {
     text.parse().ok().filter(|address: &SocketAddr| address.port() > 0)
 }
@@ -85,17 +85,17 @@ pub fn is_host(text: &str) -> bool {
     text.len() <= NAME_MAX && port.is_some_and(|(host, port)| !host.is_empty() && port > 0)
 }
 
-/// Reads the identifier of a node in the form that `INFO` prints: `n` followed by a number, or 16 hexadecimal digits.
+/// Reads a node identifier as printed by `INFO`: `n` followed by a number, or 16 hexadecimal digits.
 pub fn identity(field: &Field) -> Result<NodeId, Problem> {
     let text = text(field);
     let number = match text.strip_prefix('n') {
         Some(digits) => digits.parse().ok(),
         None => u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16),
     };
-    // Each identifier has only one valid spelling, so `n05` is refused.
+    // Each identifier has only one valid spelling, so `n05` is rejected.
     match number.map(NodeId).filter(|node| node.to_string() == text) {
         Some(node) => Ok(node),
-        None => refuse(field, "a node identifier as INFO prints it: \"n5\" or 16 hexadecimal digits"),
+        None => refuse(field, "a node identifier as shown by INFO: \"n5\" or 16 hexadecimal digits"),
     }
 }
 
@@ -104,7 +104,7 @@ pub fn span_or_zero(field: &Field) -> Result<Duration, Problem> {
     Duration::parse(text(field)).map_or_else(|| refuse(field, SPANS), Ok)
 }
 
-/// Reads a nonzero duration.
+/// Reads a non-zero duration.
 pub fn span(field: &Field) -> Result<Duration, Problem> {
     let span = Duration::parse(text(field)).filter(|&span| span > Duration::ZERO);
     span.map_or_else(|| refuse(field, format!("more than 0s: {SPANS}")), Ok)

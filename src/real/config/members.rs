@@ -1,4 +1,4 @@
-//! The settings of a process that runs several members (`members = N`), each on a thread of its own.
+//! Settings for a process that runs several members (`members = N`), each on its own thread.
 
 use std::format;
 use std::net::SocketAddr;
@@ -12,8 +12,8 @@ use crate::node::config::Config;
 
 const MEMBERS_MAX: i64 = 64;
 
-/// Returns the number of members, and sets the host of `node`. The first member listens on `peer` and `http`, and the
-/// other members on the ports that follow.
+/// Returns the number of members and sets the host of `node`. The first member listens on `peer` and `http`, and the
+/// others on the ports that follow.
 pub fn read(
     members: &Option<Field>,
     host: &Option<Field>,
@@ -32,7 +32,7 @@ pub fn read(
     let firsts = || [peer].into_iter().chain(http);
     let mut ports = firsts().map(|first| first.port()).chain(port_of(&node.address));
     if ports.any(|port| port == 0 || port.checked_add(count - 1).is_none()) {
-        return refuse(field, "a number small enough that the ports of all members are between 1 and 65535");
+        return refuse(field, "a number small enough to keep every member's ports between 1 and 65535");
     }
     let mut later = firsts().flat_map(|first| (1..count).map(move |by| later_socket(first, by)));
     if let Some(twice) = later.find(|&own| firsts().chain([client]).any(|other| collide(own, other))) {
@@ -58,12 +58,12 @@ fn port_of(address: &Address) -> Option<u16> {
     address.0.rsplit_once(':')?.1.parse().ok()
 }
 
-/// Returns the address whose port is `by` higher.
+/// Returns the address with its port increased by `by`.
 pub fn later_socket(address: SocketAddr, by: u16) -> SocketAddr {
     SocketAddr::new(address.ip(), address.port() + by)
 }
 
-/// Returns the address whose port is `by` higher.
+/// Returns the address with its port increased by `by`.
 pub fn later_address(address: &Address, by: u16) -> Address {
     let text = match (address.0.rsplit_once(':'), port_of(address)) {
         (Some((machine, _)), Some(port)) if by > 0 => format!("{machine}:{}", port + by),

@@ -11,7 +11,7 @@ use crate::real::tls::entrance::Entrance;
 use crate::real::tls::mutual::{Certificates, NAME};
 use crate::real::tls::pem::{Files, PemError, Purpose};
 
-/// The settings in `[tls]`. Each of them is the path of a PEM file.
+/// The settings in `[tls]`. Each is the path to a PEM file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Table {
@@ -20,7 +20,7 @@ pub struct Table {
     clients_ca: Option<Field>,
 }
 
-/// The settings in `[peer_tls]`: the paths of three PEM files, and the name that marks the certificate of a peer.
+/// The settings in `[peer_tls]`: the paths to three PEM files, and the name that identifies a peer certificate.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PeerTable {
@@ -30,13 +30,13 @@ pub struct PeerTable {
     name: Option<Field>,
 }
 
-/// Reads the files, and returns the resulting rules for connections from clients.
+/// Reads the TLS files and returns the admission policy for client connections.
 pub fn entrance(table: &Option<Table>, is_strict: bool) -> Result<Entrance, Problem> {
     let Some(Table { certificate, key, clients_ca }) = table else { return Ok(Entrance::default()) };
     load(certificate, key, clients_ca.as_ref(), |files| Entrance::with_tls(files, is_strict))
 }
 
-/// Reads the files for connections between nodes.
+/// Reads the TLS files for inter-node connections.
 pub fn certificates(table: &PeerTable) -> Result<Certificates, Problem> {
     let marker = match &table.name {
         Some(field) => DnsName::try_from(name(field)?).or_else(|_| refuse(field, "a DNS name"))?,
@@ -45,7 +45,8 @@ pub fn certificates(table: &PeerTable) -> Result<Certificates, Problem> {
     load(&table.certificate, &table.key, Some(&table.ca), |files| Certificates::new(files, marker.into()))
 }
 
-/// Passes the paths in the fields to `read`. An error points to the field that names the unsuitable file.
+/// Calls `read` with the paths from the fields. On failure, the error points to the field that names the offending
+/// file.
 fn load<T>(
     certificate: &Field,
     key: &Field,

@@ -1,9 +1,9 @@
-//! [`Moment`]: a description of a node's data directory at one moment. `kvnode backup` uses it to copy the directory.
+//! [`Moment`]: a point-in-time description of a node's data directory. `kvnode backup` uses it to copy the directory.
 //!
-//! The task that runs the node creates the description between two steps. The files then have the content that they
-//! would have after a crash at this moment, so a node can recover from a copy of them. Tables never change, so the
-//! description leaves them out: the manifest lists them. Logs and manifests only grow, so their lengths are enough. The
-//! remaining files can be replaced at any time, but they are small, so the description contains them in full.
+//! The task that runs the node builds the description between steps. At that point, the files are in the same state as
+//! a crash would leave them, so a node can recover from a copy. Tables are immutable and listed in the manifest, so the
+//! description omits them. Logs and manifests are append-only, so recording their lengths is enough. The remaining
+//! files can be replaced at any time, but are small enough to include in full.
 
 use std::path::{self, PathBuf};
 use std::string::{String, ToString};
@@ -20,26 +20,26 @@ use crate::real::host::inbox::Answer;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Moment {
-    /// The path of the data directory.
+    /// The path to the data directory.
     pub folder: PathBuf,
-    /// The names of the commit logs and of the manifest, and their lengths in bytes.
+    /// The names of the commit logs and the manifest, with their lengths in bytes.
     pub growing: Vec<(String, u64)>,
-    /// The names of the small files, and their contents in Base64.
+    /// The names of the small files, with their Base64-encoded contents.
     pub small: Vec<(String, String)>,
 }
 
 impl Moment {
-    /// Returns the content of the file that contains the layouts in force.
+    /// Returns the contents of the file that holds the active layouts.
     pub fn layouts(&self) -> Option<&str> {
         let is_layout = |name: &str| FileName::parse(name).is_some_and(|file| file.kind == FileKind::Layout);
         self.small.iter().find(|(name, _)| is_layout(name)).map(|(_, content)| content.as_str())
     }
 }
 
-/// Returns the line of this member in the reply to `KV.BACKUP`.
+/// Returns this member's line in the reply to `KV.BACKUP`.
 pub fn describe(disk: &mut RealDisk) -> Answer {
     let text = moment(disk).map_err(|error| error.to_string()).and_then(|moment| {
-        // This fails if the path is not valid UTF-8.
+        // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
     });
     text.map_or_else(|error| Answer::Refused(std::format!("ERR {error}")), Answer::Info)

@@ -1,10 +1,10 @@
-//! The clocks of a real node.
+//! A real node's clocks.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::base::time::{Instant, Now, WallTime};
 
-/// The wall clock and the monotonic clock of the node. The monotonic clock starts at zero.
+/// The node's wall clock and monotonic clock. The monotonic clock starts at zero.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     anchor: std::time::Instant,
@@ -30,8 +30,8 @@ impl Clock {
     }
 }
 
-/// Returns the wall-clock time, or the Unix epoch if the clock shows an earlier time. Timestamps only break ties
-/// between concurrent writes, so a wrong clock does not cause writes to be lost.
+/// Returns the wall-clock time, or the Unix epoch if the clock is set earlier than that. Timestamps only break ties
+/// between concurrent writes, so an incorrect clock does not cause lost writes.
 pub fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
@@ -43,7 +43,7 @@ mod tests {
     use crate::base::time::Duration;
 
     #[test]
-    fn only_a_deadline_in_the_past_is_due() {
+    fn the_time_remaining_is_zero_only_for_a_past_deadline() {
         let clock = Clock::start();
         assert_eq!(clock.until(Instant::ZERO), std::time::Duration::ZERO);
         let left = clock.until(clock.mono() + Duration::from_secs(60));

@@ -1,22 +1,22 @@
-//! Closes removed files on a separate thread.
+//! Closes deleted files on a separate thread.
 //!
-//! When the last descriptor of a removed file is closed, the file system frees the blocks of that file. On ext4,
-//! freeing the blocks of an 8 MiB log or table can take up to 14 ms. A compaction can remove a dozen such files at
-//! once, while writes wait. The caller therefore only unlinks the file, which takes a tenth of a millisecond, and the
-//! separate thread closes the descriptor. A crash between the two steps is harmless, because the file system frees
-//! unlinked files when it recovers.
+//! When the last descriptor for a deleted file is closed, the file system frees the file's blocks. On ext4, that can
+//! take up to 14 ms for an 8 MiB log or table, and a compaction can delete a dozen such files in one go while writes
+//! wait. The caller therefore only unlinks the file, which takes a tenth of a millisecond, and leaves the separate
+//! thread to close the descriptor. A crash between the two steps is harmless, because the file system frees unlinked
+//! files during recovery.
 
 use std::io;
 use std::sync::mpsc::{self, Sender, SyncSender};
 use std::thread;
 
-/// The maximum number of files that may wait to be closed. If that many files are already waiting, the caller blocks.
-/// Each file occupies a descriptor, and many systems allow a process only about a thousand descriptors.
+/// The maximum number of files waiting to be closed. Beyond that, the caller blocks. Each file ties up a descriptor,
+/// and many systems limit a process to about a thousand.
 const WAITING_MAX: usize = 128;
 
 enum Task<T> {
     Close(T),
-    /// A request to send a message once all files that were passed earlier are closed.
+    /// A request to be notified once all previously submitted files are closed.
     Tell(Sender<()>),
 }
 
@@ -38,7 +38,7 @@ impl<T: Send + 'static> Closer<T> {
         Ok(Closer(sender))
     }
 
-    /// Passes `file` to the thread, which closes the file.
+    /// Hands `file` to the thread to be closed.
     pub fn close(&self, file: T) {
         let _closed = self.0.send(Task::Close(file));
     }
@@ -65,7 +65,7 @@ mod tests {
     use std::time::Duration;
     use std::vec::Vec;
 
-    /// A file that takes some time to close, and then reports which thread closed it.
+    /// A file that is slow to close and reports which thread closed it.
     struct Slow(Sender<ThreadId>);
 
     impl Drop for Slow {

@@ -1,5 +1,5 @@
-//! The replies to `KV.CLUSTER`. They show the members and the layout, or what an operator's order would change. They
-//! are in JSON, so that `kvnode cluster` and other tools can parse them.
+//! Replies to `KV.CLUSTER`, showing the members and layout, or what an operator's order would change. They are JSON so
+//! that `kvnode cluster` and other tools can parse them.
 
 use std::collections::BTreeSet;
 use std::string::{String, ToString};
@@ -17,16 +17,16 @@ use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
 
-/// A question or an order that an operator sends to a cluster through one of its nodes.
+/// A query or change request that an operator sends to a cluster through one of its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     Status,
-    /// A question about how much data the changes would move. The changes are not made.
+    /// A dry run that reports how much data the changes would move.
     Plan(Vec<Change>),
     Order(Vec<Change>),
 }
 
-/// Returns the answer to `ask`. For an order, also returns the input that makes the node carry out that order.
+/// Returns the answer to `ask`. For an order, also returns the input that makes the node execute it.
 pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Input>), String> {
     let status = look.status();
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
@@ -47,7 +47,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     Ok((plan.to_string(), is_order.then_some(Input::Order(orders))))
 }
 
-/// Returns the members and the state of the cluster, as this node sees them.
+/// Returns the cluster's members and state, as seen by this node.
 pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
     let placement = look.placement();
     let members: Vec<Value> = status
@@ -95,7 +95,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
     })
 }
 
-/// Returns what each node would gain and lose if the orders were carried out. The sizes assume that all slots hold the
+/// Returns what each node would gain and lose if the orders were executed. The sizes assume that all slots hold the
 /// same amount of data.
 fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), status: &Status) -> Value {
     let count =
@@ -107,7 +107,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     let bytes = |slots: u64| (slots as f64 * stored / f64::max(copies, 1.0)) as u64;
     let (mut moves, mut moved, mut most) = (Vec::new(), 0, 0);
     for node in before.layout().nodes().chain(after.layout().nodes()).collect::<BTreeSet<_>>() {
-        // A node that is still handing a slot over has the data of this slot.
+        // A node that is still handing over a slot already has that slot's data.
         let gains = count(&|slot| after.keeps(node, slot) && !before.owns(node, slot));
         let loses = count(&|slot| before.keeps(node, slot) && !after.keeps(node, slot));
         let slots = count(&|slot| after.keeps(node, slot));

@@ -1,14 +1,14 @@
-//! The limit on the open files of the process.
+//! The process's open-file limit.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// The number of descriptors that a member may need for its files and its peers.
+/// The number of file descriptors that a member may need for its files and peer connections.
 const PER_MEMBER: u64 = 1024;
 
-/// Raises the limit so that it suffices for these numbers of clients and members. Many systems have a default of 1,024,
-/// at which clients could use up the descriptors that a node needs for its next log. Returns the number of clients that
-/// the limit allows.
+/// Raises the limit to accommodate the given numbers of clients and members. Many systems default to 1,024, which is
+/// low enough for clients to exhaust the descriptors that a node needs for its next log. Returns how many clients the
+/// limit allows.
 pub fn reserve(clients: usize, members: u16) -> usize {
     let own = PER_MEMBER * u64::from(members);
     let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));
@@ -21,7 +21,7 @@ pub fn reserve(clients: usize, members: u16) -> usize {
     }
     let allowed = clients.min(limit.saturating_sub(own).max(limit / 4) as usize);
     warn!(
-        "the process may open only {limit} files, so it accepts {allowed} clients: raise the limit to {wanted} \
+        "the open-file limit is {limit}, which allows only {allowed} clients: raise the limit to {wanted} \
          (`ulimit -n`, or LimitNOFILE in systemd)"
     );
     allowed

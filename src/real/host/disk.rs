@@ -1,9 +1,9 @@
-//! The real disk: the files in one directory.
+//! The real disk implementation, backed by the files in a single directory.
 //!
 //! All handles to a directory share one table of open files, so that a sync uses the same descriptor as the preceding
 //! writes. The kernel reports a failed write-back only to descriptors that were open when the failure occurred, and
-//! only once to each of them. A sync through a descriptor that was opened later could miss the failure and report
-//! success. For the same reason, a file with unsynced writes stays open.
+//! only once per descriptor. A sync through a descriptor opened later could miss the failure and report success. For
+//! the same reason, a file with unsynced writes stays open.
 
 mod open;
 
@@ -18,25 +18,25 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::close::Closer;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 
-/// Once this many files are open, an idle file is closed whenever another file is opened. Most systems allow a process
-/// to open at least twice this number of files.
+/// Once this many files are open, opening another one closes an idle file. Most systems allow a process at least twice
+/// this many.
 const OPEN_MAX: usize = 512;
 
 /// The name of the file that is locked while a process has the directory open.
 pub const LOCK: &str = "lock";
 
-/// The state that all handles to a directory share. The table of open files is locked only while a file is looked up,
+/// State shared by all handles to a directory. The table of open files is locked only while a file is looked up,
 /// opened, renamed or removed, or while space is freed on a full disk. Reads, writes and syncs do not hold the lock.
 #[derive(Debug)]
 struct Folder {
     path: PathBuf,
     open: Mutex<BTreeMap<FileName, Arc<OpenFile>>>,
     closer: Closer<Arc<OpenFile>>,
-    /// The lock file, which stays locked as long as any handle exists.
+    /// The lock file, which stays locked for as long as any handle exists.
     _lock: File,
 }
 
-/// A handle to a directory. Clones share the same state, and several threads can use them at once.
+/// A handle to a directory. Clones share state and can be used from multiple threads concurrently.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     folder: Arc<Folder>,
@@ -44,8 +44,8 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Opens the directory at `path`, and creates it if it is missing. Fails with [`ErrorKind::ResourceBusy`] if
-    /// another process has the directory open.
+    /// Opens the directory at `path`, creating it if necessary. Fails with [`ErrorKind::ResourceBusy`] if another
+    /// process has the directory open.
     pub fn open(path: &Path) -> io::Result<RealDisk> {
         fs::create_dir_all(path)?;
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK))?;
@@ -62,13 +62,13 @@ impl RealDisk {
         Ok(RealDisk { folder: Arc::new(folder), syncs: true })
     }
 
-    /// Returns a handle whose syncs only pass all data to the operating system. The data then survives a crash of this
-    /// process, but not a crash of the machine.
+    /// Returns a handle whose syncs merely hand the data to the operating system. The data then survives a process
+    /// crash, but not a machine crash.
     pub fn without_syncs(self) -> RealDisk {
         RealDisk { syncs: false, ..self }
     }
 
-    /// Returns the path of the directory.
+    /// Returns the directory's path.
     pub fn folder(&self) -> &Path {
         &self.folder.path
     }
@@ -77,7 +77,7 @@ impl RealDisk {
         self.folder.path.join(std::format!("{file}"))
     }
 
-    /// Returns the file `name`, and opens it if necessary. Creates a missing file if `create` is true.
+    /// Returns the file `name`, opening it if necessary. If `create` is true, creates the file if it does not exist.
     fn file(&self, name: FileName, create: bool) -> Result<Arc<OpenFile>, DiskError> {
         let mut table = lock(&self.folder.open);
         if let Some(open) = table.get(&name) {
@@ -87,10 +87,10 @@ impl RealDisk {
         let file = options.open(self.path(name)).map_err(disk_error)?;
         let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
         if table.len() >= OPEN_MAX {
-            // A file to which another reference exists is not idle, because it may be about to change. No new reference
-            // can be created while the table is locked.
+            // A file that is referenced elsewhere is not idle, because it may be about to change. No new reference can
+            // be created while the table is locked.
             let is_idle = |open: &Arc<OpenFile>| Arc::strong_count(open) == 1 && open.is_idle();
-            // It matters little which idle file is closed, because the engine caches the blocks that are read often.
+            // It hardly matters which idle file is closed, because the engine caches frequently read blocks.
             if let Some(idle) = table.iter().find(|(_, open)| is_idle(open)).map(|(name, _)| *name) {
                 table.remove(&idle);
             }
@@ -99,7 +99,7 @@ impl RealDisk {
         Ok(open)
     }
 
-    /// Frees the space that removed files still occupy, and the unused space at the end of all logs that are not being
+    /// Frees the space still held by deleted files, and the unused space at the end of any log that is not being
     /// written to.
     fn make_space(&self) {
         self.folder.closer.wait();
@@ -177,7 +177,7 @@ mod tests {
 
     const LOG: FileName = FileName::new(FileKind::Wal, 1);
 
-    /// Creates an empty directory, and returns a handle to it and the path of its log.
+    /// Creates an empty directory and returns a handle to it and the path to its log.
     fn disk(name: &str) -> (RealDisk, PathBuf) {
         let path = std::env::temp_dir().join(std::format!("kvsim-disk-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
@@ -188,9 +188,9 @@ mod tests {
         disk.sync(SyncTarget::File(LOG)).expect("the disk works");
     }
 
-    /// A crash leaves the zeros behind. A reader must find them only after the content.
+    /// A crash leaves the zero padding behind, so the padding must appear only after the content.
     #[test]
-    fn a_log_is_followed_by_zeros_until_it_is_closed() {
+    fn a_log_is_padded_with_zeros_until_it_is_closed() {
         let (mut disk, log) = disk("zeros");
         let on_disk = || fs::read(&log).expect("the log exists");
         let piece = std::vec![7; 100_000];
@@ -212,9 +212,9 @@ mod tests {
         fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
     }
 
-    /// An append must not wait for a disk that has stopped responding, so it leaves the write to the next sync.
+    /// An append must not block on an unresponsive disk, so the write is deferred to the next sync.
     #[test]
-    fn only_a_sync_writes_to_a_log() {
+    fn log_appends_are_buffered_until_the_next_sync() {
         writes_to_a_log_when_synced(disk("memory"));
         let (disk, log) = disk("memory-without-syncs");
         writes_to_a_log_when_synced((disk.without_syncs(), log));
@@ -229,7 +229,7 @@ mod tests {
         assert_eq!(content(11), b"one\0\0\0\0\0\0\0\0", "the new content is in memory");
         let mut buffer = [0; 11];
         let mut other = disk.clone();
-        assert_eq!(other.read_at(LOG, 0, &mut buffer), Ok(11), "a reader finds it anyway");
+        assert_eq!(other.read_at(LOG, 0, &mut buffer), Ok(11), "a reader sees the buffered content");
         assert_eq!(&buffer, b"onetwothree");
         assert_eq!(disk.append(LOG, b"!"), Ok(11));
         sync(&mut disk);

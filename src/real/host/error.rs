@@ -11,7 +11,7 @@ use crate::real::host::owner::Ended;
 use crate::real::host::socket::ListenError;
 use crate::storage;
 
-/// The reason why a node did not start, or why it ended.
+/// The reason a node failed to start or exited.
 #[derive(Debug)]
 pub enum ServeError {
     Listen(ListenError),
@@ -19,11 +19,11 @@ pub enum ServeError {
     Open {
         error: OpenError,
         folder: PathBuf,
-        /// The node whose data the directory contains, if that is known and the configuration can name it.
+        /// The node that owns the data in the directory, if it is known and can be named in the configuration.
         node: Option<NodeId>,
     },
     Ended(Ended),
-    /// The operating system did not provide a resource, such as a thread or random numbers.
+    /// The operating system failed to provide a resource, such as a thread or random numbers.
     System(io::Error),
 }
 
@@ -37,11 +37,11 @@ impl fmt::Display for ServeError {
                 match (error, node) {
                     (OpenError::Storage(storage::OpenError::Corrupt { .. }), Some(node)) => write!(
                         f,
-                        ".\nBefore you start with an empty directory, set node = \"{node}\" in the configuration: \
+                        ".\nBefore starting with an empty directory, set node = \"{node}\" in the configuration: \
                          otherwise the node joins as a new member, and its data is not rebuilt"
                     ),
                     (OpenError::OtherCluster { .. }, _) => f.write_str(
-                        ".\nSet `cluster` back to the name of that cluster, or choose another data directory",
+                        ".\nSet `cluster` back to the name of that cluster, or use a different data directory",
                     ),
                     _ => Ok(()),
                 }

@@ -1,5 +1,5 @@
-//! Opens data directories. Only one process at a time can have a data directory open. A directory that belongs to
-//! another program is refused.
+//! Opens data directories. Only one process at a time can have a data directory open, and directories that belong to
+//! other programs are rejected.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -12,29 +12,29 @@ use std::vec::Vec;
 use crate::disk::FileName;
 use crate::real::host::disk::{LOCK, RealDisk};
 
-/// The names that a data directory may contain in addition to the node's own files: the lock file, and `lost+found`. (A
-/// data directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
+/// The entries that a data directory may contain besides the node's own files: the lock file and `lost+found`. (A data
+/// directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
 const ALSO_OURS: [&str; 2] = [LOCK, "lost+found"];
 
-/// The start of the name of the subdirectory that belongs to a further member of the process.
+/// The name prefix for the subdirectories of the process's additional members.
 const MEMBER: &str = "member-";
 
-/// Returns the directory of a member of the process. The member with index 0 uses the data directory itself, so that
-/// the number of members can grow.
+/// Returns the directory for a member of this process. Member 0 uses the data directory itself, so that members can be
+/// added later.
 pub fn of_member(data: &Path, index: usize) -> PathBuf {
     if index == 0 { data.to_path_buf() } else { data.join(format!("{MEMBER}{}", index + 1)) }
 }
 
-/// Returns the data directory, followed by the directories of further members that exist in it.
+/// Returns the data directory, followed by the subdirectories of any additional members.
 pub fn of_members(data: &Path) -> Vec<PathBuf> {
     let others = (1..).map(|index| of_member(data, index)).take_while(|path| path.is_dir());
     [data.to_path_buf()].into_iter().chain(others).collect()
 }
 
-/// The reason why a directory cannot be used as a data directory. The directory is left unchanged.
+/// The reason a directory cannot be used as a data directory. The directory is left unchanged.
 #[derive(Debug)]
 pub enum FolderError {
-    /// The directory contains a file that no node creates, so the directory belongs to another program.
+    /// The directory contains a file that a node would never create, so it must belong to another program.
     Foreign {
         path: PathBuf,
         name: OsString,
@@ -55,7 +55,7 @@ impl fmt::Display for FolderError {
             FolderError::Foreign { path, name } => {
                 write!(
                     f,
-                    "{} is not a node's data directory: it contains {}; use an empty directory or a new one",
+                    "{} is not a node's data directory: it contains {}; use a new or empty directory",
                     path.display(),
                     name.display()
                 )
@@ -68,8 +68,8 @@ impl fmt::Display for FolderError {
     }
 }
 
-/// Opens `path` for exclusive use by this process, and creates the directory if it is missing. The node itself checks
-/// later which node's data the directory contains.
+/// Opens `path` for exclusive use by this process, creating the directory if necessary. The node later checks whose
+/// data the directory contains.
 pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
     let failed = |error| FolderError::Io { path: path.to_path_buf(), error };
     create(path).map_err(failed)?;
@@ -94,9 +94,9 @@ pub fn is_in_use(path: &Path) -> bool {
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 
-/// Creates the directory and its missing parents, and makes their directory entries durable. The node itself syncs only
-/// the entries inside the directory. If a power failure removed the entry for the directory itself, every acknowledged
-/// write would be lost.
+/// Creates the directory and any missing parents, and makes their directory entries durable. The node itself syncs only
+/// the entries inside the directory. If a power failure wiped out the directory's own entry, every acknowledged write
+/// would be lost.
 fn create(path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|at| !at.as_os_str().is_empty() && !at.exists()).collect();
@@ -129,12 +129,12 @@ mod tests {
         drop(first);
         assert!(!is_in_use(&path));
         fs::write(path.join("wal-0000000001"), b"data").expect("the directory exists");
-        open(&path).expect("the directory is free again, and contains only a node's files");
+        open(&path).expect("the directory is unlocked and contains only a node's files");
         fs::remove_dir_all(scratch("one-owner")).ok();
     }
 
     #[test]
-    fn a_directory_of_another_program_is_refused_and_left_unchanged() {
+    fn another_programs_directory_is_rejected_and_left_unchanged() {
         let path = scratch("foreign");
         fs::create_dir(&path).expect("the directory can be created");
         fs::write(path.join("thesis.tex"), b"years of work").expect("the file can be created");

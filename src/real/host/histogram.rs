@@ -1,4 +1,4 @@
-//! [`Histogram`]: the distribution of the durations of requests or syncs.
+//! [`Histogram`]: a distribution of request or sync latencies.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ pub const BOUNDS: usize = 18;
 
 #[derive(Clone, Debug, Default)]
 pub struct Histogram {
-    /// The number of durations in each bucket. The last bucket has no upper bound.
+    /// The number of durations in each bucket. The last bucket is unbounded.
     pub counts: [u64; BOUNDS + 1],
     /// The sum of all durations.
     pub sum: Duration,
@@ -24,7 +24,7 @@ impl Histogram {
     }
 }
 
-/// Returns the upper bounds of the buckets.
+/// Returns the buckets' upper bounds.
 pub fn bounds() -> impl Iterator<Item = Duration> {
     (0..BOUNDS).map(|bucket| Duration::from_nanos(FIRST << bucket))
 }
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_counted_in_the_first_bucket_that_is_large_enough() {
+    fn a_duration_is_counted_in_the_first_bucket_whose_bound_covers_it() {
         for (bucket, bound) in bounds().enumerate() {
             let mut histogram = Histogram::default();
             histogram.add(bound);

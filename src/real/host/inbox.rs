@@ -1,8 +1,8 @@
 //! [`Inbox`]: the bounded queue of all inputs to the node.
 //!
-//! The number of queued events and their total size are bounded. Clients can fill only half of the queue. If clients
-//! could fill all of it, responses from peers would be dropped, requests in progress would time out, and an overload
-//! would become an outage.
+//! Both the number of queued events and their total size are bounded. Clients can fill only half of the queue. If they
+//! could fill all of it, responses from peers would be dropped, in-flight requests would time out, and an overload
+//! would turn into an outage.
 
 use std::boxed::Box;
 use std::string::String;
@@ -34,24 +34,24 @@ use crate::storage::{JobId, JobResult, SyncTicket};
 const EVENTS_MAX: usize = 8192;
 /// The maximum total size of all queued keys, values and frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
-/// The divisor that turns the two bounds above into the bounds for clients.
+/// The divisor applied to the two limits above to get the client limits.
 const CLIENT_SHARE: usize = 2;
-/// Once the queue has reached this size, in bytes, it accepts no more repair data from peers. Repair can wait, and must
-/// leave room for clients.
+/// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait, and must leave
+/// room for clients.
 const REPAIR_MAX: usize = BYTES_MAX / 4;
-/// Once this many client requests are in progress across all connections, each connection may have only one
-/// request in progress. Each request causes responses from two or three peers, which also need room in the inbox.
+/// Once this many client requests are in flight across all connections, each connection is limited to one. Each request
+/// triggers responses from two or three peers, which also need room in the inbox.
 const OPEN_MANY: usize = EVENTS_MAX / CLIENT_SHARE / 4;
 /// The fixed-point representation of 100%.
 const WHOLE: usize = 1024;
 
 const _: () = {
-    // The largest frame must fit into an empty inbox, and the largest request must fit into the clients' share.
+    // The largest frame must fit in an empty inbox, and the largest request must fit in the clients' share.
     assert!(crate::base::limits::FRAME_MAX < BYTES_MAX);
     assert!(crate::real::redis::resp::REQUEST_MAX < BYTES_MAX / CLIENT_SHARE);
 };
 
-/// An event for the owner of the node.
+/// An event for the node's owner.
 #[derive(Debug)]
 pub enum Event {
     Peer {
@@ -60,7 +60,7 @@ pub enum Event {
     },
     /// A peer has opened its connection to this node.
     PeerConnected(NodeId),
-    /// A peer's connection to this node has ended.
+    /// A peer's connection to this node has closed.
     PeerClosed(NodeId),
     Client {
         request: Request,
@@ -75,30 +75,30 @@ pub enum Event {
         id: JobId,
         result: JobResult,
     },
-    /// A request for a page of up to `max` keys, starting at `from`.
+    /// A request to list up to `max` keys starting at `from`.
     List {
         from: Place,
         max: u16,
         ticket: Ticket,
     },
-    /// A request for the versions of a key that are on the node's own disk.
+    /// A request for the versions of a key stored on the node's local disk.
     Peek {
         key: Bytes,
         ticket: Ticket,
     },
-    /// A request for the text of `INFO`.
+    /// A request for the `INFO` output.
     Info {
         ticket: Ticket,
     },
-    /// A request for the [`Report`] that the HTTP port shows.
+    /// A request for the [`Report`] served on the HTTP port.
     Report {
         ticket: Ticket,
     },
-    /// A cluster client's request for the assignment of slots to nodes.
+    /// A cluster client's request for the slot-to-node mapping.
     Topology {
         ticket: Ticket,
     },
-    /// An operator's question about the cluster, or a request to change it.
+    /// An operator's query about the cluster, or a request to change it.
     Cluster {
         ask: Ask,
         ticket: Ticket,
@@ -109,16 +109,16 @@ pub enum Event {
     },
     /// The named thread has panicked, and the node must stop.
     Died(&'static str),
-    /// A request to tell the peers that the node is about to stop.
+    /// A request to notify peers that the node is about to shut down.
     Stopping,
-    /// A request for a signal once no peer is waiting for the outcome of a forwarded write.
+    /// A request to be notified once no peer is waiting for the outcome of a forwarded write.
     AwaitForwards(tokio::sync::oneshot::Sender<()>),
     /// A request to process the queued events, close the node, and stop.
     Stop,
 }
 
-/// The destination of a response: a connection, the number of a command on that connection, and the number of a request
-/// that belongs to the command.
+/// The destination of a response: a connection, the sequence number of a command on that connection, and the index of a
+/// request within that command.
 #[derive(Clone, Debug)]
 pub struct Ticket {
     pub seq: u64,
@@ -133,7 +133,7 @@ impl Ticket {
     }
 }
 
-/// The node's response to one of the requests that a command sends.
+/// The node's response to one of a command's requests.
 #[derive(Clone, Debug)]
 pub enum Answer {
     Outcome(Outcome),
@@ -141,9 +141,9 @@ pub enum Answer {
     Info(String),
     Topology(Box<Topology>),
     Report(Box<Report>),
-    /// The error message for an operator's request that was refused.
+    /// The error message for a rejected operator request.
     Refused(String),
-    /// The reply to a command with several steps ([`Task`](crate::real::redis::task::Task)).
+    /// The reply to a multi-step command ([`Task`](crate::real::redis::task::Task)).
     Reply(Value),
 }
 
@@ -157,13 +157,13 @@ impl Answer {
     }
 }
 
-/// The error for an event that was dropped because the inbox was full.
+/// The error returned when an event is dropped because the inbox is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
 struct Queued {
     event: Event,
-    /// The number of bytes that count towards [`BYTES_MAX`], or `None` if the bounds do not apply to the event.
+    /// The number of bytes that count towards [`BYTES_MAX`], or `None` if the event is exempt from the limits.
     bytes: Option<usize>,
 }
 
@@ -173,20 +173,20 @@ struct Load {
     bytes: AtomicUsize,
     /// The number of client requests in progress.
     open: AtomicUsize,
-    /// The number of client requests that were dropped because the inbox was full.
+    /// The number of client requests dropped because the inbox was full.
     refused_requests: AtomicU64,
-    /// The number of frames from peers that were dropped because the inbox was full.
+    /// The number of peer frames dropped because the inbox was full.
     refused_frames: AtomicU64,
     /// The delay imposed on a client after each write, in nanoseconds.
     rest: AtomicU64,
-    /// N in the newest layout.
+    /// The replication factor (N) in the newest layout.
     replicas: AtomicU8,
-    /// The prefixes of strong keys.
+    /// The strong key prefixes.
     strong: RwLock<Arc<StrongPrefixes>>,
     kept: Kept,
 }
 
-/// For each slot, whether the node is one of its replicas in the newest layout.
+/// One flag per slot, indicating whether the node replicates that slot in the newest layout.
 #[derive(Debug)]
 struct Kept(Box<[AtomicBool]>);
 
@@ -203,14 +203,14 @@ pub struct Inbox {
     load: Arc<Load>,
 }
 
-/// The receiving side of the queue. Only the owner of the node uses it.
+/// The receiving side of the queue, used only by the node's owner.
 #[derive(Debug)]
 pub struct Outlet {
     queue: UnboundedReceiver<Queued>,
     load: Arc<Load>,
 }
 
-/// Creates an empty queue, and returns its two sides.
+/// Creates an empty queue and returns both ends.
 pub fn new() -> (Inbox, Outlet) {
     let (sender, receiver) = mpsc::unbounded_channel();
     let load = Arc::new(Load::default());
@@ -222,7 +222,7 @@ impl Inbox {
     pub fn offer_peer(&self, from: Sender, message: Message, bytes: usize) -> Result<(), Full> {
         let is_repair = matches!(message, Message::Store { op: NO_REPLY, .. });
         if is_repair && self.load.bytes.load(Ordering::Relaxed) > REPAIR_MAX {
-            // The next round of repair sends the data again.
+            // The next repair round resends the data.
             return Err(Full);
         }
         let offered = self.offer(Event::Peer { from, message }, bytes, 1);
@@ -247,17 +247,16 @@ impl Inbox {
         self.load.open.fetch_add(requests, Ordering::Relaxed);
     }
 
-    /// Subtracts `requests` from the number of client requests in progress. A request ends when the node responds, or
-    /// when the client's connection closes.
+    /// Subtracts `requests` from the number of client requests in progress. A request finishes when the node responds
+    /// or the client's connection closes.
     pub fn ended(&self, requests: usize) {
         let before = self.load.open.fetch_sub(requests, Ordering::Relaxed);
-        assert!(before >= requests, "only a request in progress can end");
+        assert!(before >= requests, "only a request in progress can finish");
     }
 
-    /// Returns the maximum number of requests that one connection may have in progress. The result is `max` until the
-    /// load reaches half of its bound. As the load grows further, the result decreases, but it is always at least one.
-    /// Concurrent pipelines therefore slow each other down instead of being refused, and an idle connection can always
-    /// start a request.
+    /// Returns the maximum number of in-flight requests per connection. The limit is `max` until the load reaches half
+    /// its bound, and then shrinks as the load grows, down to a minimum of one. Concurrent pipelines therefore slow
+    /// each other down rather than being rejected, and an idle connection can always start a request.
     pub fn depth(&self, max: usize) -> usize {
         let share = |count: &AtomicUsize, most: usize| count.load(Ordering::Relaxed).min(most) * WHOLE / most;
         let open = share(&self.load.open, OPEN_MANY);
@@ -267,13 +266,13 @@ impl Inbox {
         (2 * max * room / WHOLE).clamp(1, max)
     }
 
-    /// Returns how long a connection must wait after each write before it reads more input. The result is zero unless
-    /// the disk cannot keep up.
+    /// Returns how long a connection must wait after each write before reading more input. This is zero unless the disk
+    /// cannot keep up.
     pub fn rest(&self) -> Duration {
         Duration::from_nanos(self.load.rest.load(Ordering::Relaxed))
     }
 
-    /// Returns N in the newest layout, or 0 if the node has no layout yet.
+    /// Returns the replication factor (N) in the newest layout, or 0 if the node has no layout yet.
     pub fn replicas(&self) -> u8 {
         self.load.replicas.load(Ordering::Relaxed)
     }
@@ -283,20 +282,21 @@ impl Inbox {
         self.load.kept.0[usize::from(slot.0)].load(Ordering::Relaxed)
     }
 
-    /// Returns the prefixes of strong keys.
+    /// Returns the strong key prefixes.
     pub fn strong(&self) -> Arc<StrongPrefixes> {
         self.load.strong.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Queues an event regardless of the load. This is for events that must not be lost, such as a completed sync or
-    /// job, an alarm, and the stop event.
+    /// Queues an event regardless of load. Used for events that must not be lost, such as sync and job completions,
+    /// alarms and the stop event.
     pub fn deliver(&self, event: Event) {
-        // If the owner has ended, the event is no longer relevant.
+        // If the owner has exited, the event is no longer relevant.
         let _ended = self.queue.send(Queued { event, bytes: None });
     }
 
     fn offer(&self, event: Event, bytes: usize, share: usize) -> Result<(), Full> {
-        // The event is counted before the check, so that two senders cannot both take the last free place in the queue.
+        // The event is counted before the check, so that two senders cannot both claim the last free position in the
+        // queue.
         let events = self.load.events.fetch_add(1, Ordering::Relaxed) + 1;
         let total = self.load.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let fits = events <= EVENTS_MAX / share && total <= BYTES_MAX / share;
@@ -339,20 +339,20 @@ impl Outlet {
         *self.load.strong.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(strong);
     }
 
-    /// Returns how many client requests and how many peer frames have been dropped so far because the inbox was full.
+    /// Returns how many client requests and peer frames have been dropped so far because the inbox was full.
     pub fn refused(&self) -> (u64, u64) {
         let count = |refused: &AtomicU64| refused.load(Ordering::Relaxed);
         (count(&self.load.refused_requests), count(&self.load.refused_frames))
     }
 
-    /// Returns how much work is waiting for the node.
+    /// Returns the node's current backlog.
     pub fn queue(&self) -> Queue {
         let [events, bytes, requests] =
             [&self.load.events, &self.load.bytes, &self.load.open].map(|count| count.load(Ordering::Relaxed));
         Queue { events, bytes, requests }
     }
 
-    /// Waits for the next event, but no longer than `wait`. If `wait` is `None`, waits indefinitely.
+    /// Waits up to `wait` for the next event. If `wait` is `None`, waits indefinitely.
     pub async fn next(&mut self, wait: Option<Duration>) -> Option<Event> {
         let queued = match wait {
             None => self.queue.recv().await,
@@ -361,7 +361,7 @@ impl Outlet {
         queued.map(|queued| self.taken(queued))
     }
 
-    /// Returns the next event if the queue is not empty.
+    /// Returns the next event, if any.
     pub fn take(&mut self) -> Option<Event> {
         let queued = self.queue.try_recv().ok()?;
         Some(self.taken(queued))
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_can_fill_half_of_the_inbox_and_peers_all_of_it() {
+    fn clients_can_fill_half_the_inbox_and_peers_can_fill_all_of_it() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
         let taken = (0..EVENTS_MAX).take_while(|_| inbox.offer_client(get(&replies)).is_ok()).count();
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn repair_leaves_room_for_clients() {
+    fn repair_traffic_leaves_room_for_clients() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
         let layout = LayoutId { founding: 0, version: 1 };
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fuller_inbox_allows_each_connection_fewer_requests() {
+    fn the_per_connection_limit_shrinks_as_the_inbox_fills() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
         assert_eq!(inbox.depth(100), 100);

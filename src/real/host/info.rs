@@ -1,4 +1,4 @@
-//! The text of `INFO`: the state and the counters of a node, in the format that Redis tools parse.
+//! The `INFO` output: a node's state and counters, in the format that Redis tools parse.
 
 use std::fmt::Write;
 use std::string::{String, ToString};
@@ -12,43 +12,42 @@ use crate::node::request::Outcome;
 use crate::node::status::{Reachability, Status};
 use crate::real::host::histogram::Histogram;
 
-/// The kinds of requests. The durations of each kind are measured separately. All failed requests form one kind.
+/// The kinds of request whose latency is tracked separately. Failed requests count as a kind of their own.
 pub const KINDS: [&str; 4] = ["read", "write", "list", "failed"];
 
-/// The prefix of the fields in `INFO` that contain the number of requests in each bucket of a [`Histogram`]. The
-/// request kind follows the prefix.
+/// The prefix of the `INFO` fields that hold a [`Histogram`]'s per-bucket request counts. The request kind follows the
+/// prefix.
 pub const DURATIONS: &str = "durations_";
 
-/// The counters of the driver.
+/// The driver's counters.
 #[derive(Clone, Debug)]
 pub struct Counters {
-    /// The number of times that each [`Fact`] has occurred, indexed by the number of the fact.
+    /// The number of times each [`Fact`] has occurred, indexed by fact number.
     facts: Vec<u64>,
-    /// The durations of the requests of each kind, in the order of [`KINDS`].
+    /// Request latencies for each kind, in the order of [`KINDS`].
     pub requests: [Histogram; KINDS.len()],
-    /// The durations of the syncs.
+    /// Sync latencies.
     pub sync_times: Histogram,
     /// The number of reads that found a value.
     pub hits: u64,
     /// The number of reads that found no value.
     pub misses: u64,
-    /// The number of requests that succeeded.
+    /// The number of successful requests.
     pub ops_ok: u64,
-    /// The number of requests that were rejected and changed nothing.
+    /// The number of requests rejected without changing anything.
     pub ops_rejected: u64,
     /// The number of writes with an unknown outcome.
     pub ops_unknown: u64,
-    /// The number of frames that were queued for peers.
+    /// The number of frames queued for peers.
     pub frames_sent: u64,
     /// The number of syncs that the node requested.
     pub syncs: u64,
-    /// The number of outgoing frames that were dropped because the peer's address was unknown or the peer's queue was
-    /// full.
+    /// The number of outgoing frames dropped because the peer's address was unknown or its queue was full.
     pub frames_dropped: u64,
-    /// The number of client requests that were refused with `OVERLOADED` because the inbox was full. No other counter
-    /// includes them.
+    /// The number of client requests rejected with `OVERLOADED` because the inbox was full. No other counter includes
+    /// them.
     pub ops_refused: u64,
-    /// The number of incoming frames that were dropped because the inbox was full.
+    /// The number of incoming frames dropped because the inbox was full.
     pub frames_refused: u64,
 }
 
@@ -77,12 +76,12 @@ impl Counters {
         self.facts[fact as usize] += 1;
     }
 
-    /// Returns the number of times that `fact` has occurred.
+    /// Returns the number of times `fact` has occurred.
     pub fn times(&self, fact: Fact) -> u64 {
         self.facts[fact as usize]
     }
 
-    /// Counts a request by its outcome, and records its duration.
+    /// Counts a request by outcome and records its latency.
     pub fn outcome(&mut self, outcome: &Outcome, took: Duration) {
         let kind = match outcome {
             Outcome::Found { .. } | Outcome::Typed { .. } => 0,
@@ -106,7 +105,7 @@ impl Counters {
     }
 }
 
-/// The amount of work that is waiting for the node.
+/// The node's backlog of pending work.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queue {
     pub events: usize,
@@ -115,7 +114,7 @@ pub struct Queue {
     pub requests: usize,
 }
 
-/// Returns the text of `INFO` for a process that has been running for `uptime`.
+/// Returns the `INFO` output for a process that has been running for `uptime`.
 pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue) -> String {
     let in_state = |state| status.members.iter().filter(|member| member.state == state).count();
     let mut out = String::new();

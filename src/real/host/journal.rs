@@ -1,38 +1,38 @@
-//! The log messages for the facts that an operator should know about.
+//! Log messages for facts that an operator should know about.
 
 use tracing::{info, warn};
 
 use crate::node::fact::Fact;
 
-/// Logs the notable facts of one step. `generation` is the count of the node's generation after the step.
+/// Logs the notable facts from one step. `generation` is the node's generation number after the step.
 pub fn log(facts: &[Fact], generation: u32) {
     let dropped = facts.iter().filter(|&&fact| fact == Fact::MisfitDropped).count();
     if dropped > 0 {
         warn!(
             dropped,
-            "this node drops keys that are strong in only one of the two clusters, because they cannot be merged"
+            "dropping keys that are strong in only one of the two clusters, because they cannot be merged"
         );
     }
     for fact in facts {
         match fact {
             Fact::ClusterYielded => info!(
-                "this node's cluster gives way to another cluster: joining that cluster, and handing over the data"
+                "this node's cluster is yielding to another: joining that cluster and handing over the data"
             ),
             Fact::LayoutForced => {
                 warn!("an operator has forced a new layout without a majority of the members");
             }
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
-                info!("this node is a spare again, and deletes its data once it has moved");
+                info!("this node is a spare again, and will delete its data after handover");
             }
             Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => info!(
                 generation,
                 "the data directory is new or outdated: rebuilding this node's data from its peers"
             ),
             Fact::ReserveReleased => warn!(
-                "the disk is full, so this node stores no writes: free some space, or enlarge the file system"
+                "the disk is full, so this node cannot store writes: free up space or expand the file system"
             ),
-            Fact::ReserveRestored => info!("the disk has space again, and this node stores writes"),
+            Fact::ReserveRestored => info!("the disk has space again, so this node can store writes"),
             Fact::DamageFound => {
                 warn!(
                     "a table is damaged: fetching its keys from the other replicas; check the health of the disk"

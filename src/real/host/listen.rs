@@ -1,5 +1,5 @@
-//! Accepts and serves the connections to a port until the node stops. The number of simultaneous connections is
-//! limited. At the limit, a new connection displaces one that has not been authenticated yet ([`Strangers`]).
+//! Accepts and serves connections on a port until the node stops. The number of concurrent connections is limited. At
+//! the limit, a new connection displaces one that has not been authenticated yet ([`Strangers`]).
 
 use std::time::Duration;
 
@@ -10,32 +10,32 @@ use tracing::warn;
 use crate::real::host::socket::{Listener, Stream};
 use crate::real::host::strangers::{Proof, Strangers};
 
-/// The pause after a failed attempt to accept a connection. Such an attempt usually fails because the process has run
-/// out of file descriptors. Without a pause, the retries would keep a CPU core busy until a connection ends.
+/// The delay after failing to accept a connection, which usually means that the process has run out of file
+/// descriptors. Without a delay, the retries would spin on a CPU core until a connection closed.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A server for one kind of connection.
 pub trait Serve: Clone + Send + 'static {
-    /// Returns the maximum number of simultaneous connections.
+    /// Returns the maximum number of concurrent connections.
     fn max(&self) -> usize;
-    /// Serves one connection until it ends. Calls [`Proof::accept`] as soon as the other end has been authenticated.
+    /// Serves one connection until it closes. Calls [`Proof::accept`] once the other end has been authenticated.
     fn serve(
         self,
         stream: Stream,
         proof: Proof,
         stop: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + Send;
-    /// Records a refused connection, and returns the message to send before the connection is closed.
+    /// Records a refused connection and returns the message to send before closing the connection.
     fn refusal(&self) -> &'static [u8];
 }
 
-/// Serves connections until `stop` is true, and returns once the last connection has ended.
+/// Serves connections until `stop` is true, and returns once the last connection has closed.
 pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Receiver<bool>) {
     let mut connections = JoinSet::new();
     let strangers = Strangers::default();
     loop {
         let accepted = tokio::select! {
-            // Connections that have ended are removed first, so that they do not count towards the maximum.
+            // Closed connections are removed first, so that they do not count towards the limit.
             biased;
             Some(_ended) = connections.join_next() => continue,
             _ = stop.wait_for(|&stop| stop) => break,

@@ -1,4 +1,4 @@
-//! [`Member`]: one running node of a process, with its ports and its threads.
+//! [`Member`]: a node running in a process, with its ports and threads.
 
 use std::io;
 use std::thread;
@@ -30,7 +30,7 @@ use crate::real::peers::link::Links;
 #[derive(Debug)]
 pub struct Seat {
     pub runtime: Handle,
-    /// The thread ends when this sender is dropped.
+    /// The thread exits when this sender is dropped.
     _keeps_running: Option<oneshot::Sender<()>>,
 }
 
@@ -51,7 +51,7 @@ impl Seat {
     }
 }
 
-/// The ports of a member. The port for clients belongs to the whole process.
+/// A member's ports. The client port is shared by the whole process.
 #[derive(Debug)]
 pub struct Ports {
     pub peers: Listener,
@@ -69,7 +69,7 @@ impl Ports {
     }
 }
 
-/// A node that has been opened. It handles its inbox once its owner runs.
+/// A node that has been opened. It starts processing its inbox once its owner is running.
 #[derive(Debug)]
 pub struct Member {
     pub node: NodeId,
@@ -78,7 +78,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Opens the node and starts its threads. Must be called in the runtime of the member.
+    /// Opens the node and starts its threads. Must be called within the member's runtime.
     pub fn open(config: &NodeConfig, mut disk: RealDisk) -> Result<Member, ServeError> {
         let clock = Clock::start();
         let mut out = Outbox::default();
@@ -95,7 +95,7 @@ impl Member {
         let sender = node.sender();
         info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");
         if let Some(address) = node.look().duplicates.asking() {
-            info!("this node last ran at {address}: making sure that it no longer runs there");
+            info!("this node last ran at {address}: checking that it is no longer running there");
         }
 
         let (inbox, outlet) = inbox::new();

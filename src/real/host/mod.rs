@@ -1,4 +1,4 @@
-//! The environment of a real node: the owner of the node, the threads, and the disk, clocks and sockets of the machine.
+//! A real node's runtime environment: its owner, its threads, and the machine's disk, clocks and sockets.
 
 pub mod backup;
 pub mod clock;

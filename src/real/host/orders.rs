@@ -1,4 +1,4 @@
-//! Turns the changes that an operator requests into orders for the node, or explains why they are not possible.
+//! Turns operator-requested changes into orders for the node, or explains why they cannot be made.
 
 use std::format;
 use std::string::{String, ToString};
@@ -11,19 +11,19 @@ use crate::node::status::{MemberStatus, Status};
 use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 
-/// A change that an operator requests. Nodes are named by their identifiers or their addresses.
+/// A change requested by an operator. Nodes are specified by identifier or address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     Member(Order, String),
-    /// The new number of replicas of each key.
+    /// The new number of replicas per key.
     Replicas(u8),
-    /// Undoes the change in progress.
+    /// Rolls back the change in progress.
     Abort,
-    /// Removes these nodes without a majority of the members.
+    /// Forcibly removes these nodes, without the agreement of a majority of the members.
     Force(Vec<String>),
 }
 
-/// Returns the orders that make all these changes in one step.
+/// Returns the orders that apply all the given changes in a single step.
 pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status) -> Result<Orders, String> {
     let mut orders = Orders::default();
     for change in changes {
@@ -34,8 +34,8 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
             }
             Change::Replicas(n) => Orders { n: Some(*n), ..Orders::default() },
             Change::Abort => look.abort().ok_or(
-                "ERR there is no change to abort: the last change has ended or has already been aborted; to undo \
-                 it, make the opposite change",
+                "ERR there is no change to abort: the last change has already finished or been aborted; to undo \
+                 it, make the reverse change",
             )?,
             Change::Force(names) => Orders { gone: confirmed(names, look, status)?, ..Orders::default() },
         });
@@ -48,7 +48,7 @@ fn is_named(member: &MemberStatus, name: &str) -> bool {
 }
 
 fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> {
-    // A node that has lost its disk shares its address with the member that it used to be.
+    // A node that has lost its disk has the same address as its former identity.
     let named = status.members.iter().filter(|member| is_named(member, name));
     let Some(found) = named.max_by_key(|member| member.slots.is_some() == order.leaves()) else {
         return Err(format!(
@@ -67,12 +67,12 @@ fn spaced(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the missing nodes, if the operator has named exactly these.
+/// Returns the missing nodes, provided that the operator has listed exactly those nodes.
 fn confirmed(names: &[String], look: Look, status: &Status) -> Result<Vec<NodeId>, String> {
     let missing = look.missing_majority();
     if missing.is_empty() {
         return Err(
-            "ERR a majority of the members is up, so nothing has to be forced: use `kvnode cluster remove` \
+            "ERR a majority of the members is up, so there is no need to force: use `kvnode cluster remove` \
                     (a node that has just died counts as up for a few seconds)"
                 .into(),
         );
@@ -87,12 +87,12 @@ fn confirmed(names: &[String], look: Look, status: &Status) -> Result<Vec<NodeId
         return Ok(missing);
     }
     Err(format!(
-        "ERR name exactly the nodes that do not respond, if they are gone for good: kvnode cluster force {}",
+        "ERR if the unresponsive nodes are gone for good, list exactly those nodes: kvnode cluster force {}",
         spaced(&missing)
     ))
 }
 
-/// Returns an error if this node cannot bring about a decision on the orders.
+/// Returns an error if this node cannot get the members to agree on the orders.
 pub fn check_authority(
     orders: &Orders,
     look: Look,
@@ -114,7 +114,7 @@ pub fn check_authority(
     ))
 }
 
-/// Returns the layout that the orders create, or an error if any of them cannot be carried out now.
+/// Returns the layout that the orders would produce, or an error if any of them cannot currently be executed.
 pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, String> {
     let next = look.after_orders(orders).transpose().map_err(|error| format!("ERR {error}"))?;
     for (&node, &order) in &orders.nodes {
@@ -128,7 +128,7 @@ pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, S
 const BUSY: &str =
     "ERR earlier changes are still in progress: try again once `kvnode cluster status` shows none";
 
-/// Returns why an order cannot be carried out now, and what the operator can do.
+/// Explains why an order cannot currently be executed and what the operator can do about it.
 fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
     let member = status.members.iter().find(|member| member.node == node);
     let is_awaited = member.is_some_and(|member| member.is_awaited);
@@ -137,12 +137,12 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
             format!("ERR {node} has already left, and the other nodes are still fetching its data")
         }
         Order::Leave if !look.is_usable(node) => format!(
-            "ERR {node} is down, and may have data that no other node has: restart it, or give up this data with \
+            "ERR {node} is down, and may have data that no other node has: restart it, or abandon that data with \
              REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"
         ),
         Order::Join if !look.is_usable(node) => format!("ERR {node} is not up: start it first"),
         Order::Join if !is_awaited && member.is_some_and(|member| member.standing.has_old_data) => format!(
-            "ERR {node} still has the data from before its removal, which could bring deleted keys back: stop it, \
+            "ERR {node} still has data from before its removal, which could resurrect deleted keys: stop it, \
              empty its data directory, and start it again"
         ),
         Order::Join if member.is_some_and(|member| member.standing.whole.version != status.layout) => {

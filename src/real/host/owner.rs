@@ -1,7 +1,7 @@
-//! The owner: the task that runs the node. It passes each input to the node and carries out the resulting effects.
+//! The owner: the task that runs the node. It passes each input to the node and executes the resulting effects.
 //!
-//! The owner shares its thread with the tasks that handle sockets. If a request had to pass from one thread to another
-//! and back, the system calls that wake these threads would take more time than the request itself.
+//! The owner shares its thread with the tasks that handle sockets. If a request had to hop to another thread and back,
+//! the system calls to wake those threads would take longer than the request itself.
 
 use std::fmt;
 use std::sync::mpsc::Sender;
@@ -33,13 +33,13 @@ use crate::real::peers::link::Links;
 use crate::ring::placement::Placement;
 use crate::storage::{Job, JobId, SyncRequest};
 
-/// The maximum number of inputs that are processed before the resulting frames are sent and other tasks get their turn.
+/// The maximum number of inputs to process before sending the resulting frames and yielding to other tasks.
 const BATCH: usize = 64;
-/// The factor that turns the storage engine's delay between two writes into the delay for each client. Clients write in
-/// parallel, so each of them must wait longer than the engine requests: up to 32 ms.
+/// The multiplier that converts the storage engine's inter-write delay into a per-client delay. Clients write in
+/// parallel, so each must wait longer than the engine requests: up to 32 ms.
 const REST: u32 = 32;
 
-/// The node, and everything that is needed to run it.
+/// A node, together with the resources needed to run it.
 #[derive(Debug)]
 pub struct Owner {
     pub node: Node,
@@ -51,22 +51,22 @@ pub struct Owner {
     pub syncs: Sender<SyncRequest>,
     pub jobs: Sender<(JobId, Job)>,
     pub counters: Counters,
-    /// The destination of the response to each request in progress, and the time at which the request arrived.
+    /// The reply ticket and arrival time of each in-flight request.
     pub waiting: Map<ClientTag, (Ticket, Instant)>,
     pub next_tag: u64,
-    /// The founding ID of the cluster with which this node's settings were last compared.
+    /// The founding ID of the cluster that this node's settings were last checked against.
     pub founding: Option<u32>,
     pub gauges: Gauges,
-    /// The signal that [`Event::AwaitForwards`] has requested.
+    /// The channel for the notification requested by [`Event::AwaitForwards`].
     pub forwards_ended: Option<oneshot::Sender<()>>,
 }
 
-/// The reason why the owner ended.
+/// The reason the owner exited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
     /// The node stopped as requested, and all its data is on disk.
     Stopped,
-    /// The node halted for this reason.
+    /// The node halted for the given reason.
     Halted(Halt),
     /// The named thread panicked.
     Died(&'static str),
@@ -78,12 +78,12 @@ impl fmt::Display for Ended {
             Ended::Stopped => f.write_str("stopped"),
             Ended::Halted(Halt::Storage(error)) => write!(
                 f,
-                "the disk failed: {error}. The node stopped, because it no longer knows which writes are durable; \
+                "the disk failed: {error}. The node stopped because it can no longer tell which writes are durable; \
                  restart it to recover"
             ),
             Ended::Halted(Halt::Superseded | Halt::Duplicate) => f.write_str(
                 "another process is running as this node, so this process has stopped. To run both, start this one \
-                 with an empty data directory and a `node` setting of its own. To replace the other process, stop it \
+                 with an empty data directory and its own `node` setting. To replace the other process, stop it \
                  first",
             ),
             Ended::Died(thread) => write!(f, "the {thread} thread panicked; this is a bug"),
@@ -92,11 +92,11 @@ impl fmt::Display for Ended {
 }
 
 impl Owner {
-    /// Runs the node until it ends, and returns the reason why it ended.
+    /// Runs the node until it stops and returns the reason.
     pub async fn run(mut self) -> Ended {
         self.outlet.set_strong(self.node.look().config().strong.clone());
         self.follow_layout();
-        // Opening the node has already produced effects, which must be carried out first.
+        // Opening the node has already produced effects, which must be executed first.
         let mut ended = self.drain();
         while ended.is_none() {
             self.publish();
@@ -107,10 +107,10 @@ impl Owner {
             ended = self.turn().await;
         }
         self.links.flush();
-        ended.expect("the loop ends with a reason")
+        ended.expect("the exit reason is set")
     }
 
-    /// Waits for the next event or deadline, and processes a batch of events.
+    /// Waits for the next event or deadline, then processes a batch of events.
     async fn turn(&mut self) -> Option<Ended> {
         let deadline = self.node.next_wake();
         let wait = deadline.map(|deadline| self.clock.until(deadline));
@@ -125,7 +125,7 @@ impl Owner {
             left -= 1;
             next = if left > 0 { self.outlet.take() } else { None };
         }
-        // The last step fires the timers that are due, and starts one sync for all writes of the batch.
+        // The last step fires any due timers and starts a single sync for all writes in the batch.
         let ended = self.step_at(self.clock.now(), Input::Wake, false);
         if left == 0 && ended.is_none() {
             self.links.flush();
@@ -134,7 +134,7 @@ impl Owner {
         ended
     }
 
-    /// Remembers where to send the response to a request, and passes the request to the node with a new tag.
+    /// Records where to send a request's response, then passes the request to the node with a new tag.
     fn begin(&mut self, ticket: Ticket, input: impl FnOnce(ClientTag) -> Input) -> Option<Ended> {
         let (tag, now) = (ClientTag(self.next_tag), self.clock.now());
         self.next_tag += 1;
@@ -226,8 +226,8 @@ impl Owner {
         self.outlet.set_replicas(layout.map_or(0, |layout| layout.n));
     }
 
-    /// Carries out the effects of a step. If the step halted the node, only the replies to clients are sent, so that
-    /// the clients do not have to wait until their requests time out.
+    /// Executes a step's effects. If the step halted the node, only client replies are sent, so that clients do not
+    /// have to wait for their requests to time out.
     fn drain(&mut self) -> Option<Ended> {
         self.drain_replies();
         if self.out.facts.contains(&Fact::DuplicateMet)
@@ -244,7 +244,7 @@ impl Owner {
         for (node, address) in self.out.addresses.drain(..) {
             self.links.learn(node, &address);
         }
-        // The sender is read after the step, because the step may have raised the node's generation.
+        // The sender is read after the step, because the step may have incremented the node's generation.
         let sender = self.node.sender();
         for send in self.out.sends.drain(..) {
             match self.links.send(sender, &send.to, &send.message) {
@@ -258,8 +258,8 @@ impl Owner {
         if adopted {
             self.follow_layout();
         }
-        // Errors are ignored here. They mean that the sync thread or all job threads have panicked, and the alarm of
-        // such a thread is already in the inbox.
+        // Errors are ignored here. They mean that the sync thread or all job threads have panicked, and the resulting
+        // alarm is already in the inbox.
         for request in self.out.syncs.drain(..) {
             self.counters.syncs += 1;
             let _died = self.syncs.send(request);
@@ -270,15 +270,15 @@ impl Owner {
         None
     }
 
-    /// Tells client connections what they need to know about a new layout.
+    /// Publishes the details of a new layout that client connections need.
     fn follow_layout(&mut self) {
         let (me, placement) = (self.node.sender().node, self.node.look().placement());
         self.outlet.set_kept(|slot| placement.is_some_and(|placement| placement.keeps(me, slot)));
         self.compare_settings();
     }
 
-    /// Tells client connections which keys are strong, and warns if any of this node's settings have no effect. This
-    /// happens once for each cluster that the node joins.
+    /// Publishes the strong prefixes to client connections, and warns if any of this node's settings have no effect.
+    /// This happens once for each cluster that the node joins.
     fn compare_settings(&mut self) {
         let Some(placement) = self.node.look().placement() else { return };
         let (config, layout) = (self.node.look().config(), placement.layout());
@@ -290,7 +290,7 @@ impl Owner {
             warn!(
                 configured = config.n,
                 in_force = layout.n,
-                "this node's replication.n has no effect: `kvnode cluster replicas` changes the number for the cluster"
+                "this node's replication.n has no effect: use `kvnode cluster replicas` to change it cluster-wide"
             );
         }
         if config.strong != layout.strong {
@@ -309,13 +309,13 @@ impl Owner {
         let now = self.clock.mono();
         for reply in self.out.replies.drain(..) {
             let (ticket, since) =
-                self.waiting.remove(&reply.tag).expect("the node answers each request once");
+                self.waiting.remove(&reply.tag).expect("each request gets exactly one reply");
             self.counters.outcome(&reply.outcome, now.since(since));
             ticket.answer(Answer::Outcome(reply.outcome));
         }
     }
 
-    /// Processes the events that are still queued, and closes the node.
+    /// Processes any remaining queued events, then closes the node.
     fn stop(&mut self) -> Ended {
         while let Some(event) = self.outlet.take() {
             if !matches!(event, Event::Stop)

@@ -18,7 +18,7 @@ use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
 
-/// The number of slots that the status page shows in its diagram of the ring.
+/// The number of slots shown in the status page's ring diagram.
 const SHOWN: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -26,9 +26,9 @@ pub struct Report {
     pub status: Status,
     /// The reply to `KV.CLUSTER STATUS`.
     pub cluster: Value,
-    /// The first replica of each of [`SHOWN`] slots that are evenly spaced on the ring.
+    /// The first replica of each sampled slot. There are [`SHOWN`] samples, evenly spaced around the ring.
     pub ring: Vec<String>,
-    /// The number of slots for which this node can serve requests with its default consistency.
+    /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
     pub repair_age: Option<Duration>,
     pub counters: Counters,
@@ -54,22 +54,22 @@ impl Report {
     }
 
     /// Returns whether this node should receive requests. If some slots lack a quorum because other nodes are down,
-    /// this node is as useful as any other node, so it stays ready. It is not ready if it can serve fewer than half of
-    /// the slots, for example because it is on the smaller side of a partition.
+    /// this node is as useful as any other, so it stays ready. It is not ready if it can serve fewer than half of the
+    /// slots, for example because it is on the minority side of a partition.
     pub fn is_ready(&self) -> bool {
         self.slots_served >= u32::from(SLOTS) / 2
     }
 }
 
-/// Returns the number of slots for which the node `me` can serve requests.
+/// Returns the number of slots for which node `me` can serve requests.
 fn slots_served(look: Look, me: NodeId) -> u32 {
     let Some(placement) = look.placement().filter(|_| look.duplicates.asking().is_none()) else { return 0 };
     let write = look.config().consistency;
-    // A read makes the same demands as a write whose w and pw equal the read's r and pr.
+    // A read has the same requirements as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };
     let zone = placement.member(me).map_or(&look.config().site.zone, |member| &member.site.zone);
     let up = placement.history().nodes().into_iter().filter(|&node| look.is_usable(node)).count();
-    // Many slots have the same replicas, so the result for each set of replicas is computed only once.
+    // Many slots have the same replicas, so the result is computed only once per replica set.
     let mut known = BTreeMap::new();
     let served = placement.runs().filter(|run| {
         let slot = Slot(run.start);
@@ -85,7 +85,7 @@ fn slots_served(look: Look, me: NodeId) -> u32 {
 fn is_served(look: Look, route: &Route, consistency: &Consistency, up: usize) -> bool {
     let replicas = route.replicas();
     let usable = replicas.mask(|node| look.is_usable(node));
-    // Each member that is up, but is not a replica, can stand in for one replica that is not up.
+    // Each live member that is not a replica can stand in for one replica that is unavailable.
     let spare = if consistency.sloppy { up.saturating_sub(usable.count_ones() as usize) } else { 0 };
     let absent = replicas.nodes().iter().copied().filter(|&node| !look.is_usable(node));
     let seats: PerReplica<_> = absent.take(spare).collect();

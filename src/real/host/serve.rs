@@ -1,6 +1,6 @@
-//! Runs the members of a process, of which there is usually one: opens their ports and directories, starts their
-//! threads, and finally stops everything in the right order. Each member has one thread that runs its node and handles
-//! its sockets ([`owner`](crate::real::host::owner)). Other threads only sync files and do background work.
+//! Runs the members of a process (usually just one): opens their ports and directories, starts their threads, and
+//! finally shuts everything down in the right order. Each member has one thread that runs its node and handles its
+//! sockets ([`owner`](crate::real::host::owner)). Other threads only sync files and do background work.
 
 use std::io;
 use std::path::absolute;
@@ -26,18 +26,18 @@ use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
 use crate::real::redis::server::{Server, Settings};
 
-/// The time that a stopping node is given, in addition to the request timeout, to send its last replies.
+/// The grace period that a stopping node has to send its final replies, in addition to the request timeout.
 const GRACE: Duration = Duration::from_millis(500);
-/// The time that peers are given to learn that this node stops.
+/// How long peers are given to learn that this node is shutting down.
 const NOTICE: Duration = Duration::from_millis(200);
-/// The time that the last frames are given to leave the process.
+/// The time allowed for sending the final frames.
 const LAST_FRAMES: Duration = Duration::from_millis(20);
 
-/// Runs the members of the process until `stop` completes, and then stops them cleanly. If one member ends by itself,
-/// the others stop too.
+/// Runs the process's members until `stop` completes, then shuts them down cleanly. If one member exits on its own, the
+/// others stop too.
 ///
-/// A failed start changes no data. The process opens its ports before it accesses a directory, and locks a directory
-/// before it opens any data file. Before it writes, it checks which node's data the directory contains.
+/// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
+/// directory before opening any data file, and checks whose data the directory contains before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
@@ -56,7 +56,7 @@ struct Process {
     _seats: Vec<Seat>,
     inboxes: Vec<Inbox>,
     owners: JoinSet<Ended>,
-    /// The task that ends after the last client connection.
+    /// The task that finishes once the last client connection has closed.
     serving: JoinHandle<()>,
     stop_clients: watch::Sender<bool>,
     stop_peers: watch::Sender<bool>,
@@ -104,8 +104,8 @@ impl Process {
             () = stop => None,
         };
         info!("stopping");
-        // Peer connections stay open until the last requests have ended, because these requests need responses from
-        // peers. If no member is left, only the last replies have to be sent.
+        // Peer connections stay open until the last requests have finished, because those requests need responses from
+        // peers. If no member is left, only the final replies remain to be sent.
         self.stop_clients.send_replace(true);
         let timeout = Duration::from_millis(config.node.consistency.timeout.as_millis());
         let patience = if self.owners.is_empty() { GRACE } else { timeout + GRACE };
@@ -123,12 +123,12 @@ impl Process {
     }
 }
 
-/// Returns why an owner has ended. If it gave no reason, it has panicked.
+/// Returns the reason an owner exited. A task that returned no reason must have panicked.
 fn reason(ended: Result<Ended, JoinError>) -> Ended {
     ended.unwrap_or(Ended::Died("node"))
 }
 
-/// Creates the runtime of each member, and opens the member's ports in this runtime.
+/// Creates each member's runtime and opens the member's ports within it.
 async fn open_ports(config: &NodeConfig) -> Result<(Vec<Seat>, Vec<Ports>), ServeError> {
     let (mut seats, mut ports) = (Vec::new(), Vec::new());
     for config in config.of_members() {
@@ -149,7 +149,7 @@ fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, Serv
     let members = config.of_members().zip(seats).map(open).collect::<Result<Vec<_>, _>>()?;
     for unused in folder::of_members(&config.data).iter().skip(members.len()) {
         warn!(
-            "{} belongs to a member that no longer runs: raise `members` again or, if `kvnode cluster remove` has \
+            "{} belongs to a member that is not running: increase `members` again or, if `kvnode cluster remove` has \
              removed that member, delete the directory",
             unused.display()
         );
@@ -157,7 +157,7 @@ fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, Serv
     Ok(members)
 }
 
-/// Returns the state that all client connections of the process share.
+/// Returns the state shared by all of the process's client connections.
 fn server(config: &NodeConfig, members: &[Member], port: u16) -> Server {
     Server {
         members: members.iter().map(|member| (member.node, member.inbox.clone())).collect(),
@@ -168,8 +168,8 @@ fn server(config: &NodeConfig, members: &[Member], port: u16) -> Server {
     }
 }
 
-/// Asks the peers to forward no more writes, and finishes the writes that they have already forwarded. A peer cannot
-/// repeat such a write elsewhere, so its client would otherwise receive `UNKNOWN`.
+/// Asks peers to stop forwarding writes, and completes those they have already forwarded. A peer cannot retry such a
+/// write elsewhere, so its client would otherwise receive `UNKNOWN`.
 async fn finish_forwards(inbox: Inbox) {
     inbox.deliver(Event::Stopping);
     tokio::time::sleep(NOTICE).await;

@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::warn;
 
-/// Waits for SIGTERM or SIGINT or, if `until_eof` is true, for the end of standard input.
+/// Waits for SIGTERM or SIGINT or, if `until_eof` is true, for EOF on standard input.
 pub async fn stop(until_eof: bool) {
     let eof = end_of_input(until_eof);
     tokio::select! {
@@ -23,14 +23,14 @@ async fn of(kind: SignalKind) {
             stream.recv().await;
         }
         Err(error) => {
-            warn!("cannot listen for a signal: {error}");
+            warn!("cannot install a signal handler: {error}");
             core::future::pending::<()>().await;
         }
     }
 }
 
-/// Waits for the end of standard input on a separate thread. A read of standard input cannot be cancelled, so it would
-/// delay the exit of the process if it ran on a thread of the runtime.
+/// Waits for EOF on standard input in a separate thread. A read from standard input cannot be cancelled, so it would
+/// delay process exit if it ran on a runtime thread.
 fn end_of_input(wanted: bool) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
     if wanted {

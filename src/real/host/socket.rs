@@ -1,4 +1,4 @@
-//! Functions that accept and open connections for clients, peers and tools.
+//! Accepts and opens the connections used by clients, peers and tools.
 
 use std::fmt;
 use std::io;
@@ -8,16 +8,16 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
-/// How long an accepted connection may be idle before the system checks whether the other end still exists.
+/// How long an accepted connection may be idle before the operating system starts sending keepalive probes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// The maximum time without a response from the other end. A connection that this process opened fails after this time.
-/// Without this limit, TCP could wait for minutes after the end of a long partition before retransmitting any data.
+/// How long an outgoing connection may go without a response from the other end before it fails. Without this limit,
+/// TCP could wait for minutes after a long partition heals before retransmitting any data.
 pub const SILENCE: Duration = Duration::from_secs(10);
 
 pub type Stream = TcpStream;
 
-/// The error for a port that cannot be opened.
+/// The error returned when a port cannot be opened.
 #[derive(Debug)]
 pub struct ListenError {
     /// The purpose of the port, such as `clients` or `peers`.
@@ -33,12 +33,12 @@ impl fmt::Display for ListenError {
     }
 }
 
-/// An open port.
+/// A listening socket.
 #[derive(Debug)]
 pub struct Listener(TcpListener);
 
 impl Listener {
-    /// Opens a port. `what` describes the purpose of the port in error messages. Port 0 selects any free port.
+    /// Opens a port. `what` describes its purpose in error messages. Port 0 selects any free port.
     pub async fn open(what: &'static str, address: SocketAddr) -> Result<Listener, ListenError> {
         let listener = TcpListener::bind(address).await;
         listener.map(Listener).map_err(|error| ListenError { what, address, error })
@@ -48,17 +48,17 @@ impl Listener {
         self.0.local_addr()
     }
 
-    /// Waits for the next connection, and returns it together with the address of its other end.
+    /// Waits for the next connection and returns it with its remote address.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         let (stream, address) = self.0.accept().await?;
-        // A connection works even if its options cannot be set.
+        // The connection still works if its socket options cannot be set.
         let _slower = tune(&stream, &TcpKeepalive::new().with_time(KEEPALIVE));
         Ok((stream, address))
     }
 }
 
-/// Connects to `address` (`host:port`), and fails if this takes longer than `patience`. Once open, the connection fails
-/// if the other end does not respond for [`SILENCE`].
+/// Connects to `address` (`host:port`), timing out after `patience`. Once open, the connection fails if the other end
+/// does not respond for [`SILENCE`].
 pub async fn connect(address: &str, patience: Duration) -> io::Result<Stream> {
     let stream = tokio::time::timeout(patience, TcpStream::connect(address)).await??;
     tune(&stream, &TcpKeepalive::new().with_time(SILENCE / 2).with_interval(SILENCE / 4))?;
@@ -68,7 +68,7 @@ pub async fn connect(address: &str, patience: Duration) -> io::Result<Stream> {
 }
 
 /// Disables Nagle's algorithm, which would only delay small requests and replies. Enables keepalive, so that a
-/// connection ends if the other end vanishes without closing it.
+/// connection is dropped if the other end vanishes without closing it.
 fn tune(stream: &TcpStream, keepalive: &TcpKeepalive) -> io::Result<()> {
     stream.set_nodelay(true)?;
     SockRef::from(stream).set_tcp_keepalive(keepalive)

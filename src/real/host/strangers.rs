@@ -1,9 +1,8 @@
 //! [`Strangers`]: the open connections that have not been authenticated yet.
 //!
-//! Such a connection (a *stranger*) is closed unless it is authenticated within [`PATIENCE`]. When a port has reached
-//! its maximum number of connections, the next connection takes the place of a stranger: the oldest one from the
-//! network that has the most strangers. A flood of connections from one network therefore displaces only connections
-//! from the same network.
+//! Such a connection (a *stranger*) is closed unless it authenticates within [`PATIENCE`]. When a port is at its
+//! connection limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A
+//! flood of connections from one network therefore displaces only connections from that network.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-/// The maximum time that the other end may take to authenticate.
+/// The time limit for the remote end to authenticate.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default)]
@@ -21,11 +20,11 @@ pub struct Strangers(Arc<Mutex<List>>);
 #[derive(Debug, Default)]
 struct List {
     last: u64,
-    /// For each network, the signals that tell its strangers to leave. The signal for the oldest stranger comes first.
+    /// The eviction signals for each network's strangers, oldest first.
     networks: BTreeMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
 }
 
-/// Lets the server of a connection report that the other end has been authenticated.
+/// A handle that the server uses to report that a connection has been authenticated.
 #[derive(Debug)]
 pub struct Proof {
     strangers: Strangers,
@@ -42,7 +41,7 @@ impl Proof {
     }
 }
 
-/// An entry in the list of strangers. The entry is removed when this value is dropped.
+/// An entry in the list of strangers, removed when this value is dropped.
 #[derive(Debug)]
 pub struct Stranger {
     strangers: Strangers,
@@ -56,7 +55,7 @@ impl Strangers {
     /// Adds a new connection from `address` to the list of strangers.
     pub fn enter(&self, address: IpAddr) -> (Proof, Stranger) {
         let network = match address.to_canonical() {
-            // A host can usually choose any address in its /64 network, so all these addresses count as one.
+            // A host can usually choose any address in its /64 network, so the whole network counts as one address.
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             address => address,
         };
@@ -70,7 +69,7 @@ impl Strangers {
         (proof, Stranger { strangers: self.clone(), network, number, proved, expelled })
     }
 
-    /// Tells a stranger to leave. Returns false if there are no strangers.
+    /// Evicts a stranger. Returns false if there are none.
     pub fn make_room(&self) -> bool {
         let mut list = self.lock();
         let crowd = list.networks.iter().max_by_key(|(_, strangers)| strangers.len());
@@ -79,7 +78,8 @@ impl Strangers {
         expel.is_some_and(|expel| expel.send(()).is_ok())
     }
 
-    /// Locks the list, even if another thread panicked while holding the lock. The list is valid after each statement.
+    /// Locks the list, even if another thread panicked while holding the lock. The list is consistent after every
+    /// statement.
     fn lock(&self) -> MutexGuard<'_, List> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -125,7 +125,7 @@ mod tests {
         text.parse().expect("the address is valid")
     }
 
-    /// Returns whether the stranger has to leave now.
+    /// Returns whether the stranger is due to be evicted.
     async fn leaves(stranger: &mut core::pin::Pin<std::boxed::Box<impl Future<Output = ()>>>) -> bool {
         core::future::poll_fn(|ctx| Poll::Ready(stranger.as_mut().poll(ctx).is_ready())).await
     }
@@ -145,7 +145,7 @@ mod tests {
         assert!(leaves(&mut second).await && !leaves(&mut first).await);
         assert!(!leaves(&mut single).await && !leaves(&mut third).await);
         drop((single, third));
-        assert!(!strangers.make_room(), "only connections with a proof are left");
+        assert!(!strangers.make_room(), "only authenticated connections are left");
         assert!(strangers.lock().networks.is_empty());
     }
 }

@@ -1,7 +1,7 @@
-//! The sync thread. It runs the requested syncs one at a time, while the node keeps working.
+//! The sync thread, which runs requested syncs one at a time while the node keeps working.
 //!
-//! One thread is enough. The core has at most one sync of the log in progress, and the next sync covers all writes that
-//! arrived in the meantime (group commit). With a second thread, two syncs would only compete for the same device.
+//! One thread is enough. The core has at most one log sync in progress, and the next sync covers all writes that
+//! arrived in the meantime (group commit). A second thread would only make syncs compete for the same device.
 
 use std::io;
 use std::sync::mpsc::{self, Sender};
@@ -13,7 +13,7 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::storage::SyncRequest;
 
-/// Starts the sync thread, which ends when the returned sender is dropped.
+/// Starts the sync thread, which exits when the returned sender is dropped.
 pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>> {
     let (sender, requests) = mpsc::channel::<SyncRequest>();
     thread::Builder::new().name("sync".into()).spawn(move || {
@@ -27,8 +27,8 @@ pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>
     Ok(sender)
 }
 
-/// An alarm that notifies the owner if the thread that holds the alarm panics. Without its sync thread, for example, a
-/// node would still seem to be running, but would acknowledge no writes.
+/// An alarm that notifies the owner if the thread holding it panics. Without its sync thread, for example, a node would
+/// appear to be running but would never acknowledge a write.
 #[derive(Debug)]
 pub struct Alarm {
     pub inbox: Inbox,

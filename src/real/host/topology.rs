@@ -1,4 +1,4 @@
-//! [`Topology`]: which node has which slots, in the form that Redis cluster clients need.
+//! [`Topology`]: the slot-to-node mapping, in the form that Redis cluster clients need.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::string::{String, ToString};
@@ -12,9 +12,9 @@ use crate::node::look::Look;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     pub me: NodeId,
-    /// The version of the layout.
+    /// The layout version.
     pub epoch: u32,
-    /// The members whose client addresses are known. Of the members of one process, only one is listed.
+    /// The members whose client addresses are known. Only one member per process is listed.
     pub members: Vec<ClientEnd>,
     /// The ranges of consecutive slots with the same replicas, in ascending order.
     pub ranges: Vec<SlotRange>,
@@ -33,8 +33,8 @@ pub struct ClientEnd {
 pub struct SlotRange {
     pub first: u16,
     pub last: u16,
-    /// The replicas, as positions in [`Topology::members`]. A client sends its requests to the first replica, so
-    /// replicas that respond come first.
+    /// The replicas, as indices into [`Topology::members`]. A client sends its requests to the first replica, so
+    /// responsive replicas come first.
     pub replicas: Vec<usize>,
 }
 
@@ -55,7 +55,7 @@ impl Topology {
         let replicas = |slot| {
             let place = |node: &NodeId| places.get(node).copied();
             let mut replicas: Vec<usize> = look.replicas_of(slot).iter().filter_map(place).collect();
-            // While the layout changes, two members of one process may both be replicas.
+            // During a layout change, two members of the same process may be replicas of the same slot.
             let mut listed = BTreeSet::new();
             replicas.retain(|&place| listed.insert(place));
             // The sort is stable, so clients return to their original replica once it responds again.
@@ -73,8 +73,8 @@ impl Topology {
     }
 }
 
-/// Keeps one of the `ends` for each address, preferably one that responds, because clients tell nodes apart by their
-/// addresses. Returns these ends, and the position of the end that represents each node.
+/// Keeps one of the `ends` per address, preferring a responsive one, because clients identify nodes by address. Returns
+/// those ends and, for each node, the index of the end that represents it.
 fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
     let (mut kept, mut places) = (Vec::<ClientEnd>::new(), BTreeMap::new());
     for end in ends {
@@ -89,7 +89,7 @@ fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
     (kept, places)
 }
 
-/// Combines consecutive slots with the same replicas into ranges. Slots without replicas are left out.
+/// Combines consecutive slots with the same replicas into ranges. Slots without replicas are omitted.
 fn ranges(slots: impl Iterator<Item = Vec<usize>>) -> Vec<SlotRange> {
     let mut ranges: Vec<SlotRange> = Vec::new();
     for (slot, replicas) in (0..).zip(slots).filter(|(_, replicas)| !replicas.is_empty()) {

@@ -1,4 +1,4 @@
-//! [`Gauges`]: measures how busy the node's thread is, and how full its file system is.
+//! [`Gauges`]: measures how busy the node's thread is and how full its file system is.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub struct Gauges {
 }
 
 impl Gauges {
-    /// Starts measuring. The file system is examined on a separate thread, because it may hang.
+    /// Starts measuring. The file system is polled on a separate thread, because the call may hang.
     pub fn spawn(folder: PathBuf) -> io::Result<Gauges> {
         let gauges = Gauges { runtime: Handle::current().metrics(), fill: Arc::default() };
         let shared = Arc::downgrade(&gauges.fill);
@@ -39,7 +39,7 @@ impl Gauges {
     }
 }
 
-/// Returns the used share of a file system, in percent. Like `df`, it ignores the blocks that are reserved for root.
+/// Returns a file system's usage as a percentage. Like `df`, this function ignores blocks reserved for root.
 fn fill(folder: &Path) -> Option<u8> {
     let system = rustix::fs::statvfs(folder).ok()?;
     let used = u128::from(system.f_blocks.saturating_sub(system.f_bfree));

@@ -1,5 +1,5 @@
 //! The greeting at the start of a connection between two nodes. If the cluster has a secret, each node proves that it
-//! knows the secret, and the two nodes agree on keys for the connection. Until then, nothing is read as a frame.
+//! knows it, and the two agree on session keys. Until then, no input is parsed as a frame.
 //!
 //! ```text
 //! from the node that connects    "kvp"  its version  1 if it has a secret, else 0  [the first Noise message]
@@ -7,9 +7,9 @@
 //! from the node that connects                                                      [an empty record]
 //! ```
 //!
-//! The parts in brackets are sent only if the nodes have a secret. The Noise messages follow the pattern `NNpsk0`. Each
-//! connection has new keys, so a recording of a connection is worthless: an attacker who replays the first message
-//! cannot compute the empty record that must follow.
+//! The parts in brackets are sent only if the nodes have a secret. The Noise messages follow the `NNpsk0` pattern. Each
+//! connection has fresh session keys, so recorded traffic is useless: an attacker who replays the first message cannot
+//! compute the empty record that must follow.
 
 use std::fmt;
 use std::io;
@@ -22,22 +22,22 @@ use crate::real::peers::record::{EMPTY, Keys, TAG};
 use crate::real::peers::secret::{Secret, Secrets};
 
 const MAGIC: [u8; 3] = *b"kvp";
-/// The newest version of the greeting and of the records that follow it. Two nodes use the newest version that both of
-/// them support.
+/// The newest protocol version for the greeting and the records that follow it. Two nodes use the newest version that
+/// both support.
 const VERSION: u8 = 1;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// The length of the first Noise message, which consists of a public key and the tag of an empty plaintext.
 const FIRST: usize = 32 + TAG;
-/// The length of the second Noise message, which also contains the common version. Therefore, an attacker cannot make
-/// two nodes use an older version than necessary.
+/// The length of the second Noise message, which also contains the negotiated version, so that an attacker cannot force
+/// a downgrade.
 const SECOND: usize = FIRST + 1;
 
-/// The reason why two nodes cannot communicate. Both nodes report it with the same text.
+/// The reason two nodes cannot communicate. Both nodes report the same message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The other end uses a different protocol.
+    /// The other end speaks a different protocol.
     Protocol,
-    /// The two nodes have no version in common.
+    /// The two nodes have no protocol version in common.
     Version,
     /// Only one of the two nodes has a secret.
     OneSecret,
@@ -45,12 +45,12 @@ pub enum Refusal {
     Secrets,
     /// One node requires a certificate, and the other has none.
     OneCertificate,
-    /// The certificate of the node that connects is valid, but was not issued for a peer.
+    /// The connecting node's certificate is valid but was not issued for a peer.
     Name,
 }
 
 impl Refusal {
-    /// All reasons that a node sends to the other end, in the order of their numbers on the wire, which start at 1.
+    /// The refusal reasons that can be sent to the peer, in order of their wire codes, which start at 1.
     const SENT: [Refusal; 5] =
         [Refusal::Version, Refusal::OneSecret, Refusal::Secrets, Refusal::OneCertificate, Refusal::Name];
 }
@@ -58,19 +58,19 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Refusal::Protocol => "the other end is not the peer port of a kvnode",
-            Refusal::Version => "the two nodes have no protocol version in common: update the older node",
+            Refusal::Protocol => "the other end is not a kvnode peer port",
+            Refusal::Version => "the two nodes have no protocol version in common: upgrade the older node",
             Refusal::OneSecret => {
                 "only one of the two nodes has a secret: set the same `secret` in both configurations"
             }
             Refusal::Secrets => {
-                "the secrets differ: set the same `secret` in the configurations of both nodes"
+                "the secrets differ: set the same `secret` in both configurations"
             }
             Refusal::OneCertificate => {
                 "only one of the two nodes has a certificate for peers: set `[peer_tls]` on all nodes"
             }
             Refusal::Name => {
-                "the connecting node's certificate lacks the name that marks a peer: set the same `peer_tls.name` on \
+                "the connecting node's certificate lacks the expected peer name: set the same `peer_tls.name` on \
                  all nodes"
             }
         })
@@ -83,7 +83,7 @@ impl From<Refusal> for io::Error {
     }
 }
 
-/// Greets the node that accepted the connection, and returns the keys of the connection.
+/// Greets the node that accepted the connection, and returns the session keys.
 pub async fn greet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,
@@ -119,8 +119,8 @@ pub async fn greet(
     Ok(keys)
 }
 
-/// Answers the greeting of the node that opened the connection, and returns the keys of the connection. Until the
-/// other end has proved that it knows one of the `secrets`, the connection uses only buffers of a fixed size.
+/// Responds to the connecting node's greeting and returns the session keys. Until the other end has proved that it
+/// knows one of the `secrets`, the connection uses only fixed-size buffers.
 pub async fn answer(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secrets: &Secrets,
@@ -159,7 +159,7 @@ pub async fn answer(
     Ok(keys)
 }
 
-/// Waits for the greeting of the node that opened the connection, and refuses it. The result is always an error.
+/// Waits for the connecting node's greeting and rejects the connection. Always returns an error.
 pub async fn turn_away(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     refusal: Refusal,
@@ -170,7 +170,7 @@ pub async fn turn_away(
 
 async fn refuse(stream: &mut (impl AsyncWrite + Unpin), refusal: Refusal) -> io::Result<Keys> {
     let number = Refusal::SENT.iter().position(|&sent| sent == refusal).map_or(0, |at| at + 1);
-    // The other end may have closed the connection already.
+    // The other end may already have closed the connection.
     let _best_effort = stream.write_all(&[number as u8, VERSION]).await;
     Err(refusal.into())
 }
@@ -181,7 +181,7 @@ async fn read<const N: usize>(stream: &mut (impl AsyncRead + Unpin)) -> io::Resu
     Ok(bytes)
 }
 
-/// Prepares one side of the Noise handshake. The handshake fails if an attacker changes `hello` in transit.
+/// Prepares one side of the Noise handshake. The handshake fails if an attacker tampers with `hello` in transit.
 fn builder<'a>(secret: &'a Secret, hello: &'a [u8]) -> Result<Builder<'a>, snow::Error> {
     Builder::new(NOISE.parse()?).psk(0, secret.bytes())?.prologue(hello)
 }
@@ -203,7 +203,7 @@ mod tests {
         (0..count).map(|_| Secret::random().expect("random numbers are available")).collect()
     }
 
-    /// Lets two nodes greet each other, and returns the result for each node.
+    /// Runs the greeting between two nodes and returns each node's result.
     async fn meet(opening: &Secrets, accepting: &Secrets) -> (io::Result<Keys>, io::Result<Keys>) {
         let (mut one, mut other) = duplex(1 << 10);
         tokio::join!(greet(&mut one, opening.all().first()), answer(&mut other, accepting))
@@ -232,7 +232,7 @@ mod tests {
         }
     }
 
-    /// An attacker records everything that a node sends on a connection, and sends the same bytes on a new connection.
+    /// An attacker records everything a node sends on one connection and replays it on a new one.
     #[tokio::test]
     async fn a_replayed_connection_is_refused() {
         let secrets = Secrets::from(secrets(1));
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(text, b"frame");
 
         let (mut attacker, mut node) = duplex(1 << 10);
-        attacker.write_all(&recorded.expect("everything was forwarded")).await.expect("there is room");
+        attacker.write_all(&recorded.expect("everything was forwarded")).await.expect("the pipe has room");
         assert!(answer(&mut node, &secrets).await.is_err());
     }
 }

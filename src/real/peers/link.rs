@@ -2,9 +2,9 @@
 //! [`peer`](crate::real::peers::peer) module is the receiving side.
 //!
 //! The core tolerates lost frames, so a frame is dropped if the queue is full, the address is unknown or the connection
-//! fails. However, frames must not arrive *late*. If a connection attempt fails, the waiting frames are therefore
-//! dropped. For the same reason, a connection is closed if the peer acknowledges nothing for [`SILENCE`]. Without this
-//! limit, TCP could deliver the frames up to two minutes after the end of a long partition.
+//! fails. However, frames must not arrive *late*. Queued frames are therefore dropped when a connection attempt fails.
+//! For the same reason, a connection is closed if the peer acknowledges nothing for [`SILENCE`]. Without this limit,
+//! TCP could deliver the frames up to two minutes after a long partition heals.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,17 +28,17 @@ use crate::real::peers::record::Keys;
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
 
-/// Once the frames queued for one peer take up this many times the length of the longest frame, further frames are
-/// dropped.
+/// Once the frames queued for one peer reach this multiple of the maximum frame length, further frames are dropped.
 const QUEUED_MAX: usize = 4;
-/// The maximum size of the buffer that an idle link keeps for its next frames, in bytes.
+/// The maximum size of the buffer that an idle link retains for reuse, in bytes.
 const SPARE_MAX: usize = 64 << 10;
-/// The timeout for a connection attempt, and for the greeting that follows it.
+/// The timeout for a connection attempt and for the greeting that follows it.
 const CONNECT: Duration = Duration::from_secs(2);
-/// The shortest and the longest pause after a failed connection attempt. The pause doubles after each further failure.
+/// The minimum and maximum backoff after a failed connection attempt. The backoff doubles with each consecutive
+/// failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// The number of consecutive failed attempts after which a warning is logged.
+/// The number of consecutive failed connection attempts before a warning is logged.
 const FAILURES: usize = 4;
 
 /// The links to all peers.
@@ -51,7 +51,7 @@ pub struct Links {
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
-    /// The queues that were empty when a frame was added. The next flush wakes their links.
+    /// The queues that have gone from empty to non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
 }
 
@@ -67,12 +67,12 @@ impl Drop for Link {
     }
 }
 
-/// The encoded frames that are queued for one peer.
+/// The encoded frames queued for one peer.
 #[derive(Debug, Default)]
 struct Queue {
     frames: Mutex<Vec<u8>>,
     filled: Notify,
-    /// The signal that ends the pause after a failed connection attempt.
+    /// The signal that cuts short the backoff after a failed connection attempt.
     retry: Notify,
 }
 
@@ -85,8 +85,8 @@ impl Queue {
         self.frames().is_empty()
     }
 
-    /// Waits until the queue contains frames, and takes all of them. `spare` becomes the new buffer of the queue, so a
-    /// link normally needs only two buffers.
+    /// Waits until the queue is non-empty, then takes all its frames. `spare` becomes the queue's new buffer, so a link
+    /// normally needs only two buffers.
     async fn take(&self, mut spare: Vec<u8>) -> Vec<u8> {
         spare.clear();
         spare.shrink_to(SPARE_MAX);
@@ -98,7 +98,7 @@ impl Queue {
 }
 
 impl Links {
-    /// Creates an empty set of links, whose connections will run on `runtime`. A value can be up to `value_max` bytes
+    /// Creates an empty set of links whose connections will run on `runtime`. Values can be up to `value_max` bytes
     /// long.
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, runtime: Handle) -> Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
@@ -106,10 +106,10 @@ impl Links {
         Links { cluster, trust, queue_max, runtime, nodes, links, fresh: Vec::new() }
     }
 
-    /// Sets the address of `node`, and closes the link to the previous address if no other node uses that address.
+    /// Sets the address of `node`, and closes the link to its previous address unless another node uses that address.
     pub fn learn(&mut self, node: NodeId, address: &Address) {
         if self.nodes.len() >= MEMBERS_MAX && !self.nodes.contains_key(&node) {
-            warn!("{node} is ignored: the cluster has more than {MEMBERS_MAX} members");
+            warn!("ignoring {node}: the cluster has more than {MEMBERS_MAX} members");
             return;
         }
         let before = self.nodes.insert(node, address.clone());
@@ -120,8 +120,8 @@ impl Links {
         }
     }
 
-    /// Ends the pause before the next attempt to connect to `node`. The owner calls this function when `node` has
-    /// connected to this node, because `node` must then be running.
+    /// Cuts short the backoff before the next attempt to connect to `node`. The owner calls this when `node` connects
+    /// to this node, since that proves it is running.
     pub fn retry(&self, node: NodeId) {
         if let Some(link) = self.nodes.get(&node).and_then(|address| self.links.get(address)) {
             link.queue.retry.notify_one();
@@ -129,7 +129,7 @@ impl Links {
     }
 
     /// Queues `message` and returns true, or drops it and returns false. Each call needs the current `sender`, because
-    /// the generation of a running node can change, and peers refuse frames with an old generation.
+    /// a running node's generation can change, and peers reject frames from an old generation.
     pub fn send(&mut self, sender: Sender, to: &Target, message: &Message) -> bool {
         let address = match to {
             Target::Address(address) => address,
@@ -159,8 +159,8 @@ impl Links {
         true
     }
 
-    /// Wakes the links that have new frames. If this function is called only once after a batch of inputs, each link
-    /// sends all its new frames in one write.
+    /// Wakes the links that have new frames. Calling this once per batch of inputs lets each link send all its new
+    /// frames in a single write.
     pub fn flush(&mut self) {
         self.fresh.drain(..).for_each(|queue| queue.filled.notify_one());
     }
@@ -174,10 +174,10 @@ impl Link {
     }
 }
 
-/// Connects to `address` as soon as there are frames to send, and sends the frames.
+/// Connects to `address` once there are frames queued, and sends them.
 async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
-    // `refusals` determines which proof is tried next. `in_a_row` and `failures` count only the refusals and the other
-    // failures since the last success, and determine when a warning is logged.
+    // `refusals` determines which proof is tried next. `in_a_row` and `failures` count refusals and other failures,
+    // respectively, since the last success, and determine when a warning is logged.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     loop {
         let frames = queue.take(Vec::new()).await;
@@ -186,9 +186,7 @@ async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
                 debug!("connected to {address}");
                 (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
                 if let Err(error) = carry(stream, keys, frames, &queue).await {
-                    info!(
-                        "lost the connection to {address}: {error}; the log of that node may give the reason"
-                    );
+                    info!("lost the connection to {address}: {error}; check that node's log for the cause");
                 }
             }
             Err(error) => {
@@ -196,17 +194,17 @@ async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
                 refusals += usize::from(is_refusal);
                 in_a_row += usize::from(is_refusal);
                 failures += usize::from(!is_refusal);
-                // If the peer refuses every proof, only an operator can solve the problem, so one warning is logged. A
-                // node that has just started may not be listening yet, so other failures are logged only if they
+                // If the peer refuses every proof, only an operator can fix the problem, so a single warning is logged.
+                // A node that has just started may not be listening yet, so other failures are logged only if they
                 // persist.
                 let is_lasting = !is_refusal && failures == FAILURES;
                 match is_lasting || is_refusal && in_a_row == trust.proofs().max(1) {
-                    true => warn!("cannot connect to {address}: {error}; trying again until it works"),
+                    true => warn!("cannot connect to {address}: {error}; will keep retrying"),
                     false => debug!("cannot connect to {address}: {error}"),
                 }
                 let _early = tokio::time::timeout(pause, queue.retry.notified()).await;
                 pause = (pause * 2).min(BACKOFF.1);
-                // Frames that were queued during the pause are recent enough for the next attempt.
+                // Frames queued during the backoff are still fresh enough to send on the next attempt.
             }
         }
     }
@@ -217,8 +215,8 @@ async fn open(address: &Address, trust: &Trust, refusals: usize) -> io::Result<(
     tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await?
 }
 
-/// Writes `frames` and all later frames until the connection ends. After the greeting, the peer never sends anything on
-/// this connection, so a completed read means that the peer has closed the connection.
+/// Writes `frames` and all subsequent frames until the connection closes. After the greeting, the peer never sends
+/// anything on this connection, so a completed read means that the peer has closed the connection.
 async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
     let (mut read, mut write) = tokio::io::split(stream);
     let mut closed = [0u8; 1];
@@ -288,15 +286,16 @@ mod tests {
                 () = tokio::time::sleep(Duration::from_millis(5)) => {}
             }
         }
-        panic!("no connection in ten seconds");
+        panic!("no connection within ten seconds");
     }
 
-    /// At first, the peer is not running. It then starts, closes the connection, and finally moves to another address.
+    /// Initially, the peer is not running. It then starts, closes the connection, and finally moves to a different
+    /// address.
     #[tokio::test]
     async fn a_link_reconnects_and_follows_its_node_to_a_new_address() {
         let secrets = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
         let local = SocketAddr::from(([127, 0, 0, 1], 0));
-        let first = TcpListener::bind(local).await.expect("a port is free");
+        let first = TcpListener::bind(local).await.expect("a port is available");
         let address = first.local_addr().expect("the listener has an address");
         drop(first);
         let mut links = Links::new(CLUSTER, secrets.clone().into(), VALUE_MAX, Handle::current());
@@ -317,7 +316,7 @@ mod tests {
         drop(stream);
         accepted(&listener, &mut links, &to).await;
 
-        let second = TcpListener::bind(local).await.expect("a port is free");
+        let second = TcpListener::bind(local).await.expect("a port is available");
         let moved = second.local_addr().expect("the listener has an address");
         links.learn(NodeId(3), &Address(moved.to_string().into()));
         assert!(links.links.is_empty(), "the link to the old address is closed");

@@ -1,5 +1,5 @@
-//! The exchange of frames with other nodes over TCP. Each node sends frames on connections that it opens itself
-//! ([`link`]), and receives frames on connections that its peers open ([`peer`]).
+//! Exchanges frames with other nodes over TCP. Each node sends frames on outgoing connections ([`link`]) and receives
+//! them on incoming ones ([`peer`]).
 //!
 //! If the cluster has a [`secret`], the two ends of a connection first prove that they know it ([`greeting`]), and then
 //! encrypt all frames ([`record`]). Alternatively, they use TLS with certificates ([`trust`]).

@@ -1,14 +1,13 @@
-//! Receives frames from peers, on connections that the peers opened ([`link`](crate::real::peers::link) is the
-//! sending side).
+//! Receives frames from peers on incoming connections ([`link`](crate::real::peers::link) is the sending side).
 //!
 //! At the start of a connection, the other end proves that it belongs to the cluster ([`Trust`]). However, if the
-//! cluster requires no proof, anyone who can reach the port can send frames. A frame can be checked only once it is
-//! complete, so its announced length cannot be trusted before that. For this reason, a connection uses memory only for
-//! bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Further bytes of the same frame do
-//! not extend this time.
+//! cluster requires no proof, anyone who can reach the port can send frames. A frame can only be validated once it is
+//! complete, so its declared length cannot be trusted until then. A connection therefore allocates memory only for
+//! bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Receiving more bytes of the same
+//! frame does not extend the deadline.
 //!
-//! Each connection belongs to the node that its first frame names as the sender. The limits for a node, such as its
-//! share of the backlog, therefore also apply to each connection.
+//! Each connection is bound to the sender of its first frame. Per-node limits, such as a node's share of the backlog,
+//! therefore also apply to each connection.
 
 use std::fmt;
 use std::io;
@@ -31,18 +30,18 @@ use crate::real::host::strangers::Proof;
 use crate::real::peers::record::Incoming;
 use crate::real::peers::trust::Trust;
 
-/// The maximum time from the first byte of a frame to its last byte, and from the start of a connection to its first
-/// complete frame. The sender abandons a write after the same time.
+/// The maximum time from a frame's first byte to its last, and from the start of a connection to its first complete
+/// frame. The sender abandons a write after the same timeout.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum size of the buffer that a connection keeps for its next frames, in bytes.
+/// The maximum size of the buffer that a connection retains for reuse, in bytes.
 const SPARE_MAX: usize = 128 << 10;
 
-/// The server for peer connections. It puts the received frames into the inbox.
+/// The server for peer connections, which delivers received frames to the inbox.
 #[derive(Clone, Debug)]
 pub struct Peers {
     cluster: ClusterId,
     trust: Trust,
-    /// The maximum length of a frame, in bytes.
+    /// The maximum frame length, in bytes.
     frame_max: usize,
     inbox: Inbox,
 }
@@ -65,7 +64,7 @@ impl Serve for Peers {
                     Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                         warn!(?from, "closed a peer connection: {error}");
                     }
-                    // A peer that stops does not announce it, which TLS reports as an unexpected end.
+                    // A peer gives no notice when it stops, so TLS reports an unexpected EOF.
                     Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => {
                         info!(?from, "closed a peer connection: {error}");
                     }
@@ -85,12 +84,12 @@ impl Serve for Peers {
     }
 }
 
-/// The reason why a peer connection was closed.
+/// The reason a peer connection was closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refused {
     Wire(WireError),
-    /// A frame from a node other than the one to which the connection belongs. (A node may change its generation during
-    /// a connection. It does so when it learns that it has already used a higher generation.)
+    /// A frame from a node other than the one the connection is bound to. (A node may change its generation
+    /// mid-connection, when it learns that it has already used a higher one.)
     Sender {
         first: NodeId,
         then: NodeId,
@@ -124,9 +123,9 @@ impl fmt::Display for Refused {
 }
 
 impl Peers {
-    /// Creates the server of a node that allows values of up to `value_max` bytes. Authenticated peers may have a
-    /// higher limit, so they may send longer frames. Without a proof, anyone could send such frames, so the node's own
-    /// limit applies.
+    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers may have a
+    /// higher limit, so they may send longer frames. Without authentication, anyone could send such frames, so the
+    /// node's own limit applies.
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
         let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
         Peers { cluster, trust, frame_max, inbox }
@@ -141,7 +140,7 @@ impl Peers {
         pinned: &mut Option<NodeId>,
     ) -> io::Result<()> {
         let mut input = Vec::new();
-        // The time limit for the first frame starts before its first byte, so that a silent connection is closed.
+        // The timeout for the first frame starts before its first byte, so that a silent connection is closed.
         let mut deadline = Some(Instant::now() + patience);
         loop {
             let read = stream.read(&mut input);
@@ -155,15 +154,15 @@ impl Peers {
             let took = self.take(&mut input, pinned)?;
             deadline = match deadline {
                 _ if input.is_empty() && stream.is_empty() => None,
-                // More bytes of the same frame do not extend its deadline.
+                // Receiving more bytes of the same frame does not extend its deadline.
                 Some(deadline) if !took => Some(deadline),
                 _ => Some(Instant::now() + patience),
             };
         }
     }
 
-    /// Moves all complete frames from the front of `input` into the inbox, and returns whether there were any complete
-    /// frames. All frames must come from the `pinned` node, which is the sender of the first frame.
+    /// Moves all complete frames from the front of `input` into the inbox, and returns whether there were any. All
+    /// frames must come from the `pinned` node, which is the sender of the first frame.
     fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<NodeId>) -> Result<bool, Refused> {
         let mut used = 0;
         while let Some(length) = wire::frame_length(&input[used..])? {
@@ -179,14 +178,14 @@ impl Peers {
             if sender.node != first {
                 return Err(Refused::Sender { first, then: sender.node });
             }
-            // If the inbox is full, the frame is lost, as can happen on an unreliable network.
+            // If the inbox is full, the frame is dropped, as it might be on an unreliable network.
             let _lost = self.inbox.offer_peer(sender, message, length);
             used += length;
         }
         assert!(used <= input.len());
         if used > 0 {
             input.drain(..used);
-            // Frees the memory that a large frame occupied.
+            // Frees the memory used by a large frame.
             input.shrink_to(SPARE_MAX);
         }
         Ok(used > 0)
@@ -223,7 +222,7 @@ mod tests {
         (Peers::new(CLUSTER, Trust::default(), 1 << 10, inbox), outlet)
     }
 
-    /// Returns a connection after its greeting, in a cluster without a secret.
+    /// Returns a connection that has completed its greeting, in a cluster without a secret.
     fn connection() -> (DuplexStream, Incoming<DuplexStream>) {
         let (peer, stream) = tokio::io::duplex(1 << 10);
         (peer, Incoming::new(stream, Default::default()))
@@ -252,7 +251,7 @@ mod tests {
         let (peers, mut outlet) = peers();
         let mut both = [frame(CLUSTER), frame(ClusterId(8))].concat();
         assert_eq!(peers.take(&mut both, &mut None), Err(Refused::Wire(WireError::Cluster)));
-        assert_eq!(received(&mut outlet), 1, "the frame before it is accepted");
+        assert_eq!(received(&mut outlet), 1, "the preceding frame is accepted");
     }
 
     fn frame_of(node: u64, generation: u32) -> Vec<u8> {
@@ -262,14 +261,14 @@ mod tests {
         frame
     }
 
-    /// A node may change its generation during a connection, but may not send frames on behalf of another node.
+    /// A node may change its generation mid-connection, but may not send frames on behalf of another node.
     #[tokio::test]
     async fn all_frames_on_a_connection_come_from_one_node() {
         let (peers, mut outlet) = peers();
         let (mut peer, stream) = connection();
         let receiving = tokio::spawn(async move { peers.receive(stream, FRAME_TIMEOUT, &mut None).await });
         for frame in [frame_of(1, 2), frame_of(1, 3), frame_of(1, 2), frame_of(2, 2), frame_of(1, 3)] {
-            // The pause ensures that each frame arrives in a separate read.
+            // The delay ensures that each frame arrives in a separate read.
             let _closed = peer.write_all(&frame).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -285,9 +284,9 @@ mod tests {
         assert_eq!(taken.collect::<Vec<_>>(), [(1, 2), (1, 3), (1, 2)]);
     }
 
-    /// Otherwise, anyone could make a node without a secret buffer frames that exceed its own limit.
+    /// If a node has no secret, anyone could otherwise force it to buffer frames that exceed its own limit.
     #[test]
-    fn frames_beyond_the_nodes_own_limit_need_a_secret() {
+    fn frames_over_the_nodes_own_limit_are_accepted_only_with_a_secret() {
         let secret = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
         for (secrets, value_max, length, fits) in [
             (Secrets::default(), 1 << 10, 4 << 20, true),
@@ -304,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_a_large_frame_is_freed() {
+    fn memory_is_freed_after_a_large_frame() {
         let (peers, _outlet) = peers();
         let mut input = Vec::with_capacity(FRAME_MAX);
         input.extend(frame(CLUSTER));
@@ -313,8 +312,8 @@ mod tests {
         assert!(input.len() == 1 && input.capacity() <= SPARE_MAX, "{}", input.capacity());
     }
 
-    /// The bytes of a frame arrive one by one, each within the timeout for a frame. If each byte restarted that
-    /// timeout, a few thousand such connections could occupy gigabytes of memory indefinitely.
+    /// A frame trickles in byte by byte, each within the frame timeout. If every byte reset the timeout, a few thousand
+    /// such connections could tie up gigabytes of memory indefinitely.
     #[tokio::test]
     async fn a_slow_frame_closes_the_connection_but_idle_time_does_not() {
         let patience = Duration::from_millis(300);
@@ -329,12 +328,12 @@ mod tests {
                 tokio::time::sleep(patience / 10).await;
             }
         };
-        assert!(frame(CLUSTER).len() > 20, "the frame takes at least twice its timeout");
+        assert!(frame(CLUSTER).len() > 20, "sending must take at least twice the timeout");
         let begun = Instant::now();
         let mut pinned = None;
         tokio::select! {
             ended = peers.receive(stream, patience, &mut pinned) => {
-                assert_eq!(ended.expect_err("the frame is not complete").kind(), io::ErrorKind::TimedOut);
+                assert_eq!(ended.expect_err("the frame is incomplete").kind(), io::ErrorKind::TimedOut);
             }
             () = drip => panic!("the whole frame was accepted"),
         }
@@ -342,7 +341,7 @@ mod tests {
         assert_eq!(received(&mut outlet), 1);
     }
 
-    /// Each frame has its own timeout, even if the buffer of a busy connection always ends with an incomplete frame.
+    /// Each frame has its own timeout, even if a busy connection's buffer always ends with an incomplete frame.
     #[tokio::test]
     async fn each_frame_restarts_the_timeout() {
         let patience = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! The encryption of a connection between two nodes. Frames that are sent together are also encrypted together, in
-//! records of up to 64 KiB:
+//! Encryption for connections between two nodes. Frames that are sent together are also encrypted together, in records
+//! of up to 64 KiB:
 //!
 //! ```text
 //! offset  bytes  little-endian
@@ -7,8 +7,8 @@
 //!      2      …  the encrypted bytes, and a tag of 16 bytes
 //! ```
 //!
-//! A record can be decrypted only at its original position in its own connection. On a connection without a secret,
-//! frames are sent without records, either through TLS or unencrypted.
+//! A record can be decrypted only at its original position in its original connection. On a connection without a
+//! secret, frames are sent without records, either through TLS or unencrypted.
 
 use std::boxed::Box;
 use std::io;
@@ -17,17 +17,17 @@ use std::vec::Vec;
 use snow::TransportState;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The length of the tag that authenticates an encrypted record, in bytes.
+/// The length of an encrypted record's authentication tag, in bytes.
 pub const TAG: usize = 16;
 const HEAD: usize = 2;
 /// The length of an empty record, in bytes.
 pub const EMPTY: usize = HEAD + TAG;
-/// The maximum length of the plaintext in one record, in bytes.
+/// The maximum plaintext length per record, in bytes.
 const TEXT_MAX: usize = u16::MAX as usize - TAG;
-/// The buffer space that is reserved for each read, in bytes.
+/// The buffer space reserved for each read, in bytes.
 const READ: usize = 64 << 10;
 
-/// The keys of a connection. Without keys, bytes are passed on unchanged.
+/// A connection's session keys. Without keys, bytes pass through unchanged.
 #[derive(Debug, Default)]
 pub struct Keys {
     noise: Option<Box<TransportState>>,
@@ -46,7 +46,7 @@ impl Keys {
     pub async fn send(&mut self, stream: &mut (impl AsyncWrite + Unpin), text: &[u8]) -> io::Result<()> {
         let Some(noise) = &mut self.noise else {
             stream.write_all(text).await?;
-            // With TLS, some accepted bytes may not have been sent yet.
+            // With TLS, some written bytes may still be buffered.
             return stream.flush().await;
         };
         for part in text.chunks(TEXT_MAX) {
@@ -55,7 +55,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Returns an empty record, with which a node proves that it has the keys.
+    /// Returns an empty record, which proves that this node has the keys.
     pub fn proof(&mut self) -> io::Result<&[u8]> {
         match &mut self.noise {
             Some(noise) => seal(noise, &[], &mut self.record),
@@ -63,7 +63,7 @@ impl Keys {
         }
     }
 
-    /// Checks the empty record with which the other end proves that it has the keys.
+    /// Checks the empty record that proves the other end has the keys.
     pub fn check(&mut self, proof: &[u8; EMPTY]) -> io::Result<()> {
         let Some(noise) = &mut self.noise else { return Ok(()) };
         noise.read_message(&proof[HEAD..], &mut []).map_err(io::Error::other)?;
@@ -83,7 +83,7 @@ fn seal<'a>(noise: &mut TransportState, text: &[u8], record: &'a mut Vec<u8>) ->
 pub struct Incoming<S> {
     stream: S,
     noise: Option<Box<TransportState>>,
-    /// The bytes that have arrived, but have not been decrypted yet.
+    /// Bytes received but not yet decrypted.
     sealed: Vec<u8>,
 }
 
@@ -93,7 +93,7 @@ impl<S: AsyncRead + Unpin> Incoming<S> {
     }
 
     /// Waits for more bytes, decrypts all complete records, and appends their contents to `text`. Returns the number of
-    /// bytes that arrived, or zero at the end of the connection. The buffers grow only as bytes arrive.
+    /// bytes received, or zero once the connection has closed. The buffers grow only as bytes arrive.
     pub async fn read(&mut self, text: &mut Vec<u8>) -> io::Result<usize> {
         let Some(noise) = &mut self.noise else {
             text.reserve(READ);
@@ -108,14 +108,14 @@ impl<S: AsyncRead + Unpin> Incoming<S> {
             let start = text.len();
             text.resize(start + length, 0);
             let opened = noise.read_message(record, &mut text[start..]);
-            text.truncate(start + opened.map_err(|_| io::Error::other("a record was changed in transit"))?);
+            text.truncate(start + opened.map_err(|_| io::Error::other("a record was modified in transit"))?);
             used += HEAD + length;
         }
         self.sealed.drain(..used);
         Ok(bytes)
     }
 
-    /// Returns whether everything that has arrived has been decrypted.
+    /// Returns whether everything received so far has been decrypted.
     pub fn is_empty(&self) -> bool {
         self.sealed.is_empty()
     }
@@ -127,7 +127,7 @@ mod tests {
     use crate::real::peers::greeting::{answer, greet};
     use crate::real::peers::secret::{Secret, Secrets};
 
-    /// Encrypts `texts`, and returns the resulting records and the keys that can decrypt them.
+    /// Encrypts `texts` and returns the resulting records and the keys to decrypt them.
     async fn sent(texts: &[Vec<u8>]) -> (Vec<u8>, Keys) {
         let secrets = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
         let (mut one, mut other) = tokio::io::duplex(1 << 20);
@@ -135,7 +135,7 @@ mod tests {
             tokio::join!(greet(&mut one, secrets.all().first()), answer(&mut other, &secrets));
         let (mut sender, mut records) = (sender.expect("both ends have the same secret"), Vec::new());
         for text in texts {
-            sender.send(&mut records, text).await.expect("a buffer accepts everything");
+            sender.send(&mut records, text).await.expect("writing to a buffer cannot fail");
         }
         (records, receiver.expect("both ends have the same secret"))
     }

@@ -1,4 +1,4 @@
-//! The secret that all nodes of a cluster share. A node uses the secret to prove that it belongs to the cluster.
+//! The cluster's shared secret, which each node uses to prove that it belongs to the cluster.
 
 use std::fmt;
 use std::io;
@@ -22,7 +22,7 @@ impl Secret {
         Ok(Secret(bytes))
     }
 
-    /// Parses the text that `kvnode secret` prints.
+    /// Parses the output of `kvnode secret`.
     pub fn parse(text: &str) -> Option<Secret> {
         hex::parse(text).map(Secret)
     }
@@ -36,14 +36,14 @@ impl Secret {
     }
 }
 
-/// Hides the secret, because the output may end up in a log.
+/// Redacts the secret, because the output may end up in a log.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")
     }
 }
 
-/// The secrets that a node accepts from its peers. There are two of them while the secret is being changed.
+/// The secrets that a node accepts from its peers. During rotation, it accepts two.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets(Arc<[Secret]>);
 

@@ -1,7 +1,7 @@
-//! [`Trust`]: the ways in which nodes prove to each other that they belong to the cluster.
+//! [`Trust`]: how nodes prove to each other that they belong to the cluster.
 //!
 //! A node that has both a certificate and a secret accepts either, so that a running cluster can switch from one to the
-//! other. With certificates, the greeting follows the TLS handshake, and involves no secret.
+//! other. With certificates, the greeting follows the TLS handshake and involves no secret.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::real::peers::secret::Secrets;
 use crate::real::tls::mutual::{Certificates, explained};
 use crate::real::tls::transport::{Transport, begins_handshake};
 
-/// What a node accepts as proof from its peers. By default, connections are neither authenticated nor encrypted.
+/// The credentials that a node accepts from its peers. By default, connections are neither authenticated nor encrypted.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
     pub secrets: Secrets,
@@ -26,14 +26,15 @@ impl From<Secrets> for Trust {
 }
 
 impl Trust {
-    /// Returns the number of proofs that this node can offer. If it is zero, the node also requires none.
+    /// Returns the number of credentials that this node can present. A node with none does not require any from its
+    /// peers.
     pub fn proofs(&self) -> usize {
         self.secrets.all().len() + usize::from(self.certificates.is_some())
     }
 
-    /// Begins a connection that this node has opened, after the peer has refused `refusals` attempts. The peer may
-    /// accept only one of this node's proofs, so the node offers the next one after each refusal. The certificate comes
-    /// first, so that problems with it appear in the log while the secret still works.
+    /// Sets up an outgoing connection after the peer has refused `refusals` attempts. The peer may accept only one of
+    /// this node's proofs, so the node offers the next one after each refusal. The certificate comes first, so that
+    /// problems with it appear in the log while the secret still works.
     pub async fn open(&self, mut stream: Stream, refusals: usize) -> io::Result<(Transport, Keys)> {
         let secret = match (&self.certificates, refusals % self.proofs().max(1)) {
             (Some(certificates), 0) => {
@@ -48,7 +49,7 @@ impl Trust {
         Ok((Transport::Plain(stream), keys))
     }
 
-    /// Begins a connection that this node has accepted. Fails unless the other end belongs to the cluster.
+    /// Sets up an incoming connection. Fails unless the other end belongs to the cluster.
     pub async fn accept(&self, mut stream: Stream) -> io::Result<(Transport, Keys)> {
         let keys = match (&self.certificates, begins_handshake(&stream).await?) {
             (Some(certificates), true) => {

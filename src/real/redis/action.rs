@@ -19,42 +19,41 @@ pub enum Action {
     Reply(Value),
     /// Reply and close the connection.
     Quit(Value),
-    /// Log in, switch to this dialect, and set this name for the connection. Each of these steps is optional.
-    /// The reply describes the server.
+    /// Log in, switch dialect, and set the connection name. Each step is optional. The reply describes the server.
     Hello {
         login: Option<Login>,
         dialect: Option<Dialect>,
         name: Option<Bytes>,
     },
-    /// Log in with this name and password.
+    /// Log in with this username and password.
     Login(Login),
     /// Execute `ACL`.
     Acl(Acl),
-    /// Send all requests to the node, and combine the outcomes into one reply.
+    /// Send all requests to the node and combine the outcomes into a single reply.
     Ask {
         requests: Vec<Request>,
         shape: Shape,
-        /// Whether the reply is the map that [`full_reply`](crate::real::redis::full_reply) describes.
+        /// Whether the reply is the map described in [`full_reply`](crate::real::redis::full_reply).
         full: bool,
     },
-    /// Run a command that takes several steps.
+    /// Run a multi-step command.
     Task(Task),
     Transaction(Step),
     /// Watch these registers until the next transaction ends, or reply with this error. Inside a transaction, both
-    /// cases cause the same error.
+    /// cases produce the same error.
     Watch(Result<Vec<Bytes>, String>),
     /// Stop watching.
     Unwatch,
-    /// Set these options for all later commands on the connection. `None` resets all options.
+    /// Set these options for all subsequent commands on the connection. `None` resets all options.
     Defaults(Option<Options>),
     /// Execute `CLIENT`.
     Client(About),
-    /// Reset the state of the connection.
+    /// Reset the connection state.
     Reset,
 }
 
 impl Action {
-    /// Returns an action that sends `requests` to the node. The reply has the same form as in Redis.
+    /// Returns an action that sends `requests` to the node. The reply uses the same format as Redis.
     pub fn ask(shape: Shape, requests: Vec<Request>) -> Action {
         Action::Ask { requests, shape, full: false }
     }
@@ -70,12 +69,12 @@ impl Action {
     }
 }
 
-/// Returns a request without options.
+/// Returns a request with no options.
 pub fn request(key: &[u8], command: Command) -> Request {
     Request { key: Bytes::new(key), command, options: Options::default(), id: None }
 }
 
-/// Returns a request that reads a key. The request has no options.
+/// Returns a read request for a key, with no options.
 pub fn get(key: &[u8]) -> Request {
     request(key, Command::Get { context: None })
 }
@@ -88,7 +87,7 @@ pub enum Step {
     Discard,
 }
 
-/// A question about the node's users.
+/// An ACL query about the node's users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acl {
     WhoAmI,

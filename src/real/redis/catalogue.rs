@@ -1,4 +1,4 @@
-//! `COMMAND` and `KV.HELP`, which show the table of commands to clients.
+//! `COMMAND` and `KV.HELP`, which expose the command table to clients.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -13,7 +13,7 @@ use crate::real::redis::spec::{Likeness, Spec};
 use crate::real::redis::table;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
-/// Returns the reply to `COMMAND`. Cluster clients use this reply to find the keys among the arguments of a command.
+/// Returns the reply to `COMMAND`. Cluster clients use it to locate the keys in a command's arguments.
 pub fn command(words: &[&[u8]]) -> Result<Value, String> {
     let Some((verb, words)) = words.split_first() else {
         return Ok(Value::Array(table::sorted().into_iter().map(row).collect()));
@@ -54,8 +54,8 @@ fn name_of(spec: &Spec) -> Value {
     Value::bulk(&spec.name.to_ascii_lowercase())
 }
 
-/// Describes a command in the format of `COMMAND`: the name, the number of words, the flags, and the positions of the
-/// keys. The remaining elements are always empty: ACL categories, tips, key specifications and subcommands.
+/// Describes a command in `COMMAND` format: name, arity, flags and key positions. The remaining elements are always
+/// empty: ACL categories, tips, key specifications and subcommands.
 fn row(spec: &Spec) -> Value {
     let flags = spec.flags.split_whitespace().map(simple).collect();
     let (first, last, step) = spec.keys;
@@ -84,7 +84,7 @@ fn list(words: &[&[u8]]) -> Result<Value, String> {
     let pattern: &[u8] = match words {
         [] => b"*",
         [filter, kind, pattern] if is(filter, "FILTERBY") && is(kind, "PATTERN") => pattern,
-        // The server has no modules and no ACL categories, so the list is empty.
+        // The server has no modules or ACL categories, so the list is empty.
         [filter, kind, _] if is(filter, "FILTERBY") && (is(kind, "MODULE") || is(kind, "ACLCAT")) => {
             return Ok(Value::Array(Vec::new()));
         }
@@ -95,9 +95,9 @@ fn list(words: &[&[u8]]) -> Result<Value, String> {
     Ok(Value::Array(table::sorted().iter().filter(is_meant).map(|spec| name_of(spec)).collect()))
 }
 
-/// Returns the keys among `words`. The first word is the name of the command.
+/// Returns the keys in `words`. The first word is the command name.
 fn keys<'a>(spec: &Spec, words: &[&'a [u8]]) -> Vec<&'a [u8]> {
-    // In these commands, a number states how many keys follow.
+    // These commands take an argument that specifies how many keys follow.
     let counted = match spec.name {
         "SINTERCARD" => Some(1),
         "EVAL" | "EVALSHA" => Some(2),
@@ -122,7 +122,7 @@ pub fn help(words: &[&[u8]]) -> Result<Value, String> {
                 Likeness::Own(arguments, purpose) => Some(format!("{}: {purpose}", spec.usage(arguments))),
                 _ => None,
             });
-            let more = "KV.HELP SET shows how SET compares with its Redis counterpart. This works for every command.";
+            let more = "KV.HELP SET shows how SET compares with its Redis counterpart; the same works for any command.";
             own.chain([more.to_owned()]).collect()
         }
         [word] => Vec::from([about(word)?]),

@@ -1,4 +1,4 @@
-//! Random choices for `SPOP`, `SRANDMEMBER`, `HRANDFIELD` and `RANDOMKEY`.
+//! Random sampling for `SPOP`, `SRANDMEMBER`, `HRANDFIELD` and `RANDOMKEY`.
 
 use std::format;
 use std::string::String;
@@ -10,10 +10,10 @@ use rand::rngs::SysRng;
 use crate::base::rng::Stream;
 use crate::real::redis::word::integer;
 
-/// The maximum number of elements that a choice with repetition returns.
+/// The maximum number of elements returned when sampling with replacement.
 const REPEATED_MAX: u64 = 1 << 20;
 
-/// Parses the `count` argument of [`pick`], and accepts the same range as Redis.
+/// Parses the `count` argument of [`pick`], accepting the same range as Redis.
 pub fn count(word: &[u8]) -> Result<i64, String> {
     match integer(word)? {
         i64::MIN => Err(format!("ERR value is out of range, value must between -{0} and {0}", i64::MAX)),
@@ -21,10 +21,10 @@ pub fn count(word: &[u8]) -> Result<i64, String> {
     }
 }
 
-/// Returns up to `count` different elements in random order. If `count` is negative, returns `-count` random elements,
-/// which may include repetitions.
+/// Returns up to `count` distinct elements in random order. If `count` is negative, returns `-count` random elements,
+/// which may include duplicates.
 pub fn pick<T: Clone>(mut all: Vec<T>, count: i64) -> Vec<T> {
-    // If the system does not provide a random number, the choice is still valid, but always the same.
+    // If the system cannot provide a random number, the choice is still valid but deterministic.
     let mut stream = Stream::new(SysRng.try_next_u64().unwrap_or_default(), "pick", 0);
     if count < 0 {
         let count = count.unsigned_abs().min(REPEATED_MAX);

@@ -1,4 +1,4 @@
-//! [`change`]: changes a register atomically, for scripts and transactions.
+//! [`change`]: atomically updates a register, for scripts and transactions.
 
 use std::borrow::ToOwned;
 use std::string::String;
@@ -10,10 +10,10 @@ use crate::real::redis::handle::Handle;
 use crate::real::redis::one_key::OneKey;
 
 /// Reads the register `key`, applies `work` to a copy of its value, and writes the result. If another client has
-/// changed the register in the meantime, this function starts over with the new value. Returns the result of `work`.
+/// changed the register in the meantime, retries with the new value. Returns the result of `work`.
 ///
-/// `since` is the context of an earlier read. If the register has changed since that read, this function writes nothing
-/// and returns `None`.
+/// `since` is the context of an earlier read. If the register has changed since then, this function writes nothing and
+/// returns `None`.
 pub async fn change<T, F: Future<Output = Result<(T, OneKey), String>>>(
     node: &Handle,
     key: &Bytes,

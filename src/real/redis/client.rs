@@ -22,23 +22,23 @@ use crate::real::redis::session::Session;
 use crate::real::redis::traffic::Traffic;
 use crate::real::tls::transport::{Exchanged, Transport};
 
-/// The buffer space that is reserved for each read, in bytes. The buffer grows only as bytes arrive, regardless of any
-/// announced length.
+/// The buffer space reserved for each read, in bytes. The buffer grows only as bytes arrive, regardless of any declared
+/// length.
 const READ: usize = 16 << 10;
-/// Once this many bytes are waiting for earlier commands to finish, no more input is read.
+/// The connection stops reading once this many bytes of input are queued behind earlier commands.
 const AHEAD_MAX: usize = 1 << 20;
-/// The maximum time that a client may leave its replies unread. Without this limit, the replies to a client that
-/// stopped reading would occupy memory indefinitely.
+/// How long a client may leave its replies unread. Without this limit, replies to a client that has stopped reading
+/// would stay in memory indefinitely.
 const WRITE_STALL: Duration = Duration::from_secs(30);
-/// The maximum time that the node spends reading and discarding the rest of a refused request.
+/// The maximum time spent reading and discarding the rest of a rejected request.
 const DISCARDING: Duration = Duration::from_secs(1);
 
-/// The server for the client connections of one member.
+/// The server for one member's client connections.
 #[derive(Clone, Debug)]
 pub struct Clients(pub Server);
 
 impl Clients {
-    /// Returns `proof` if the client has to provide it. Without users or TLS, clients need not authenticate.
+    /// Returns `proof` if the client must authenticate. Without users or TLS, no authentication is required.
     pub fn demand(&self, proof: Proof) -> Option<Proof> {
         if self.0.users.is_empty() && !self.0.entrance.supports_tls() {
             proof.accept();
@@ -47,7 +47,7 @@ impl Clients {
         Some(proof)
     }
 
-    /// Serves one connection until it ends.
+    /// Serves one connection until it closes.
     pub async fn converse(self, stream: Stream, proof: Option<Proof>, mut stop: watch::Receiver<bool>) {
         let ends = Ends::of(&stream);
         let entered = tokio::select! {
@@ -81,22 +81,21 @@ impl Clients {
     }
 }
 
-/// Sends an error, and ends the connection. Redis in protected mode refuses remote clients with the same error code.
+/// Sends an error and closes the connection. Redis in protected mode refuses remote clients with the same error code.
 async fn refuse(transport: &mut Transport, objection: &str) -> io::Result<()> {
     transport.write_all(format!("-DENIED {objection}\r\n").as_bytes()).await?;
     end(transport).await?;
     discard(transport).await
 }
 
-/// Tells the client that no more replies will follow.
+/// Signals to the client that no more replies will follow.
 async fn end(transport: &mut Transport) -> io::Result<()> {
-    // With TLS, this has to wait until the client has received its replies.
+    // With TLS, the shutdown has to wait until the client has received its replies.
     tokio::time::timeout(WRITE_STALL, transport.shutdown()).await?
 }
 
-/// Keeps reading for a short time, and discards the input. If the connection were closed at once, a client that was
-/// still sending a long request would fail with a broken pipe. The client would never read the reply that explains what
-/// is wrong with the request.
+/// Briefly keeps reading and discards the input. If the connection were closed immediately, a client still sending a
+/// long request would fail with a broken pipe and never see the reply explaining what was wrong.
 async fn discard(transport: &mut Transport) -> io::Result<()> {
     let mut input = Vec::with_capacity(READ);
     let rest = async {
@@ -123,18 +122,18 @@ async fn sleep_until(deadline: Option<Instant>) {
 struct Connection {
     traffic: Arc<Traffic>,
     session: Session,
-    /// The proof to accept once the client has logged in; `None` if it has already been accepted.
+    /// The proof to accept once the client has logged in, or `None` if the proof has already been accepted.
     proof: Option<Proof>,
     answers: UnboundedReceiver<(u64, u16, Answer)>,
     transport: Transport,
-    /// The bytes that have been read, but not yet consumed by the session.
+    /// Bytes read but not yet consumed by the session.
     input: Vec<u8>,
     /// The encoded replies. The first `written` bytes have already been sent.
     output: Vec<u8>,
     written: usize,
-    /// Whether the client has closed its sending side.
+    /// Whether the client has half-closed the connection.
     ended: bool,
-    /// The time until which no input is read, because the disk cannot keep up with the client's writes.
+    /// The time until which reading is suspended because the disk cannot keep up with the client's writes.
     rests_until: Option<Instant>,
 }
 
@@ -153,15 +152,15 @@ impl Connection {
             if !rest.is_zero() {
                 self.rests_until = Some(Instant::now() + rest);
             }
-            // A client may close its sending side, as `nc` does, and still wait for its replies.
+            // A client may half-close the connection, as `nc` does, and still wait for its replies.
             let over = self.session.is_closing() || self.ended;
             if over && self.session.is_idle() && self.output.is_empty() {
                 end(&mut self.transport).await?;
                 let is_stopping = *stop.borrow();
                 return if self.ended || is_stopping { Ok(()) } else { discard(&mut self.transport).await };
             }
-            // A session that waits for the rest of a request can always receive it, because the parser refuses requests
-            // that are too long.
+            // A session that is waiting for the rest of a request can always receive it, because the parser rejects
+            // oversized requests.
             let wanted = AHEAD_MAX.max(self.session.needed());
             let room = self.input.len() < wanted && !over && self.rests_until.is_none();
             self.input.reserve(if room { READ } else { 0 });
@@ -193,8 +192,8 @@ impl Connection {
         }
     }
 
-    /// Passes input to the session and sends its replies, until neither is possible without waiting. (The session takes
-    /// no input while too many replies are unsent, so sending a reply may allow it to continue.)
+    /// Passes input to the session and sends its replies until neither can proceed without blocking. (The session stops
+    /// accepting input while too many replies are unsent, so sending one may unblock it.)
     fn turn(&mut self) -> io::Result<()> {
         let mut used = 0;
         loop {
@@ -210,13 +209,13 @@ impl Connection {
         }
         self.input.drain(..used);
         if self.input.is_empty() && self.input.capacity() > 4 * READ {
-            // Frees the memory that a large value occupied.
+            // Frees the memory used by a large value.
             self.input = Vec::new();
         }
         Ok(())
     }
 
-    /// Sends as many replies as the socket accepts at once. Nearly always, that is all of them. Returns whether
+    /// Sends as many replies as the socket accepts without blocking (nearly always all of them). Returns whether
     /// anything was sent.
     fn send(&mut self) -> io::Result<bool> {
         let mut has_sent = false;
@@ -258,7 +257,7 @@ mod tests {
     /// Returns a new client whose requests go into `inbox`.
     async fn client(inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let listener = Listener::open("clients", any).await.expect("a port is free");
+        let listener = Listener::open("clients", any).await.expect("a port is available");
         let address = listener.address().expect("the port is open").to_string();
         let client = connect(&address, Duration::from_secs(1)).await.expect("the port is open");
         let (served, _) = listener.accept().await.expect("the client has connected");
@@ -268,7 +267,7 @@ mod tests {
         client
     }
 
-    /// Responds to the next request, and returns the key of that request.
+    /// Responds to the next request and returns its key.
     async fn next(outlet: &mut Outlet) -> Bytes {
         loop {
             match outlet.take() {
@@ -295,8 +294,8 @@ mod tests {
         assert!(reply.starts_with("-ERR Protocol error"), "{reply}");
     }
 
-    /// While the disk cannot keep up, a client that writes is delayed in proportion to the number of its writes.
-    /// Clients that only read are not delayed.
+    /// While the disk cannot keep up, each client is throttled in proportion to the number of writes it sends.
+    /// Read-only clients are not delayed.
     #[tokio::test]
     async fn a_slow_disk_delays_only_writers() {
         let (inbox, mut outlet) = inbox::new();

@@ -1,4 +1,4 @@
-//! [`Roll`]: the list of a node's client connections, which `CLIENT LIST` shows.
+//! [`Roll`]: a node's client connections, as shown by `CLIENT LIST`.
 
 use std::borrow::ToOwned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,12 @@ use crate::real::redis::resp::{Dialect, Value};
 use crate::real::redis::users::{DEFAULT, User};
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
-/// Information that a client provides about its connection, or a question about the node's connections.
+/// A request to set a connection's metadata, or to query the node's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     Id,
     Info,
-    /// The connections with these numbers, or all connections.
+    /// Lists the connections with these IDs, or all connections if `None`.
     List(Option<Vec<i64>>),
     Name,
     SetName(Bytes),
@@ -30,7 +30,7 @@ pub enum About {
     SetVersion(Bytes),
 }
 
-/// The maximum length of the names that a client can choose, in bytes.
+/// The maximum length of a client-chosen name, in bytes.
 const NAME_MAX: usize = 1024;
 
 /// The addresses of both ends of a connection, and its file descriptor.
@@ -54,9 +54,9 @@ impl Ends {
 struct Known {
     ends: Ends,
     since: Instant,
-    /// The time of the last command.
+    /// The time at which the last command was received.
     active: Instant,
-    /// The last command.
+    /// The name of the last command.
     command: Vec<u8>,
     user: Option<Arc<User>>,
     dialect: Dialect,
@@ -65,19 +65,19 @@ struct Known {
     version: Bytes,
 }
 
-/// The open connections, by number.
+/// The open connections, keyed by ID.
 #[derive(Debug, Default)]
 struct Open {
     last: u64,
     connections: BTreeMap<u64, Known>,
 }
 
-/// The open connections of a node.
+/// A node's open connections.
 #[derive(Debug, Default)]
 pub struct Roll(Mutex<Open>);
 
 impl Roll {
-    /// Adds a connection, and returns its number. Numbers start at 1 and are never reused.
+    /// Adds a connection and returns its ID. IDs start at 1 and are never reused.
     pub fn enter(&self, ends: Ends) -> u64 {
         let mut open = self.lock();
         open.last += 1;
@@ -103,7 +103,7 @@ impl Roll {
         self.lock().connections.remove(&number);
     }
 
-    /// Records the latest command on a connection, and the state of the connection after this command.
+    /// Records a connection's latest command and the connection's state after that command.
     pub fn note(&self, number: u64, command: &[u8], user: &Arc<User>, dialect: Dialect) {
         if let Some(known) = self.lock().connections.get_mut(&number) {
             known.active = Instant::now();
@@ -116,7 +116,7 @@ impl Roll {
         }
     }
 
-    /// Returns the number of connections that have been opened since the node started.
+    /// Returns the number of connections opened since the node started.
     pub fn total(&self) -> u64 {
         self.lock().last
     }
@@ -152,8 +152,7 @@ impl Roll {
             _ if known.name.is_empty() => return Value::Null,
             _ => return Value::Bulk(known.name.clone()),
         };
-        // `CLIENT LIST` separates its fields with spaces and its lines with line breaks, so a name cannot contain
-        // either.
+        // `CLIENT LIST` separates fields with spaces and entries with newlines, so a name cannot contain either.
         if text.len() > NAME_MAX {
             return Value::Error(format!("ERR Client names can be at most {NAME_MAX} bytes long"));
         }
@@ -166,8 +165,8 @@ impl Roll {
         Value::Simple("OK")
     }
 
-    /// Locks the list, even if another thread panicked while holding the lock. The list is valid even then, because a
-    /// panic cannot leave a change incomplete.
+    /// Locks the list, even if another thread panicked while holding the lock. The list remains valid, because a panic
+    /// cannot leave it half-updated.
     fn lock(&self) -> MutexGuard<'_, Open> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -176,7 +175,7 @@ impl Roll {
 impl Known {
     fn line(&self, number: u64) -> String {
         let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        // An invalid command may contain spaces or line breaks.
+        // An invalid command name may contain spaces or newlines.
         let is_plain = !self.command.is_empty() && self.command.iter().all(u8::is_ascii_graphic);
         let command = if is_plain { self.command.to_ascii_lowercase() } else { b"NULL".to_vec() };
         format!(
@@ -197,13 +196,13 @@ impl Known {
     }
 }
 
-/// Parses the filter of `CLIENT LIST`: `TYPE type` or `ID number...`.
+/// Parses the `CLIENT LIST` filter: `TYPE type` or `ID number...`.
 pub fn filter(words: &[&[u8]]) -> Result<Option<Vec<i64>>, String> {
     match words {
         [] => Ok(None),
         [word, kind] if is(word, "TYPE") => match upper(kind).as_str() {
             "NORMAL" => Ok(None),
-            // There are no such connections.
+            // This server never has connections of these types.
             "MASTER" | "REPLICA" | "SLAVE" | "PUBSUB" => Ok(Some(Vec::new())),
             _ => Err(format!("ERR Unknown client type '{}'", quoted(kind))),
         },
@@ -221,7 +220,7 @@ mod tests {
     use crate::real::redis::users::Users;
 
     #[test]
-    fn a_connection_is_listed_with_its_name_until_it_leaves() {
+    fn a_connection_is_listed_with_its_name_until_it_closes() {
         let roll = Roll::default();
         let ends = |client: &str| Ends { client: client.into(), node: "n:6379".into(), file: 9 };
         let (one, two) = (roll.enter(ends("a:1")), roll.enter(ends("b:2")));

@@ -1,7 +1,6 @@
 //! Turns the words of a request into an [`Action`]. [`table`] lists the commands.
 //!
-//! Most commands are Redis commands. `KV.WITH` and some other commands, which do not exist in Redis, take these
-//! options:
+//! Most commands are Redis commands. `KV.WITH` and a few other non-Redis commands take these options:
 //!
 //! ```text
 //! read options:  CONSISTENCY word, R level, PR level, ZONES count, SLOPPY, STRICT, TIMEOUT ms, FULL
@@ -9,15 +8,15 @@
 //!                ID client number
 //! ```
 //!
-//! The word after `CONSISTENCY` is `available` or `quorum` ([`Word`](crate::node::consistency::Word)). Most clients
-//! need no other option. A level is `one`, `quorum`, `all`, `local-quorum`, `each-quorum` or a number;
+//! `CONSISTENCY` takes `available` or `quorum` ([`Word`](crate::node::consistency::Word)). Most clients need no other
+//! option. A level is `one`, `quorum`, `all`, `local-quorum`, `each-quorum` or a number;
 //! [`Consistency`](crate::node::consistency::Consistency) explains each option. `FULL` turns the reply into a map of
 //! all available details ([`full_reply`](crate::real::redis::full_reply)).
 //!
 //! A context is a token from an earlier reply. A write replaces the versions that its context covers. With an empty
-//! context, the write replaces no versions. Without a context, it replaces the versions of all writes that were
-//! acknowledged earlier. A read with a context reflects every write that the context covers. `ID` makes a write safe to
-//! retry through any node. It takes two numbers that the client chooses: one identifies the client, and the other the
+//! context, the write replaces no versions. Without a context, it replaces the versions from all previously
+//! acknowledged writes. A read with a context reflects every write that the context covers. `ID` makes a write safe to
+//! retry through any node. It takes two numbers chosen by the client: one identifies the client, and the other the
 //! request. Unknown arguments cause an error.
 
 use std::format;
@@ -33,13 +32,13 @@ use crate::real::redis::word::{quoted, upper};
 use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
 
-/// Returns the action for `args`, which contains the command's name and its arguments. If `user` may not send the
-/// command, the action is to reply with an error. `strong` contains the prefixes of strong keys.
+/// Returns the action for `args`, which contains the command name and arguments. If `user` may not run the command, the
+/// action is to reply with an error. `strong` contains the strong key prefixes.
 pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action {
     assert!(!args.is_empty(), "empty requests are skipped");
     // Every command name is shorter than 32 bytes, so a long first word need not be copied in full.
     let name = || upper(args[0].get(..32).unwrap_or(args[0]));
-    // Most clients send names in upper case, which need no copy at all.
+    // Most clients send names in upper case, so usually no copy is needed.
     let found = str::from_utf8(args[0]).ok().and_then(table::find).or_else(|| table::find(&name()));
     let action = match found {
         Some(spec) if spec.takes(args.len()) && user.right < spec.right => Err(user.refusal(spec.name)),
@@ -54,8 +53,8 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
     admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
 }
 
-/// Returns an error if the action names a key that `user` may not use. Commands that list keys name none: the
-/// [`Handle`](crate::real::redis::handle::Handle) hides the keys of other users from them.
+/// Returns an error if the action names a key that `user` may not access. Listing commands name no keys; instead, the
+/// [`Handle`](crate::real::redis::handle::Handle) filters other users' keys out of their results.
 fn admit(action: &Action, user: &User) -> Result<(), String> {
     match action {
         Action::Ask { requests, .. } => user.admit(requests.iter().map(|request| &request.key)),
@@ -87,7 +86,7 @@ fn subcommand(spec: &Spec, args: &[&[u8]]) -> Option<Result<Action, String>> {
 
 fn unknown(name: &str, args: &[&[u8]]) -> Result<Action, String> {
     // A web page can make a browser send HTTP to this port. Such a request contains the words `POST` and `Host:`. As in
-    // Redis, a line that begins with either of these words closes the connection.
+    // Redis, a line starting with either word closes the connection.
     if name == "POST" || name == "HOST:" {
         return Ok(Action::Quit(Value::error("ERR this port speaks the Redis protocol, not HTTP")));
     }
@@ -130,7 +129,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn plain_redis_commands_leave_all_options_to_the_node() {
+    fn plain_redis_commands_use_the_nodes_default_options() {
         let (request, shape) = single("set k v");
         assert_eq!(shape, Shape::Set);
         assert_eq!(request.command, Command::put(Bytes::from("v"), None));
@@ -171,7 +170,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn clients_can_introduce_themselves() {
+    fn clients_can_identify_themselves() {
         let hello = |dialect, name, login| Action::Hello { login, dialect: Some(dialect), name };
         assert_eq!(of("HELLO 3"), hello(Dialect::Resp3, None, None));
         assert_eq!(of("HELLO 2 SETNAME a"), hello(Dialect::Resp2, Some("a".into()), None));
@@ -186,7 +185,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn an_invalid_command_causes_an_error() {
+    fn an_invalid_command_returns_an_error() {
         assert_eq!(error("SET k v YX 10"), "ERR syntax error");
         assert_eq!(error("NOPE a b"), "ERR unknown command 'NOPE', with args beginning with: 'a' 'b' ");
         assert_eq!(error("CLIENT SETNAME"), "ERR wrong number of arguments for 'client|setname' command");
@@ -195,7 +194,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn commands_that_need_agreement_are_refused() {
+    fn commands_that_require_consensus_are_refused() {
         for line in
             ["SET k v NX", "SETNX k v", "MSETNX k v", "HSETNX k f v", "WATCH k", "EVAL s 0", "COPY a b"]
         {

@@ -1,4 +1,4 @@
-//! [`Dealer`]: distributes the client connections of a process among the threads of its members.
+//! [`Dealer`]: distributes a process's client connections across its members' threads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,10 +13,10 @@ use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
 use crate::real::redis::client::Clients;
 
-/// The server for the client port. It gives each new connection to the next member.
+/// The server for the client port. It distributes new connections across the members in round-robin order.
 #[derive(Clone, Debug)]
 pub struct Dealer {
-    /// The runtime and the server of each member.
+    /// Each member's runtime and server.
     members: Arc<[(Handle, Clients)]>,
     dealt: Arc<AtomicUsize>,
 }
@@ -41,12 +41,12 @@ impl Serve for Dealer {
     ) -> impl Future<Output = ()> + Send {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
-        // This happens before the first `await`, so that a connection that needs no proof is never closed to make room
-        // for another.
+        // This call comes before the first `await`, so that a connection that needs no authentication is never closed
+        // to make room for another.
         let proof = clients.demand(proof);
         async move {
             let Ok(stream) = stream.into_std() else { return };
-            // If this future is dropped, the set cancels the task, which closes the connection.
+            // Dropping this future causes the `JoinSet` to abort the task, which closes the connection.
             let mut task = JoinSet::new();
             let conversation = async move {
                 if let Ok(stream) = Stream::from_std(stream) {

@@ -5,18 +5,18 @@ use std::borrow::ToOwned;
 use std::format;
 use std::string::String;
 
-/// The number of digits after the decimal point. Redis prints the same number of digits.
+/// The number of decimal places, which matches the precision that Redis prints.
 const DIGITS: u32 = 17;
 const ONE: i128 = 10_i128.pow(DIGITS);
-/// The absolute value of the whole part must be less than this limit.
+/// The exclusive upper bound on the absolute value of the integer part.
 const MAX: i128 = 10_i128.pow(38);
 
-/// A number with 17 digits after the decimal point, and up to 38 digits before it.
+/// A fixed-point number with 17 decimal places and up to 38 integer digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decimal {
-    /// The number, rounded down to a whole number.
+    /// The value, rounded down to an integer.
     whole: i128,
-    /// The rest, in units of the last digit. It is less than [`ONE`], and never negative.
+    /// The fractional part, in units of the last decimal place. It is non-negative and less than [`ONE`].
     part: i128,
 }
 
@@ -24,7 +24,7 @@ impl Decimal {
     pub const ZERO: Decimal = Decimal { whole: 0, part: 0 };
 
     /// Parses a number such as `-3`, `10.5`, `5.0e3` or `0x10`. Digits beyond the seventeenth decimal place are
-    /// dropped.
+    /// truncated.
     pub fn parse(text: &[u8]) -> Result<Decimal, String> {
         let number = str::from_utf8(text).ok().and_then(read);
         number.ok_or_else(|| "ERR value is not a valid float".to_owned())
@@ -47,7 +47,7 @@ impl Decimal {
     }
 }
 
-/// Returns whether Redis reads this text as infinity. Redis refuses infinity with a separate error.
+/// Returns whether Redis parses this text as infinity, which Redis rejects with a separate error.
 pub fn is_infinite(text: &[u8]) -> bool {
     let text = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
     text.eq_ignore_ascii_case(b"inf") || text.eq_ignore_ascii_case(b"infinity")
@@ -68,7 +68,7 @@ fn read(text: &str) -> Option<Decimal> {
     Some(if is_negative { size.negative() } else { size })
 }
 
-/// Parses a number without a sign.
+/// Parses an unsigned number.
 fn decimal(text: &str) -> Option<Decimal> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i8>().ok()?),
@@ -79,8 +79,8 @@ fn decimal(text: &str) -> Option<Decimal> {
     if whole.len() + part.len() == 0 || !digits.clone().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    // Places are counted from the last digit that is kept, which has place 0. At the start of each iteration, `place`
-    // is one more than the place of the next digit.
+    // Places are counted from the last retained digit, which is place 0. At the start of each iteration, `place` is one
+    // greater than the place of the next digit.
     let mut place = i64::try_from(whole.len()).ok()? + i64::from(exponent) + i64::from(DIGITS);
     let mut number = Decimal::ZERO;
     for byte in digits {

@@ -1,4 +1,4 @@
-//! [`Form`]: how the outcomes of a command's requests become the reply to the command.
+//! [`Form`]: how to build a command's reply from the outcomes of its requests.
 
 use std::vec::Vec;
 
@@ -10,14 +10,14 @@ use crate::real::redis::{full_reply, reply};
 #[derive(Clone, Debug)]
 pub struct Form {
     pub shape: Shape,
-    /// Whether the reply is the map that [`full_reply`] describes.
+    /// Whether to reply with the map described in [`full_reply`].
     pub full: bool,
     /// The options that the command inherits from its connection.
     pub inherited: Options,
 }
 
 impl Form {
-    /// Returns the reply for these `outcomes`. If an inherited option caused an error, the error states where the
+    /// Returns the reply for these `outcomes`. If an inherited option caused an error, the message indicates where the
     /// option was set.
     pub fn reply(&self, outcomes: Vec<Outcome>) -> Value {
         let blamed = outcomes.iter().find(|outcome| reply::is_caused_by(outcome, &self.inherited)).cloned();

@@ -1,4 +1,4 @@
-//! Replies to commands with the `FULL` option: maps of all available details. In RESP2, a map is an array of
+//! Replies to commands with the `FULL` option: maps with all available details. In RESP2, a map is an array of
 //! alternating keys and values.
 //!
 //! ```text
@@ -8,8 +8,8 @@
 //! any other read         context, replicas, unheard, result: the usual reply
 //! ```
 //!
-//! A value of a convergent type can be the result of many writes, so its dot and stamp are nil. Errors are the same as
-//! without `FULL`. The text of an `UNKNOWN` error contains the number of acknowledgements, the dot and the context.
+//! A value of a convergent type may combine many writes, so its dot and stamp are nil. Errors are the same as without
+//! `FULL`. The text of an `UNKNOWN` error contains the number of acknowledgements, the dot and the context.
 
 use std::string::ToString;
 use std::vec::Vec;
@@ -20,9 +20,9 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Shape;
 use crate::real::redis::{reply, view};
 
-/// Returns the full reply to a command on one key. `shape` is the form of the command's usual reply.
+/// Returns the full reply to a single-key command. `shape` is the format of the command's normal reply.
 pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
-    assert!(outcomes.len() == 1, "options::parse accepts FULL only for commands on one key");
+    assert!(outcomes.len() == 1, "options::parse accepts FULL only for single-key commands");
     match (&outcomes[0], shape) {
         (Outcome::Written { dot, acks, hints, durable, rounds, context, result }, _) => {
             let mut pairs = Vec::from([
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_the_same_as_without_full() {
+    fn the_full_option_does_not_change_errors() {
         let view = View::Leaf(Leaf::Counter(4));
         let typed = Outcome::Typed { view, until: None, context: "token".into(), sources: SOURCES };
         assert_eq!(

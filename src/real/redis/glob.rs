@@ -1,12 +1,12 @@
-//! Patterns for `KEYS`, `SCAN` and `CONFIG GET`. They can contain `*`, `?`, `[a-z]`, `[^a]`, and `\` before a special
-//! character.
+//! Glob patterns for `KEYS`, `SCAN` and `CONFIG GET`. They support `*`, `?`, `[a-z]`, `[^a]`, and `\` to escape a
+//! special character.
 
-/// Returns whether `text` matches `pattern`. The time required is at most proportional to the product of the two
+/// Returns whether `text` matches `pattern`. The worst-case running time is proportional to the product of the two
 /// lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut seen) = (0, 0);
-    // The position in the pattern after the last `*`, and the position of the next byte in the text that this `*` may
-    // match.
+    // The backtracking point: the pattern position after the last `*`, and the position of the next text byte that the
+    // `*` may consume.
     let mut retry = None;
     loop {
         if pattern.get(at) == Some(&b'*') {
@@ -34,7 +34,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 enum Element<'a> {
     Any,
     Byte(u8),
-    /// The text between the brackets without `^`, and whether the element matches all bytes *except* those in the text.
+    /// The text between the brackets, without `^`, and whether the class is negated (matches all bytes *except* those
+    /// listed).
     Class(&'a [u8], bool),
 }
 
@@ -113,7 +114,7 @@ mod tests {
         ] {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
-        // Even with a long pattern, this takes little time.
+        // Matching is fast even with a long pattern.
         let (pattern, text) = (b"*a".repeat(500), b"a".repeat(400));
         assert!(!matches(&pattern, &text), "400 bytes must not match a pattern that needs 500");
     }

@@ -1,4 +1,4 @@
-//! [`Handle`]: access to the node for commands that take several steps.
+//! [`Handle`]: gives multi-step commands access to the node.
 
 use std::format;
 use std::string::String;
@@ -21,26 +21,25 @@ use crate::real::redis::server::Server;
 use crate::real::redis::users::User;
 use crate::repair::refetch::Place;
 
-/// The maximum number of attempts at a write. A write is retried if the coordinator lacked data that the context of the
-/// write covers.
+/// The maximum number of attempts per write. A write is retried if the coordinator was missing data covered by the
+/// write's context.
 const ATTEMPTS: usize = 3;
-/// The maximum number of requests that a command with several steps may have in progress at the same time.
+/// The maximum number of requests that a multi-step command may have in flight.
 const TOGETHER: usize = 64;
 /// The maximum total size of the values that a command or a transaction may read, in bytes. Without this limit, a short
-/// command that names the same key many times could use up all memory.
+/// command that names the same key many times could exhaust memory.
 const READ_MAX: usize = 128 << 20;
-/// The memory that the outcome of a read needs in addition to its values, in bytes.
+/// The memory overhead of a read outcome, excluding its values, in bytes.
 const OUTCOME: usize = 256;
 
-/// A connection's access to the node. Each request gets the options of the command. Options that the command does not
-/// set come from the connection.
+/// A connection's handle to the node. Each request uses the command's options, falling back to the connection's.
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub server: Server,
     pub user: Arc<User>,
-    /// The options of the connection.
+    /// The connection's options.
     defaults: Options,
-    /// The options of the command.
+    /// The command's options.
     options: Options,
     /// The total size of the values that the command has read so far, in bytes.
     read: Arc<AtomicUsize>,
@@ -56,7 +55,7 @@ impl Handle {
         Handle { options, ..self.clone() }
     }
 
-    /// Returns the identifier of each member of the process, with a handle whose requests all go to that member.
+    /// Returns the ID of each member in the process, with a handle that routes all requests to that member.
     pub fn members(&self) -> Vec<(NodeId, Handle)> {
         let only = |member: &(NodeId, Inbox)| {
             let server = Server { members: [member.clone()].into(), ..self.server.clone() };
@@ -65,12 +64,14 @@ impl Handle {
         self.server.members.iter().map(only).collect()
     }
 
-    /// Returns the options that a request inherits from the connection if the request itself sets the options in `own`.
+    /// Returns the options that a request inherits from the connection. `own` contains the options that the request
+    /// sets itself.
     pub fn inherited(&self, own: &Options) -> Options {
         self.defaults.except(&own.or(&self.options))
     }
 
-    /// Sends requests to the node, and returns their outcomes in the same order. Fails if the command reads too much.
+    /// Sends requests to the node and returns their outcomes in the same order. Fails if the command exceeds the read
+    /// limit.
     pub async fn ask(&self, requests: Vec<Request>) -> Result<Vec<Outcome>, String> {
         self.user.admit(requests.iter().map(|request| &request.key))?;
         let mut outcomes = Vec::with_capacity(requests.len());
@@ -84,7 +85,7 @@ impl Handle {
             let bytes: usize = some.iter().map(read_bytes).sum();
             if self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {
                 return Err(format!(
-                    "ERR the command reads more than {READ_MAX} bytes: use fewer keys at a time"
+                    "ERR the command would read more than {READ_MAX} bytes: request fewer keys"
                 ));
             }
             outcomes.extend(some);
@@ -105,8 +106,8 @@ impl Handle {
         outcomes.collect()
     }
 
-    /// Puts events into the inbox, and returns the answers in the same order. An answer is `None` if the node stopped
-    /// before it could answer.
+    /// Posts events to the inbox and returns the answers in the same order. An answer is `None` if the node stopped
+    /// before responding.
     async fn inquire<E: FnOnce(Ticket) -> Event>(&self, events: Vec<E>) -> Vec<Option<Answer>> {
         let count = events.len();
         let _begun = Begun::new(&self.server.inbox, count);
@@ -119,7 +120,7 @@ impl Handle {
                 let _received = replies.send((seq, 0, refused));
             }
         }
-        // Without this sender, the channel closes once the node has dropped all tickets.
+        // Drop this sender so that the channel closes once the node has dropped all tickets.
         drop(replies);
         while let Some((seq, _, answer)) = received.recv().await {
             answers[seq as usize] = Some(answer);
@@ -137,7 +138,7 @@ impl Handle {
         }
     }
 
-    /// Returns a page of up to `max` keys, starting at `from`. Leaves out the keys that the user may not use.
+    /// Returns a page of up to `max` keys, starting at `from`. Omits keys that the user is not allowed to access.
     pub async fn list(&self, from: Place, max: u16) -> Result<Listed, String> {
         let answer =
             self.inquire(Vec::from([|ticket| Event::List { from, max, ticket }])).await.pop().flatten();
@@ -154,10 +155,10 @@ impl Handle {
     /// Reads a key.
     pub async fn read(&self, key: &Bytes) -> Result<Held, String> {
         let mut held = self.read_all(core::slice::from_ref(key)).await?;
-        Ok(held.pop().expect("one key, one result"))
+        Ok(held.pop().expect("reading one key yields one result"))
     }
 
-    /// Reads several keys at the same time.
+    /// Reads several keys concurrently.
     pub async fn read_all(&self, keys: &[Bytes]) -> Result<Vec<Held>, String> {
         let get = |key: &Bytes| self.request(key, Command::Get { context: None });
         let outcomes = self.ask(keys.iter().map(get).collect()).await?;
@@ -167,14 +168,14 @@ impl Handle {
             .collect()
     }
 
-    /// Executes `command`, which writes a key, and returns the result of the write.
+    /// Executes the write `command` on a key and returns its result.
     pub async fn write(&self, key: &Bytes, command: Command) -> Result<i64, String> {
         let changed = || self.error(&Outcome::Rejected(Rejection::Changed));
         self.write_if(key, command).await?.ok_or_else(changed)
     }
 
-    /// Executes `command`, which writes a key, and returns the result of the write. Returns `None` if the key is a
-    /// register whose value has changed since the context of the write was issued.
+    /// Executes the write `command` on a key and returns its result. Returns `None` if the key is a register that has
+    /// changed since the write's context was issued.
     pub async fn write_if(&self, key: &Bytes, command: Command) -> Result<Option<i64>, String> {
         let request = self.request(key, command);
         let mut attempts = 1;
@@ -189,7 +190,7 @@ impl Handle {
         }
     }
 
-    /// Applies edits to a key, and returns their result. If there are no edits, nothing is written.
+    /// Applies edits to a key and returns the result. If there are no edits, nothing is written.
     pub async fn edit(&self, key: &Bytes, edits: Vec<Edit>) -> Result<i64, String> {
         if edits.is_empty() { Ok(0) } else { self.write(key, Command::Edit { edits }).await }
     }
@@ -203,8 +204,8 @@ impl Handle {
     }
 }
 
-/// Returns the memory that the outcome of a read needs, in bytes. Writes do not count: `FLUSHDB` deletes any number of
-/// keys.
+/// Returns the memory footprint of a read outcome, in bytes. Writes are not counted, because `FLUSHDB` may delete any
+/// number of keys.
 fn read_bytes(outcome: &Outcome) -> usize {
     match outcome {
         Outcome::Found { values, .. } => {
@@ -215,7 +216,7 @@ fn read_bytes(outcome: &Outcome) -> usize {
     }
 }
 
-/// A guard that counts requests as in progress until the guard is dropped.
+/// A guard that counts requests as in flight until it is dropped.
 struct Begun<'a> {
     inbox: &'a Inbox,
     requests: usize,
@@ -240,7 +241,7 @@ mod tests {
     use crate::base::few::Few;
 
     #[test]
-    fn only_reads_count_towards_the_limit() {
+    fn only_reads_count_towards_the_byte_limit() {
         let found = Outcome::Found {
             values: Few::default(),
             is_deleted: false,

@@ -10,7 +10,7 @@ use crate::base::time::WallTime;
 use crate::causal::types::view::{Leaf, View};
 use crate::node::request::Outcome;
 
-/// The error for a command that does not support the type of the key's value.
+/// The error returned when a command is used on a key of the wrong type.
 pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// The result of a read.
@@ -19,10 +19,9 @@ pub struct Held {
     pub content: Content,
     /// The context that covers the versions that were read.
     pub context: Bytes,
-    /// The time at which the value was written, or `None` if the key does not exist or its value is the result of
-    /// several writes.
+    /// The write timestamp, or `None` if the key does not exist or its value combines several writes.
     pub stamp: Option<WallTime>,
-    /// The time at which the key expires, or `None` if the key does not expire.
+    /// The expiry time, or `None` if the key does not expire.
     pub until: Option<WallTime>,
 }
 
@@ -38,8 +37,8 @@ pub enum Content {
 }
 
 impl Held {
-    /// Returns the result of a successful read, and any other outcome as an error. If a key has several siblings, only
-    /// the sibling that was written last counts.
+    /// Returns the result of a successful read; any other outcome is an error. If the key has several siblings, the
+    /// most recently written one wins.
     pub fn of(outcome: Outcome) -> Result<Held, Outcome> {
         match outcome {
             Outcome::Found { values, is_deleted, context, .. } => {
@@ -74,7 +73,7 @@ impl Held {
         }
     }
 
-    /// Returns the members of the set. If the key does not exist, there are no members.
+    /// Returns the members of the set. A missing key is treated as an empty set.
     pub fn set(self) -> Result<Vec<Bytes>, String> {
         match self.content {
             Content::Nothing => Ok(Vec::new()),
@@ -83,7 +82,7 @@ impl Held {
         }
     }
 
-    /// Returns the fields of the hash. If the key does not exist, there are no fields.
+    /// Returns the fields of the hash. A missing key is treated as an empty hash.
     pub fn map(self) -> Result<Vec<(Bytes, Leaf)>, String> {
         match self.content {
             Content::Nothing => Ok(Vec::new()),
@@ -98,8 +97,8 @@ impl Held {
     }
 }
 
-/// Returns the value of the field called `name`. Fails if two clients created the field with different types at the
-/// same time. Such a field cannot be read, and must be deleted before it can be used again.
+/// Returns the value of the field called `name`. Fails if two clients concurrently created the field with different
+/// types. Such a field cannot be read, and must be deleted before it can be used again.
 pub fn field<'a>(fields: &'a [(Bytes, Leaf)], name: &[u8]) -> Result<Option<&'a Leaf>, String> {
     let mut found = fields.iter().filter(|(field, _)| **field == *name).map(|(_, leaf)| leaf);
     match (found.next(), found.next()) {
@@ -110,7 +109,7 @@ pub fn field<'a>(fields: &'a [(Bytes, Leaf)], name: &[u8]) -> Result<Option<&'a 
     }
 }
 
-/// Returns the value as the string that a Redis client sees, or `None` for a set.
+/// Returns the value as a Redis string, or `None` for a set.
 pub fn text_of(leaf: &Leaf) -> Option<Bytes> {
     match leaf {
         Leaf::Counter(value) => Some(Bytes::from(value.to_string().as_str())),

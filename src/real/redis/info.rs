@@ -1,4 +1,4 @@
-//! The text of `INFO`. It contains the sections that Redis tools expect, and the node's own sections.
+//! The output of `INFO`: the sections that Redis tools expect, plus kvnode-specific sections.
 
 use std::format;
 use std::string::{String, ToString};
@@ -8,14 +8,14 @@ use crate::real::redis::process;
 use crate::real::redis::resp::{Dialect, Value};
 use crate::real::redis::server::Server;
 
-/// The Redis version that the node reports. Client libraries use this version to decide which commands they can send.
+/// The Redis version that the node reports. Client libraries use it to decide which commands they can send.
 pub const REDIS_VERSION: &str = "7.2.0";
 
-/// The name and the lines of a section.
+/// A section's name and lines.
 type Section = (String, String);
 
-/// Returns the text with the `wanted` sections, or with all sections if `wanted` is empty. The names in `wanted` are in
-/// upper case. `node` contains the sections that the [node](crate::real::host::info) itself provides.
+/// Returns the `wanted` sections (named in upper case), or all sections if `wanted` is empty. `node` contains the
+/// sections provided by the [node](crate::real::host::info) itself.
 pub fn text(node: &str, server: &Server, wanted: &[String]) -> String {
     let mut sections = own(server);
     for section in node.split("\r\n\r\n") {
@@ -88,7 +88,7 @@ fn about(server: &Server) -> String {
     )
 }
 
-/// Returns the counters of the client connections. Keys are never evicted.
+/// Returns the client connection counters. The eviction count is always zero, because keys are never evicted.
 fn stats(server: &Server) -> String {
     let traffic = &server.traffic;
     format!(

@@ -1,11 +1,11 @@
-//! Splits an inline request (a line of words) in the same way as Redis.
+//! Splits an inline request (a line of words) the way Redis does.
 //!
-//! A word can contain parts in quotes. In double quotes, `\n`, `\r`, `\t`, `\b`, `\a` and `\xHH` stand for single
-//! bytes, and a backslash before any other byte stands for that byte. In single quotes, only `\'` is special.
+//! A word can contain quoted parts. In double quotes, `\n`, `\r`, `\t`, `\b`, `\a` and `\xHH` stand for single bytes,
+//! and a backslash before any other byte stands for that byte. In single quotes, only `\'` is special.
 
 use std::vec::Vec;
 
-/// Returns the words of `line`, or `None` if a quote is not closed, or if anything other than whitespace follows a
+/// Returns the words of `line`, or `None` if a quote is unterminated, or if anything other than whitespace follows a
 /// closing quote. The words are stored in `text`.
 pub fn split<'a>(line: &[u8], text: &'a mut Vec<u8>) -> Option<Vec<&'a [u8]>> {
     let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
@@ -56,7 +56,7 @@ fn take_quoted<'a>(line: &'a [u8], quote: u8, text: &mut Vec<u8>) -> Option<&'a 
     }
 }
 
-/// Returns the byte that an escape sequence stands for, and the length of the sequence without its backslash.
+/// Decodes an escape sequence. Returns the byte and the length of the sequence, excluding the backslash.
 fn escape(text: &[u8]) -> Option<(u8, usize)> {
     let byte = match text.first()? {
         b'n' => b'\n',
@@ -77,7 +77,7 @@ fn escape(text: &[u8]) -> Option<(u8, usize)> {
 mod tests {
     use super::*;
 
-    /// The results are those of Redis 7.0.
+    /// The expected results come from Redis 7.0.
     #[test]
     fn words_are_split_as_in_redis() {
         for (line, words) in [

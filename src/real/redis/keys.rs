@@ -1,4 +1,4 @@
-//! [`Keys`]: the keys that the commands on one connection are using.
+//! [`Keys`]: the keys in use by a connection's commands.
 
 use std::collections::HashMap;
 
@@ -7,10 +7,10 @@ use foldhash::fast::RandomState;
 use crate::base::bytes::Bytes;
 use crate::node::request::Request;
 
-/// The use of one key, or of all keys, by a command.
+/// A command's access to a single key or to the entire keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touch {
-    /// The key, or `None` for all keys.
+    /// The key, or `None` for the entire keyspace.
     key: Option<Bytes>,
     pub writes: bool,
 }
@@ -24,12 +24,12 @@ impl Touch {
         Touch { key: Some(key.clone()), writes: true }
     }
 
-    /// Describes the use of all keys by a command such as `SCAN` or `FLUSHDB`.
+    /// Returns a keyspace-wide access, for commands such as `SCAN` and `FLUSHDB`.
     pub fn all(writes: bool) -> Touch {
         Touch { key: None, writes }
     }
 
-    /// Returns the key, or `None` if the command uses all keys.
+    /// Returns the key, or `None` if the command accesses the entire keyspace.
     pub fn key(&self) -> Option<&Bytes> {
         self.key.as_ref()
     }
@@ -50,27 +50,27 @@ impl Use {
         if writes { &mut self.writes } else { &mut self.reads }
     }
 
-    /// Returns whether a new use of a key must wait for the current uses. The new use must wait if it or one of the
-    /// current uses is a write.
+    /// Returns whether a new access must wait for those in progress. Two accesses conflict if either is a write.
     fn conflicts(&self, writes: bool) -> bool {
         self.writes > 0 || (writes && self.reads > 0)
     }
 }
 
-/// The keys in use, with the number of reads and writes of each key.
+/// The keys in use, with read and write counts for each.
 #[derive(Debug, Default)]
 pub struct Keys {
-    /// The uses of single keys. Each request hashes its key four times, for which the default hasher is too slow.
+    /// Accesses to individual keys. Each request hashes its key four times, and the default hasher is too slow for
+    /// that.
     each: HashMap<Bytes, Use, RandomState>,
-    /// All uses, whether of a single key or of all keys.
+    /// All accesses, whether to a single key or to the entire keyspace.
     any: Use,
-    /// Only the uses of all keys, by commands such as `SCAN`.
+    /// Keyspace-wide accesses only, from commands such as `SCAN`.
     all: Use,
 }
 
 impl Keys {
-    /// Returns whether a command that uses these keys must wait. It must wait if one of the keys is being written, or
-    /// if the command would write a key that is being read.
+    /// Returns whether a command that accesses these keys must wait, either because one of them is being written or
+    /// because the command would write one that is being read.
     pub fn conflict(&self, touches: &[Touch]) -> bool {
         touches.iter().any(|touch| match &touch.key {
             None => self.any.conflicts(touch.writes),
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_of_a_key_run_together_and_a_write_runs_alone() {
+    fn reads_of_a_key_run_concurrently_but_writes_are_exclusive() {
         let touch = |key: &str, writes| [Touch { key: Some(key.into()), writes }];
         let mut keys = Keys::default();
         keys.begin(&touch("k", false));
@@ -123,11 +123,11 @@ mod tests {
         keys.begin(&touch("k", true));
         assert!(keys.conflict(&touch("k", false)) && keys.conflict(&touch("k", true)));
         keys.end(&touch("k", true));
-        assert!(keys.each.is_empty(), "an idle connection uses no keys");
+        assert!(keys.each.is_empty(), "an idle connection must hold no keys");
     }
 
     #[test]
-    fn a_use_of_all_keys_conflicts_with_each_key() {
+    fn a_keyspace_wide_access_conflicts_with_every_key() {
         let (key, all) = ("k".into(), |writes| [Touch::all(writes)]);
         let mut keys = Keys::default();
         keys.begin(&[Touch::read(&key)]);

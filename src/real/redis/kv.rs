@@ -1,5 +1,5 @@
-//! The `KV.` commands, which Redis does not have. They give access to contexts and siblings, and set the consistency of
-//! individual requests. [`command`](crate::real::redis::command) describes their options.
+//! The `KV.` commands, which are extensions to the Redis command set. They expose contexts and siblings, and control
+//! per-request consistency. See [`command`](crate::real::redis::command) for their options.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -65,16 +65,17 @@ fn compared(key: &[u8], command: Command, name: &str, words: &[&[u8]]) -> Result
     Ok(Action::Ask { requests: vec![request], shape: Shape::If(Met::Revision), full: wishes.full })
 }
 
-/// Parses `KV.WITH [option...] DO command...`, which sets options for a single command. This can be any command that
+/// Parses `KV.WITH [option...] DO command...`, which sets options for a single command. It works with any command that
 /// sends requests to the node. `interpret` parses the command after `DO`.
 pub fn with(words: &[&[u8]], interpret: impl Fn(&[&[u8]]) -> Action) -> Result<Action, String> {
-    let at = words.iter().position(|word| upper(word) == "DO").ok_or("ERR KV.WITH needs the word DO")?;
+    let at =
+        words.iter().position(|word| upper(word) == "DO").ok_or("ERR KV.WITH requires the DO keyword")?;
     let (words, command) = (&words[..at], &words[at + 1..]);
     if command.is_empty() {
-        return Err("ERR KV.WITH needs a command after DO".to_owned());
+        return Err("ERR KV.WITH requires a command after DO".to_owned());
     }
     let name = quoted(&upper(command[0]).into_bytes());
-    // If KV.WITH commands could be nested, a client could cause deep recursion.
+    // Nested KV.WITH commands would let a client trigger deep recursion.
     if name == "KV.WITH" {
         return Err("ERR KV.WITH cannot contain another KV.WITH".to_owned());
     }
@@ -104,11 +105,11 @@ pub fn defaults(words: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Defaults(Some(wishes.options)))
 }
 
-const TWICE: &str = "ERR the command has options of its own: give all options in one place";
+const TWICE: &str = "ERR the command has its own options: specify all options in one place";
 
-/// Applies the options in `wishes` to `requests`. Fails if a request already has options of its own.
+/// Applies the options in `wishes` to `requests`. Fails if a request already has its own options.
 fn grant(shape: Shape, mut requests: Vec<Request>, wishes: Wishes) -> Result<Action, String> {
-    // The context of a conditional request is its condition, not an option.
+    // In a conditional request, the context represents the condition and does not count as an option.
     let is_conditional = matches!(shape, Shape::If(_));
     if requests.iter().any(|request| has_options(request) || !is_conditional && has_context(request)) {
         return Err(TWICE.to_owned());
@@ -178,7 +179,7 @@ mod tests {
         ));
         let (all, shape) = single("KV.WITH R 1 FULL DO KV.GET k");
         assert_eq!((shape, all.options.r), (Shape::KvGet, Some(Level::Count(1))));
-        assert_eq!(error("KV.WITH ID 7 DO SADD k m"), "ERR ID needs two numbers: client and request");
+        assert_eq!(error("KV.WITH ID 7 DO SADD k m"), "ERR ID takes two numbers: client and request");
         assert_eq!(error("KV.WITH W 1 DO PING"), "ERR 'PING' takes no options");
         assert_eq!(
             error("KV.WITH W 1 DO KV.WITH W 1 DO INCR k"),
@@ -187,8 +188,8 @@ mod tests {
         let twice = ["KV.PUT k v W 2", "KV.PUT k v ID 1 2", "KV.PUT k v CONTEXT t", "KV.PUT k v FULL"];
         for command in twice {
             let line = format!("KV.WITH W 1 DO {command}");
-            assert_eq!(error(&line), "ERR the command has options of its own: give all options in one place");
+            assert_eq!(error(&line), "ERR the command has its own options: specify all options in one place");
         }
-        assert_eq!(error("KV.WITH W 1 INCR k"), "ERR KV.WITH needs the word DO");
+        assert_eq!(error("KV.WITH W 1 INCR k"), "ERR KV.WITH requires the DO keyword");
     }
 }

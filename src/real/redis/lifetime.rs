@@ -1,4 +1,4 @@
-//! Expiry times in the arguments of commands.
+//! Parses expiry times in command arguments.
 
 use std::format;
 use std::string::String;
@@ -10,7 +10,7 @@ use crate::real::redis::word::{SYNTAX, integer, is, upper};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
-/// The unit of a time, and whether the time is counted from now or from the Unix epoch.
+/// The unit of a time argument, and whether the time is relative to now or to the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unit {
     millis: i64,
@@ -23,7 +23,7 @@ pub const SECONDS_AT: Unit = Unit { millis: 1000, is_absolute: true };
 pub const MILLIS_AT: Unit = Unit { millis: 1, is_absolute: true };
 
 impl Unit {
-    /// Returns the unit that an option of `SET` or `GETEX` uses.
+    /// Returns the unit for a `SET` or `GETEX` option.
     fn of_option(option: &str) -> Option<Unit> {
         match option {
             "EX" => Some(SECONDS),
@@ -34,19 +34,19 @@ impl Unit {
         }
     }
 
-    /// Returns the time that `word` specifies. A time before the Unix epoch is replaced with the epoch. An error
-    /// contains the `name` of the command.
+    /// Parses `word` as a time. A time before the Unix epoch is clamped to the epoch. Error messages include the
+    /// command's `name`.
     pub fn time(self, word: &[u8], name: &str) -> Result<WallTime, String> {
         let now = if self.is_absolute { 0 } else { millis(wall()) };
         let time = integer(word)?.checked_mul(self.millis).and_then(|time| time.checked_add(now));
         let time = time.ok_or_else(|| invalid(name))?;
-        // The latest possible timestamp is in the year 2554.
+        // The latest representable timestamp is in the year 2554.
         let nanos = time.max(0).unsigned_abs().checked_mul(NANOS_PER_MILLI);
         nanos.map(WallTime).ok_or_else(|| invalid(name))
     }
 
-    /// Parses a time in the same way as [`Unit::time`], but refuses zero and negative numbers, as Redis does in `SET`,
-    /// `SETEX`, `PSETEX` and `GETEX`.
+    /// Like [`Unit::time`], but rejects zero and negative numbers, as Redis does for `SET`, `SETEX`, `PSETEX` and
+    /// `GETEX`.
     pub fn positive_time(self, word: &[u8], name: &str) -> Result<WallTime, String> {
         if integer(word)? <= 0 { Err(invalid(name)) } else { self.time(word, name) }
     }
@@ -56,14 +56,14 @@ fn invalid(name: &str) -> String {
     format!("ERR invalid expire time in '{name}' command")
 }
 
-/// Returns a time in the form that Redis uses: the number of milliseconds since the Unix epoch.
+/// Converts a time to the Redis representation: milliseconds since the Unix epoch.
 pub fn millis(time: WallTime) -> i64 {
     i64::try_from(time.0 / NANOS_PER_MILLI).unwrap_or(i64::MAX)
 }
 
-/// Parses the expiry option at the front of `words`. Returns the parsed option and the remaining words. `keeps` is the
-/// option without a time argument. For `SET`, this is `KEEPTTL`, which keeps the expiry time. For `GETEX`, it is
-/// `PERSIST`, which removes the expiry time.
+/// Parses the expiry option at the start of `words` and returns it with the remaining words. `keeps` is the option that
+/// takes no time argument: `KEEPTTL` for `SET`, which keeps the expiry time, or `PERSIST` for `GETEX`, which removes
+/// it.
 pub fn option<'a, 'b>(
     words: &'a [&'b [u8]],
     name: &str,
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_counted_from_now_or_from_the_epoch() {
+    fn expiry_times_are_relative_to_now_or_to_the_epoch() {
         assert_eq!(SECONDS_AT.time(b"5", "x"), Ok(WallTime(5_000_000_000)));
         assert_eq!(MILLIS_AT.time(b"-5", "x"), Ok(WallTime(0)));
         assert!(

@@ -1,4 +1,4 @@
-//! [`OneKey`]: the working copy of a register in a script or a transaction. It supports the Redis commands on strings.
+//! [`OneKey`]: the working copy of a register in a script or a transaction. It supports the Redis string commands.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -21,20 +21,20 @@ pub struct OneKey {
 }
 
 impl OneKey {
-    /// Returns a copy of the value that a read found.
+    /// Creates a working copy from the result of a read.
     pub fn of(key: &Bytes, held: Held) -> Result<OneKey, String> {
         let until = held.until;
         Ok(OneKey { key: key.clone(), value: held.text()?, until })
     }
 
-    /// Executes a command, which consists of its name and its arguments.
+    /// Executes a command, given its name and arguments.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        let [name, args @ ..] = words else { return Err("ERR a command needs a name".to_owned()) };
+        let [name, args @ ..] = words else { return Err("ERR missing command name".to_owned()) };
         let name = upper(name);
         let [key, args @ ..] = args else { return Err(unknown(&name)) };
         if **key != *self.key {
             return Err(format!(
-                "UNSUPPORTED a change to '{}' cannot use another key, such as '{}'",
+                "UNSUPPORTED an update of '{}' cannot access other keys, such as '{}'",
                 quoted(&self.key),
                 quoted(key)
             ));
@@ -142,7 +142,7 @@ impl OneKey {
         Ok(Value::Integer(1))
     }
 
-    /// Returns the remaining lifetime in milliseconds, as `PTTL` does.
+    /// Returns the time to live in milliseconds, as `PTTL` does.
     fn rest(&self) -> i64 {
         match (&self.value, self.until) {
             (None, _) => -2,

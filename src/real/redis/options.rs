@@ -1,5 +1,5 @@
-//! The options that a client may set for one request, or for all later requests on its connection. Most of them are
-//! consistency settings. An option that has no effect on its command is refused.
+//! The options that a client can set per request or per connection. Most are consistency settings. An option that has
+//! no effect on the command is rejected.
 
 use std::format;
 use std::string::{String, ToString};
@@ -13,22 +13,22 @@ use crate::node::request::Rejection;
 use crate::real::redis::resp::Value;
 use crate::real::redis::word::{quoted, upper};
 
-/// A kind of command, distinguished by the options that have an effect on it.
+/// A class of commands that accept the same options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taker {
     /// `KV.GET`, which returns all siblings.
     KvGet,
-    /// `GET` and other reads of one key.
+    /// `GET` and other single-key reads.
     Get,
-    /// Reads of several keys.
+    /// Multi-key reads.
     Gets,
     /// `KV.PUT` and `KV.DEL`.
     KvWrite,
-    /// `SET`, `DEL` of one key, and edits. These commands take no context.
+    /// `SET`, single-key `DEL`, and edits. These commands take no context.
     Write,
-    /// Writes of several keys.
+    /// Multi-key writes.
     Writes,
-    /// Commands that read before they write.
+    /// Read-modify-write commands.
     Steps,
     /// `KV.DEFAULTS`, which sets options for later commands on the connection.
     Connection,
@@ -36,10 +36,10 @@ pub enum Taker {
 
 use Taker::{Connection, Get, Gets, KvGet, KvWrite, Steps, Write, Writes};
 
-/// Every option, with the kinds of command on which it has an effect.
+/// Maps each option to the kinds of command that it applies to.
 const EFFECTS: [(&str, &[Taker]); 13] = [
     ("CONSISTENCY", &[KvGet, Get, Gets, KvWrite, Write, Writes, Steps, Connection]),
-    // A context belongs to one key. Commands on several keys therefore take no `CONTEXT`. They take no `FULL` either,
+    // A context is specific to one key, so multi-key commands do not accept `CONTEXT`. Nor do they accept `FULL`,
     // because a full reply contains a context.
     ("CONTEXT", &[KvGet, Get, KvWrite]),
     ("FULL", &[KvGet, Get, KvWrite, Write]),
@@ -61,11 +61,11 @@ pub struct Wishes {
     pub options: Options,
     pub context: Option<Bytes>,
     pub id: Option<RequestId>,
-    /// Whether the reply is the map that [`full_reply`](crate::real::redis::full_reply) describes.
+    /// Whether to reply with the map described in [`full_reply`](crate::real::redis::full_reply).
     pub full: bool,
 }
 
-/// Parses `words`, the options of a command. `name` is the name of the command, and `taker` is its kind.
+/// Parses a command's options from `words`. `name` is the command's name, and `taker` is its kind.
 pub fn parse(taker: Taker, name: &str, words: &[&[u8]]) -> Result<Wishes, String> {
     let mut wishes = Wishes::default();
     let (mut full, mut consistency) = (None, None);
@@ -93,22 +93,22 @@ pub fn parse(taker: Taker, name: &str, words: &[&[u8]]) -> Result<Wishes, String
         }
     }
     wishes.full = full.is_some();
-    // Options for individual settings, such as `W`, take precedence over the word after `CONSISTENCY`.
+    // Individual options, such as `W`, override the `CONSISTENCY` level.
     if let Some(word) = consistency {
         wishes.options = wishes.options.or(&Options::of(word));
     }
     Ok(wishes)
 }
 
-/// Returns the names of all options that have an effect on commands of the kind `taker`.
+/// Returns the names of all options that apply to commands of kind `taker`.
 fn all(taker: Taker) -> String {
     let reset = (taker == Connection).then_some("RESET");
     let options = EFFECTS.iter().filter(|entry| entry.1.contains(&taker)).map(|entry| entry.0);
     reset.into_iter().chain(options).collect::<Vec<_>>().join(", ")
 }
 
-/// Applies an `option` that changes a single setting. The new value is the next word in `words`, but `SLOPPY` and
-/// `STRICT` take no value.
+/// Applies an `option` that changes a single setting. The new value is the next word in `words`, except for `SLOPPY`
+/// and `STRICT`, which take none.
 fn knob<'a>(
     options: &mut Options,
     option: &str,
@@ -138,17 +138,17 @@ fn one_word(value: &[u8]) -> Result<Word, String> {
     Word::parse(&text).map_err(wrong)
 }
 
-/// Parses the identifier that a client chose for a request. The identifier consists of two numbers.
+/// Parses a client-supplied request ID, which consists of two numbers.
 fn request_id<'a>(words: &mut impl Iterator<Item = &'a &'a [u8]>) -> Result<RequestId, String> {
     let mut number = || words.next().and_then(|word| str::from_utf8(word).ok()?.parse().ok());
     match (number(), number()) {
         (Some(client), Some(number)) => Ok(RequestId { client, number }),
-        _ => Err("ERR ID needs two numbers: client and request".into()),
+        _ => Err("ERR ID takes two numbers: client and request".into()),
     }
 }
 
-/// Fails if the `options` of a connection cannot be satisfied with `n` replicas of each key. `node` contains the
-/// defaults for options that are not set.
+/// Fails if a connection's `options` cannot be satisfied with `n` replicas per key. `node` supplies the defaults for
+/// unset options.
 pub fn admit(options: &Options, node: &Config, n: u8) -> Result<(), String> {
     options.resolve(&node.consistency).validate(n).map_err(|error| format!("ERR {error}"))
 }
@@ -163,7 +163,7 @@ pub fn cause(options: &Options, rejection: &Rejection) -> bool {
     }
 }
 
-/// Returns the options of a connection, as names and values.
+/// Returns a connection's options as name-value pairs.
 pub fn shown(options: &Options) -> Value {
     let pairs = options.values().map(|(name, value)| (Value::bulk(name), Value::bulk(&value)));
     Value::Map(pairs.collect::<Vec<_>>())
@@ -190,7 +190,7 @@ mod tests {
     use crate::real::redis::command::tests::{error, of, single};
 
     #[test]
-    fn every_setting_has_an_option_for_requests_and_for_connections() {
+    fn every_setting_can_be_set_per_request_and_per_connection() {
         let reads = Options {
             r: Some(Level::LocalQuorum),
             pr: Some(Level::Count(0)),
@@ -267,10 +267,10 @@ mod tests {
         assert_eq!(error("KV.PUT k v CONTEXT"), "ERR CONTEXT needs a token");
     }
 
-    /// Tries every option with every command in a list. An option that has no effect on the command must be refused
-    /// with an error that says so.
+    /// Tries every option with a range of commands. An option that has no effect on the command must be rejected with
+    /// an explanatory error.
     #[test]
-    fn an_option_that_has_no_effect_is_refused() {
+    fn an_option_that_has_no_effect_is_rejected() {
         type Words = &'static [&'static str];
         const BOTH: Words = &["CONSISTENCY quorum", "FULL", "ZONES 1", "SLOPPY", "STRICT", "TIMEOUT 9"];
         const READ: Words = &["CONTEXT t", "R 1", "PR 1"];

@@ -1,5 +1,4 @@
-//! The parameters that `CONFIG GET` shows: the Redis parameters that tools ask for, with values that describe this
-//! node.
+//! The parameters reported by `CONFIG GET`: the Redis parameters that tools query, with this node's values.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -38,8 +37,8 @@ pub fn matching(server: &Server, patterns: &[Vec<u8>]) -> Vec<(&'static str, Str
     all(server).into_iter().filter(|(name, _)| is_meant(name)).collect()
 }
 
-/// Checks that `words`, which are alternating names and values, match the current parameters. They must match, because
-/// parameters can be changed only in `node.toml`.
+/// Checks that the alternating names and values in `words` match the current parameters. Any other value is rejected,
+/// because parameters can be changed only in `node.toml`.
 pub fn confirm(server: &Server, words: &[Vec<u8>]) -> Result<(), String> {
     for pair in words.chunks(2) {
         let (name, value) = (quoted(&pair[0]).to_ascii_lowercase(), &pair[1]);

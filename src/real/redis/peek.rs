@@ -1,4 +1,4 @@
-//! The reply to `KV.PEEK`: the versions of a key that are on one node's disk.
+//! The reply to `KV.PEEK`: the versions of a key stored on one node's disk.
 
 use std::format;
 use std::string::ToString;
@@ -16,8 +16,8 @@ pub fn reply(held: Result<Siblings, Rejection>) -> Result<Value, Rejection> {
     Ok(Value::Array(versions.chain(siblings.parts().iter().map(part)).collect()))
 }
 
-/// Returns a part of a convergent value in a form similar to that of a version: dot, stamp, field (if the part belongs
-/// to one) and content.
+/// Returns one part of a convergent value, formatted much like a version: dot, stamp, field (if the part belongs to
+/// one) and content.
 fn part(part: &TypedPart) -> Value {
     let stamp = i64::try_from(part.stamp.0).unwrap_or(i64::MAX);
     let content = match &part.content {

@@ -1,5 +1,5 @@
 //! [`Pending`]: the unanswered commands on one connection. The node may respond in any order, but replies are sent in
-//! the order of the commands.
+//! command order.
 
 use std::collections::VecDeque;
 use std::format;
@@ -17,7 +17,7 @@ const REPLY_MAX: usize = 128 << 20;
 #[derive(Debug, Default)]
 pub struct Pending {
     slots: VecDeque<Slot>,
-    /// The number of the oldest command.
+    /// The sequence number of the oldest command.
     first: u64,
 }
 
@@ -33,14 +33,13 @@ enum State {
     Waiting(Waiting),
 }
 
-/// A command that waits for responses from the node.
+/// A command that is waiting for responses from the node.
 #[derive(Debug)]
 pub struct Waiting {
     pub touches: Vec<Touch>,
-    /// The form of the reply, or `None` for a [`Task`](crate::real::redis::task::Task), which produces the reply
-    /// itself.
+    /// The reply format, or `None` for a [`Task`](crate::real::redis::task::Task), which builds its own reply.
     pub form: Option<Form>,
-    /// One entry for each request: the response, or `None` if it has not arrived yet.
+    /// One entry per request: the response, or `None` if it has not arrived yet.
     pub answers: Vec<Option<Answer>>,
 }
 
@@ -58,11 +57,12 @@ impl Waiting {
     }
 }
 
-/// Returns `value`, or an error if it is too long. A reply can contain the same value many times.
+/// Returns `value`, or an error if it is too long. A reply can be very large, because it may repeat the same value many
+/// times.
 fn limited(value: Value) -> Value {
     match resp::length(&value) {
         length if length <= REPLY_MAX => value,
-        _ => Value::Error(format!("ERR the reply is longer than {REPLY_MAX} bytes: ask for less at a time")),
+        _ => Value::Error(format!("ERR the reply exceeds {REPLY_MAX} bytes: request less data at a time")),
     }
 }
 
@@ -80,15 +80,15 @@ impl Pending {
         self.slots.push_back(Slot { dialect, state: State::Done(limited(value)) });
     }
 
-    /// Adds a command that waits for responses, and returns the number of the command.
+    /// Adds a command that is awaiting responses and returns its sequence number.
     pub fn wait(&mut self, dialect: Dialect, waiting: Waiting) -> u64 {
         assert!(!waiting.answers.is_empty(), "only a command with requests has to wait");
         self.slots.push_back(Slot { dialect, state: State::Waiting(waiting) });
         self.first + self.slots.len() as u64 - 1
     }
 
-    /// Accepts the response to request `part` of command `seq`. If this was the last missing response, returns the keys
-    /// that the command used.
+    /// Records the response to request `part` of command `seq`. If it was the last outstanding response, returns the
+    /// keys that the command accessed.
     pub fn answer(&mut self, seq: u64, part: u16, answer: Answer) -> Option<Vec<Touch>> {
         let at = seq.checked_sub(self.first).and_then(|at| usize::try_from(at).ok());
         let slot = at.and_then(|at| self.slots.get_mut(at)).expect("the node answers each request once");
@@ -105,8 +105,8 @@ impl Pending {
         Some(touches)
     }
 
-    /// Appends replies to `out` in the order of the commands. Stops at the first reply that is not ready, or once `out`
-    /// contains at least `bytes_max` bytes.
+    /// Appends replies to `out` in command order. Stops at the first reply that is not ready, or once `out` contains at
+    /// least `bytes_max` bytes.
     pub fn write(&mut self, out: &mut Vec<u8>, bytes_max: usize) {
         while out.len() < bytes_max
             && let Some(Slot { dialect, state: State::Done(value) }) = self.slots.front()

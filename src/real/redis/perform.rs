@@ -1,5 +1,5 @@
-//! Performs the actions that use keys. A connection does this in the background if the command has many keys or is part
-//! of a transaction.
+//! Executes actions that access keys. A connection runs an action in the background if the command has many keys or is
+//! part of a transaction.
 
 use std::vec::Vec;
 
@@ -9,7 +9,7 @@ use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::resp::Value;
 
-/// Returns the keys that an action uses.
+/// Returns the keys that an action accesses.
 pub fn touches(action: &Action) -> Vec<Touch> {
     match action {
         Action::Ask { requests, .. } => requests.iter().map(Touch::of).collect(),
@@ -18,7 +18,7 @@ pub fn touches(action: &Action) -> Vec<Touch> {
     }
 }
 
-/// Performs an action, and returns the reply.
+/// Executes an action and returns the reply.
 pub async fn perform(action: Action, handle: &Handle) -> Value {
     match action {
         Action::Reply(value) => value,

@@ -1,4 +1,4 @@
-//! The memory usage and the CPU time of the node's process, for `INFO`. On systems without `/proc`, `INFO` omits them.
+//! The memory usage and CPU time of the node's process, for `INFO`. On systems without `/proc`, `INFO` omits them.
 
 use std::format;
 use std::string::String;
@@ -6,12 +6,12 @@ use std::string::String;
 /// The number of clock ticks per second in `/proc/self/stat`. It is the same on all common architectures.
 const TICKS: u64 = 100;
 
-/// Returns the lines of `INFO` about the memory that the process uses.
+/// Returns the `INFO` lines for the process's memory usage.
 pub fn memory() -> String {
     std::fs::read_to_string("/proc/self/status").map_or_else(|_| String::new(), |status| memory_in(&status))
 }
 
-/// Returns the lines of `INFO` about the CPU time that the process has used.
+/// Returns the `INFO` lines for the process's CPU time.
 pub fn processor() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").ok();
     stat.and_then(|stat| processor_in(&stat)).unwrap_or_default()
@@ -30,7 +30,7 @@ fn memory_in(status: &str) -> String {
 }
 
 fn processor_in(stat: &str) -> Option<String> {
-    // The name of the program, which is in parentheses, may contain spaces. The times are fields 14 and 15.
+    // The program name, which is in parentheses, may contain spaces. The times are fields 14 and 15.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut times = fields.split_whitespace().skip(11).map(|field| field.parse::<u64>().ok());
     let (user, system) = (times.next()??, times.next()??);
@@ -38,7 +38,7 @@ fn processor_in(stat: &str) -> Option<String> {
     Some(format!("used_cpu_sys:{}\r\nused_cpu_user:{}\r\n", seconds(system), seconds(user)))
 }
 
-/// Returns a size in the form that Redis uses, such as `1.50M`.
+/// Formats a size in the Redis style, such as `1.50M`.
 fn human(bytes: u64) -> String {
     let unit =
         ["B", "K", "M", "G", "T"].into_iter().zip(0..).take_while(|&(_, power)| bytes >> (10 * power) > 0);
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lines_have_the_form_that_redis_uses() {
+    fn the_info_lines_match_the_redis_format() {
         let status = "Name:\tkvnode\nVmHWM:\t    3072 kB\nVmRSS:\t    1536 kB\n";
         let expected = "used_memory:1572864\r\nused_memory_human:1.50M\r\nused_memory_rss:1572864\r\n\
                         used_memory_rss_human:1.50M\r\nused_memory_peak:3145728\r\nused_memory_peak_human:3.00M\r\n";

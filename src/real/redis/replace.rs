@@ -1,5 +1,4 @@
-//! Replaces the whole value of a key. Commands such as `COPY`, `RENAME` and `SUNIONSTORE` store their results in this
-//! way.
+//! Replaces a key's entire value. Commands such as `COPY`, `RENAME` and `SUNIONSTORE` store their results this way.
 
 use std::collections::BTreeSet;
 use std::string::String;
@@ -14,9 +13,9 @@ use crate::node::request::{Command, Expiry};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
 
-/// Sets `key` to the value `next`, which expires at `until`. If a set replaces a set, or a hash replaces a hash, only
-/// the differences are written, so that other clients never find the key missing. If a set or a hash replaces a value
-/// of another type, the old value is deleted first.
+/// Sets `key` to `next`, expiring at `until`. When a set replaces a set or a hash replaces a hash, only the differences
+/// are written, so other clients never see the key as missing. When a set or hash replaces a value of a different type,
+/// the old value is deleted first.
 pub async fn replace(
     node: &Handle,
     key: &Bytes,
@@ -55,8 +54,8 @@ pub async fn replace(
     Ok(())
 }
 
-/// Deletes the current value `old`, if there is one, because a value of another type will replace it. Returns an empty
-/// list and no expiry time, because the key no longer has a value.
+/// Deletes the current value `old`, if any, to make way for a value of a different type. Returns an empty list and no
+/// expiry time, since the key is now empty.
 async fn clear<T>(node: &Handle, key: &Bytes, old: &Content) -> Result<(Vec<T>, Option<WallTime>), String> {
     if *old != Content::Nothing {
         node.write(key, Command::Delete { context: None }).await?;
@@ -64,7 +63,8 @@ async fn clear<T>(node: &Handle, key: &Bytes, old: &Content) -> Result<(Vec<T>, 
     Ok((Vec::new(), None))
 }
 
-/// Returns the edits that turn the set `old` into the set `next`. Additions come first, so that the set is never empty.
+/// Returns the edits that turn the set `old` into the set `next`. Additions come first, so that the set is never
+/// temporarily empty.
 fn set_edits(old: &[Bytes], next: &[Bytes]) -> Vec<Edit> {
     let edit = |update| Edit { field: None, update };
     let (before, after): (BTreeSet<&Bytes>, BTreeSet<&Bytes>) = (old.iter().collect(), next.iter().collect());

@@ -1,5 +1,4 @@
-//! Replies in the form that Redis uses, and errors. [`full_reply`](crate::real::redis::full_reply) produces replies
-//! with more details.
+//! Redis-style replies and errors. [`full_reply`](crate::real::redis::full_reply) produces more detailed replies.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -12,7 +11,7 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Met, Shape, Show};
 use crate::real::redis::{options, view};
 
-/// Returns the reply to a command whose requests had these `outcomes`. `shape` is the form of the reply.
+/// Builds a command's reply from the `outcomes` of its requests. `shape` is the format of the reply.
 pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     assert!(!outcomes.is_empty(), "each command has at least one request");
     match shape {
@@ -35,7 +34,7 @@ pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     }
 }
 
-/// Returns the reply to a command with one request.
+/// Returns the reply to a single-request command.
 fn one(mut outcomes: Vec<Outcome>, reply: impl FnOnce(Outcome) -> Result<Value, String>) -> Value {
     let outcome = outcomes.pop().expect("each command has at least one request");
     reply(outcome).unwrap_or_else(Value::Error)
@@ -45,7 +44,7 @@ fn show(outcome: Outcome, how: &Show) -> Result<Value, String> {
     Held::of(outcome).map(|held| how.reply(held)).map_err(|failure| error(&failure))
 }
 
-/// Returns a function that replies with the string that a key holds, or with nil if the key does not exist.
+/// Returns a function that replies with a key's string value, or nil if the key does not exist.
 pub fn text() -> Show {
     Show::new(text_of)
 }
@@ -78,7 +77,7 @@ fn conditional(met: Met, outcome: Outcome) -> Result<Value, String> {
     }
 }
 
-/// Returns the reply to a command that writes.
+/// Returns the reply to a write command.
 fn written(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     let parts = outcomes.len();
     let (mut written, mut sum) = (0, 0);
@@ -91,7 +90,8 @@ fn written(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
                 return Value::Array(name.into_iter().chain(counts).collect());
             }
             Outcome::Written { result, .. } => (written, sum) = (written + 1, sum + result),
-            // If several requests failed, an unknown outcome takes precedence, because its write may have changed data.
+            // If several requests failed, an unknown outcome takes precedence, because that write may have been
+            // applied.
             other => match failure {
                 Some(Outcome::Unknown { .. }) => {}
                 _ => failure = Some(other),
@@ -110,12 +110,12 @@ fn written(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     }
 }
 
-/// Returns whether one of the `inherited` options caused the failure of a request.
+/// Returns whether one of the `inherited` options caused a request to fail.
 pub fn is_caused_by(outcome: &Outcome, inherited: &Options) -> bool {
     matches!(outcome, Outcome::Rejected(rejection) if options::cause(inherited, rejection))
 }
 
-/// Adds a note to the error if one of the `inherited` options caused it.
+/// Adds a note to the error if one of the `inherited` options caused the failure.
 pub fn blame(error: String, outcome: &Outcome, inherited: &Options) -> String {
     match is_caused_by(outcome, inherited) {
         true => format!("{error} (set by KV.DEFAULTS on this connection)"),
@@ -123,8 +123,8 @@ pub fn blame(error: String, outcome: &Outcome, inherited: &Options) -> String {
     }
 }
 
-/// Returns the error for a command with `parts` requests, of which `written` were applied. The error is `REJECTED` only
-/// if no request was applied.
+/// Returns the error for a command that had only `written` of its `parts` requests applied. The error is `REJECTED`
+/// only if none was applied.
 fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
     let error = error(outcome);
     if written == 0 {
@@ -134,8 +134,8 @@ fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
     }
 }
 
-/// Returns the text of an error. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied. After
-/// `UNKNOWN`, the write may have been applied already, or it may still be applied later.
+/// Returns the error message. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied. After `UNKNOWN`,
+/// the write may already have been applied, or may still be applied later.
 pub fn error(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn get_returns_the_last_of_several_siblings_and_kv_get_returns_all() {
+    fn get_returns_the_newest_sibling_and_kv_get_returns_all_siblings() {
         let siblings = [("tied", 2, 3), ("new", 2, 1), ("old", 1, 9)];
         assert_eq!(reply(&Shape::Get, vec![found(&siblings)]), Value::bulk("tied"));
         assert_eq!(reply(&Shape::Get, vec![found(&siblings[2..])]), Value::bulk("old"));
@@ -238,12 +238,12 @@ mod tests {
         assert_eq!(
             reply(&Shape::KvGet, vec![deleted(&earlier)]),
             Value::Array(all.to_vec()),
-            "the siblings are kept"
+            "the siblings must be kept"
         );
     }
 
     #[test]
-    fn a_write_reports_what_is_known() {
+    fn a_write_reports_success_rejection_or_an_unknown_outcome() {
         assert_eq!(reply(&Shape::Set, vec![written()]), Value::Simple("OK"));
         let kv = [Value::bulk("token"), Value::bulk("n1/0:1"), Value::Integer(2), Value::Integer(1)];
         assert_eq!(reply(&Shape::KvWrite, vec![written()]), Value::Array(kv.to_vec()));

@@ -1,8 +1,8 @@
-//! RESP, the Redis protocol: a parser for requests and a writer for replies. Both work on plain buffers.
+//! RESP, the Redis protocol: a request parser and a reply encoder. Both operate on plain buffers.
 //!
 //! A request is an array of bulk strings (`*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`) or a single line of words, which is easy to
-//! type by hand. Requests are never nested, so the parser does not recurse. The parser never allocates memory in
-//! advance for an announced length. Replies use RESP2 until the client switches to RESP3 with `HELLO 3`.
+//! type by hand. Requests are never nested, so the parser does not recurse. The parser never preallocates memory based
+//! on a declared length. Replies use RESP2 until the client switches to RESP3 with `HELLO 3`.
 //!
 //! Source: the Redis serialization protocol specification (RESP2 and RESP3).
 
@@ -17,13 +17,12 @@ use crate::real::redis::inline;
 
 /// The maximum number of arguments in a request, including the command name.
 const ARGS_MAX: usize = 1 << 16;
-/// The length that an item adds to a reply on average, in bytes, not counting its text.
+/// The average per-item overhead in a reply, in bytes, excluding the item's text.
 const ITEM: usize = 8;
-/// The length of the shortest argument, including its header and its line endings.
+/// The minimum encoded length of an argument, including its header and line endings.
 const ARG_MIN: usize = 6;
-/// The maximum length of an argument, in bytes. It is greater than the maximum length of a value or a context token. If
-/// a value or token is only slightly too long, the client therefore gets a specific error, and the connection stays
-/// open.
+/// The maximum length of an argument, in bytes. It exceeds the limits for values and context tokens, so a client that
+/// sends a slightly oversized value or token gets a specific error instead of being disconnected.
 pub const BULK_MAX: usize = VALUE_MAX + (64 << 10);
 /// The maximum length of a request, in bytes. Caching libraries write thousands of values in one request.
 pub const REQUEST_MAX: usize = 16 << 20;
@@ -32,22 +31,21 @@ const INLINE_MAX: usize = 64 << 10;
 /// The maximum length of a `*<count>` or `$<length>` line, in bytes, including the line ending.
 const HEADER_MAX: usize = 16;
 
-/// The result of parsing the front of the input.
+/// The result of parsing the start of the input.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Parsed<'a> {
     /// The request is incomplete. Its total length is at least `needed` bytes.
     Incomplete { needed: usize },
-    /// A request that is `used` bytes long. An empty line or array has no arguments, and is skipped.
+    /// A complete request that occupies `used` bytes. An empty line or array has no arguments and is skipped.
     Request { args: Vec<&'a [u8]>, used: usize },
 }
 
-/// The reason why the input is not valid RESP. The rest of the input cannot be parsed, so the connection closes after
-/// this error.
+/// The reason the input is not valid RESP. The parser cannot recover, so the connection is closed after this error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolError(pub String);
 
-/// Parses the request at the front of `input`. Never panics, regardless of the input. The words of an inline request
-/// are stored in `text`, because they may be in quotes.
+/// Parses the request at the start of `input`. Never panics on any input. The words of an inline request are stored in
+/// `text`, because they may be quoted.
 pub fn parse<'a>(input: &'a [u8], text: &'a mut Vec<u8>) -> Result<Parsed<'a>, ProtocolError> {
     match input.first() {
         None => Ok(Parsed::Incomplete { needed: 1 }),
@@ -59,14 +57,15 @@ pub fn parse<'a>(input: &'a [u8], text: &'a mut Vec<u8>) -> Result<Parsed<'a>, P
 fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
     let Some((count, mut at)) = header(input, 0, b'*')? else { return Ok(more(input)) };
     if count > ARGS_MAX as i64 {
-        return refuse(&format!("invalid multibulk length: at most {ARGS_MAX} arguments are possible"));
+        return refuse(&format!("invalid multibulk length: at most {ARGS_MAX} arguments are allowed"));
     }
     // As in Redis, arrays of zero or negative length are skipped.
     let count = usize::try_from(count).unwrap_or(0);
     let mut args = Vec::new();
     while args.len() < count {
         let Some((length, start)) = header(input, at, b'$')? else {
-            // A long request arrives in many pieces. It is parsed again only when all its arguments may have arrived.
+            // A long request arrives in many chunks. It is reparsed only once enough bytes have arrived to hold all its
+            // arguments.
             let needed = (at + (count - args.len()) * ARG_MIN).max(input.len() + 1);
             return Ok(Parsed::Incomplete { needed });
         };
@@ -76,14 +75,14 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
         };
         let end = start + length;
         if end + 2 > REQUEST_MAX {
-            return refuse(&format!("the request is longer than {REQUEST_MAX} bytes: split it"));
+            return refuse(&format!("the request exceeds {REQUEST_MAX} bytes: split it up"));
         }
         let Some(tail) = input.get(end..end + 2) else {
             let needed = end + 2 + (count - args.len() - 1) * ARG_MIN;
             return Ok(Parsed::Incomplete { needed });
         };
         if tail != b"\r\n" {
-            return refuse("a bulk string is longer than announced");
+            return refuse("bulk string exceeds its declared length");
         }
         args.push(&input[start..end]);
         at = end + 2;
@@ -92,7 +91,7 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
     Ok(Parsed::Request { args, used: at })
 }
 
-/// Returns the number on the line that begins at `at`, and the position of the next line. The line must begin with
+/// Returns the number on the line that starts at `at`, and the position of the next line. The line must begin with
 /// `sigil`. Returns `None` if the line is incomplete.
 fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, ProtocolError> {
     let Some(line) = input.get(at..).filter(|line| !line.is_empty()) else { return Ok(None) };
@@ -102,19 +101,19 @@ fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, Pr
     }
     let head = &line[..line.len().min(HEADER_MAX)];
     let Some(end) = head.iter().position(|&byte| byte == b'\r') else {
-        return if head.len() == HEADER_MAX { refuse("a length has too many digits") } else { Ok(None) };
+        return if head.len() == HEADER_MAX { refuse("length has too many digits") } else { Ok(None) };
     };
     match head.get(end + 1) {
-        None if head.len() == HEADER_MAX => return refuse("a length has too many digits"),
+        None if head.len() == HEADER_MAX => return refuse("length has too many digits"),
         None => return Ok(None),
         Some(b'\n') => {}
-        Some(_) => return refuse("a line does not end in CRLF"),
+        Some(_) => return refuse("line does not end in CRLF"),
     }
     let (sign, digits) = head[1..end].strip_prefix(b"-").map_or((1, &head[1..end]), |digits| (-1, digits));
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return refuse("a length is not a number");
+        return refuse("length is not a number");
     }
-    // A header is too short for the number to overflow.
+    // The header length limit prevents the number from overflowing.
     let number = digits.iter().fold(0, |number, digit| 10 * number + i64::from(digit - b'0'));
     Ok(Some((sign * number, at + end + 2)))
 }
@@ -138,7 +137,7 @@ fn refuse<T>(why: &str) -> Result<T, ProtocolError> {
     Err(ProtocolError(why.to_owned()))
 }
 
-/// The version of the protocol that a connection uses.
+/// The protocol version that a connection uses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Dialect {
     #[default]
@@ -149,25 +148,24 @@ pub enum Dialect {
 /// A reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// A short status without line breaks, such as `OK`.
+    /// A short status string without line breaks, such as `OK`.
     Simple(&'static str),
-    /// A status that a script has chosen.
+    /// A status string returned by a script.
     Status(String),
-    /// An error: a code in upper case, a space, and a sentence.
+    /// An error: an upper-case error code, followed by a space and a message.
     Error(String),
     Integer(i64),
     Bulk(Bytes),
-    /// The absence of a value.
+    /// A null value.
     Null,
-    /// The absence of an array. In RESP3, it is sent like any other absent value.
+    /// A null array. RESP3 encodes it like any other null.
     NullArray,
     Array(Vec<Value>),
-    /// A set of values. In RESP2, it is sent as an array.
+    /// A set of values. RESP2 encodes it as an array.
     Set(Vec<Value>),
-    /// Pairs of keys and values. In RESP2, they are sent as an array of alternating keys and values.
+    /// Key-value pairs. RESP2 encodes them as an array of alternating keys and values.
     Map(Vec<(Value, Value)>),
-    /// Pairs that may repeat. In RESP2, they are sent as an array of alternating first and second values, and in RESP3
-    /// as an array of arrays.
+    /// Pairs that may contain duplicates. RESP2 encodes them as a flat array, and RESP3 as an array of arrays.
     Pairs(Vec<(Value, Value)>),
 }
 
@@ -181,7 +179,7 @@ impl Value {
     }
 }
 
-/// Returns the total length of all texts in `value`, in bytes, plus a small amount for each item.
+/// Returns the total length of all strings in `value`, in bytes, plus a small per-item overhead.
 pub fn length(value: &Value) -> usize {
     let pair = |(key, item): &(Value, Value)| length(key) + length(item);
     match value {
@@ -193,13 +191,13 @@ pub fn length(value: &Value) -> usize {
     }
 }
 
-/// Encodes `value` in `dialect`, and appends it to `out`.
+/// Encodes `value` in `dialect` and appends it to `out`.
 pub fn write(value: &Value, dialect: Dialect, out: &mut Vec<u8>) {
     match value {
         Value::Simple(text) => line(b'+', text, out),
         Value::Status(text) => line(b'+', &text.replace(char::is_control, " "), out),
-        // An error may quote a client's input. A line break in the quotation would end the reply early, and the rest
-        // would look like the next reply.
+        // An error may echo client input. A line break in that input would terminate the reply early, and the rest
+        // would be parsed as the next reply.
         Value::Error(text) => line(b'-', &text.replace(char::is_control, " "), out),
         Value::Integer(number) => line(b':', &number.to_string(), out),
         Value::Bulk(bytes) => {
@@ -256,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_an_array_or_a_line() {
+    fn both_array_and_inline_requests_are_parsed() {
         let input = b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\nPING\r\n";
         assert_eq!(parse(input, &mut Vec::new()), request(&[b"GET", b"k"], 20));
         assert_eq!(parse(&input[20..], &mut Vec::new()), request(&[b"PING"], 6));
@@ -272,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_length_is_refused() {
+    fn an_invalid_length_is_rejected() {
         for input in [
             "*65537\r\n",
             "*9999999999999\r\n",
@@ -292,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_too_long_is_refused_before_it_is_complete() {
+    fn an_oversized_request_is_rejected_before_it_is_complete() {
         let mut input = b"*17\r\n".to_vec();
         for _ in 0..15 {
             input.extend_from_slice(format!("${BULK_MAX}\r\n").as_bytes());
@@ -300,12 +298,12 @@ mod tests {
             input.extend_from_slice(b"\r\n");
         }
         input.extend_from_slice(b"$65536\r\n");
-        let long = "the request is longer than 16777216 bytes: split it";
+        let long = "the request exceeds 16777216 bytes: split it up";
         assert_eq!(parse(&input, &mut Vec::new()), Err(ProtocolError(long.into())));
     }
 
     #[test]
-    fn nesting_and_garbage_are_refused() {
+    fn nested_arrays_and_malformed_input_are_rejected() {
         for input in [
             "*1\r\n*1\r\n",
             "*1\r\n:1\r\n",
@@ -326,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_depend_on_the_dialect() {
+    fn reply_encoding_depends_on_the_dialect() {
         let hello =
             Value::Map(vec![(Value::bulk("proto"), Value::Integer(3)), (Value::bulk("x"), Value::Null)]);
         let mut out = Vec::new();
@@ -345,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_one_line() {
+    fn an_error_is_a_single_line() {
         let mut out = Vec::new();
         write(&Value::error("ERR unknown command 'a\r\n+OK'"), Dialect::Resp2, &mut out);
         assert_eq!(out, b"-ERR unknown command 'a  +OK'\r\n");
@@ -353,7 +351,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_input_is_parsed_without_a_panic(input in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn parsing_any_input_never_panics(input in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(Parsed::Request { used, .. }) = parse(&input, &mut Vec::new()) {
                 prop_assert!(used > 0 && used <= input.len());
             }

@@ -1,10 +1,9 @@
-//! The cursors of `SCAN`.
+//! Cursors for `SCAN`.
 //!
-//! A cursor is a number that any node understands, so nodes store nothing between two calls. The cursor states in which
-//! slot the next call begins, and how much of that slot earlier calls have returned. Usually, a call returns whole
-//! slots. However, all keys with the same hash tag are in one slot, which may therefore be too large for one call. The
-//! keys of such a slot are returned in hash order, and the cursor contains the lowest hash whose keys have not been
-//! returned yet.
+//! A cursor is a number that any node can interpret, so nodes keep no state between calls. It encodes the slot where
+//! the next call starts and how much of that slot has already been returned. A call normally returns whole slots.
+//! However, all keys with the same hash tag map to one slot, which can make it too large for a single call. Such a slot
+//! is returned in hash order, and the cursor holds the lowest hash whose keys have not been returned yet.
 
 use std::collections::BTreeMap;
 use std::string::String;
@@ -20,21 +19,21 @@ use crate::real::redis::handle::Handle;
 use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 
-/// A key with its type.
+/// A key and its type.
 pub type Entry = (Bytes, Holds);
 
-/// The number of bits that a cursor reserves for a hash. The whole cursor has at most 53 bits, because JavaScript
-/// clients cannot represent all longer integers exactly.
+/// The number of cursor bits reserved for the hash. A cursor is limited to 53 bits in total, because JavaScript clients
+/// lose precision on larger integers.
 const HASH_BITS: u32 = 53 - SLOTS.ilog2();
 /// Slots with up to this many keys are never split, even if the client asked for fewer keys.
 const WHOLE_MAX: usize = 5000;
-/// The minimum size of the pages that a call requests, in keys. With pages of 10 keys, the Redis default, a scan would
-/// need many requests to other nodes.
+/// The minimum page size that a call requests, in keys. With the Redis default of 10 keys per page, a scan would need
+/// many requests to other nodes.
 const PAGE_MIN: u16 = 100;
-/// The maximum number of pages that a call requests, even if they contain few keys.
+/// The maximum number of pages fetched per call, even if they contain few keys.
 const PAGES_MAX: u32 = 16;
 
-/// The position at which a call begins: a slot, and the lowest hash of the keys that the call returns from this slot.
+/// The starting position of a scan call: a slot, and the lowest key hash to return from that slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
     slot: u16,
@@ -42,8 +41,8 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Parses a cursor. As in Redis, a negative number is valid, and wraps around. A number greater than any cursor is
-    /// treated as a position after the last key.
+    /// Parses a cursor. As in Redis, a negative number is valid, and wraps around. A number larger than any valid
+    /// cursor points past the last key.
     pub fn parse(word: &[u8]) -> Result<Cursor, String> {
         let (is_negative, digits) = word.strip_prefix(b"-").map_or((false, word), |digits| (true, digits));
         let number = str::from_utf8(digits).ok().filter(|digits| !is_negative || !digits.starts_with('+'));
@@ -68,8 +67,8 @@ fn hash_of(key: &[u8]) -> u64 {
     checksum(0, key) >> (u64::BITS - HASH_BITS)
 }
 
-/// Returns about `count` keys from `cursor` onwards, and the cursor for the next call. After the last key, there is no
-/// next cursor.
+/// Returns about `count` keys from `cursor` onwards, and the cursor for the next call. There is no next cursor once the
+/// scan is complete.
 pub async fn next(
     node: &Handle,
     cursor: Cursor,
@@ -88,7 +87,7 @@ pub async fn next(
         let Listed { keys, next } = node.list(from, size).await?;
         found.extend(keys);
         let Some(place) = next else { return Ok((found, None)) };
-        // If the pages contain only part of a slot, the keys of that slot are left for the next call.
+        // If the pages cover only part of a slot, that slot is deferred to the next call.
         let whole = found.partition_point(|(key, _)| slot_of(key) < place.0);
         if whole >= count || found.len() - whole > WHOLE_MAX || page == PAGES_MAX {
             if place.0.0 == cursor.slot {
@@ -99,10 +98,10 @@ pub async fn next(
         }
         from = place;
     }
-    unreachable!("the loop ends after PAGES_MAX pages")
+    unreachable!("the loop exits after PAGES_MAX pages")
 }
 
-/// Returns up to `max` keys for which `is_wanted` returns true, and whether the list is complete.
+/// Returns up to `max` keys that satisfy `is_wanted`, and whether the list is complete.
 pub async fn all(
     node: &Handle,
     max: usize,
@@ -120,8 +119,7 @@ pub async fn all(
     Ok((found, is_all))
 }
 
-/// Returns keys from the slot of `cursor` in hash order, starting with the hash in `cursor`. Also returns the next
-/// cursor.
+/// Returns the next cursor and the keys in `cursor`'s slot, in hash order, starting at the hash in `cursor`.
 async fn part_of_slot(
     node: &Handle,
     cursor: Cursor,
@@ -160,17 +158,17 @@ mod tests {
     use super::*;
     use std::string::ToString;
 
-    /// Regression: node-redis 4 reads a cursor as a JavaScript number. Large cursors were therefore rounded, and the
-    /// scan never ended.
+    /// Regression: node-redis 4 parses cursors as JavaScript numbers, so large cursors were rounded and the scan never
+    /// finished.
     #[test]
-    fn every_cursor_is_exact_in_javascript() {
+    fn every_cursor_is_exactly_representable_in_javascript() {
         let last = Cursor { slot: SLOTS - 1, hash: (1 << HASH_BITS) - 1 };
         assert!(last.number() < 1 << 53);
         assert_eq!(Cursor::parse(last.number().to_string().as_bytes()), Ok(last));
     }
 
     #[test]
-    fn a_number_that_no_node_sends_is_past_the_last_key() {
+    fn an_out_of_range_cursor_is_past_the_last_key() {
         let end = Cursor { slot: SLOTS, hash: 0 };
         for number in [&(1_u64 << 53).to_string(), "-1", "18446744073709551615"] {
             assert_eq!(Cursor::parse(number.as_bytes()), Ok(end), "{number}");

@@ -1,4 +1,4 @@
-//! [`Server`]: the state that all client connections of a process share.
+//! [`Server`]: the state shared by all client connections in a process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::ring::token::slot_of;
 pub struct Server {
     /// The inbox of the member whose thread serves the connection.
     pub inbox: Inbox,
-    /// The identifiers and inboxes of all members of the process.
+    /// The IDs and inboxes of all members in the process.
     pub members: Arc<[(NodeId, Inbox)]>,
     /// The node's configuration. Its defaults apply to options that neither the request nor the connection sets.
     pub node: Arc<Config>,
@@ -32,21 +32,21 @@ pub struct Server {
     pub entrance: Entrance,
     pub roll: Arc<Roll>,
     pub traffic: Arc<Traffic>,
-    /// The port on which the node listens for clients, or zero if it is not listening yet.
+    /// The client port, or zero if the node is not listening yet.
     pub port: u16,
-    /// A random name for this run of the node. A new name tells monitoring tools that the counters have been reset.
+    /// A random ID for this run of the node. A new ID signals to monitoring tools that the counters have been reset.
     pub run: Arc<str>,
     pub turns: Arc<Turns>,
     pub scripts: Arc<Scripts>,
 }
 
-/// The settings of the client interface.
+/// The client interface settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The maximum number of simultaneous connections.
+    /// The maximum number of concurrent connections.
     pub clients_max: usize,
     pub transactions: Transactions,
-    /// Whether writes are synced to the disk before they are acknowledged.
+    /// Whether writes are synced to disk before they are acknowledged.
     pub syncs: bool,
 }
 
@@ -70,14 +70,14 @@ impl Server {
     pub fn new(inbox: Inbox, node: Arc<Config>, settings: Settings) -> Server {
         let (users, entrance, roll, traffic, port, turns, scripts) = Default::default();
         let mut name = [0; 20];
-        SysRng.try_fill_bytes(&mut name).expect("the system provides random numbers");
+        SysRng.try_fill_bytes(&mut name).expect("the system RNG must be available");
         let run = hex::print(&name).into();
         let members = [(NodeId::default(), inbox.clone())].into();
         Server { inbox, members, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
     }
 
-    /// Queues an event for a member of the process. A request goes to the replica of its key if the process has one,
-    /// which saves a hop. The first member answers all questions, so that the answers do not vary between connections.
+    /// Queues an event for a member of the process. A request is routed to a replica of its key if the process hosts
+    /// one, which saves a hop. The first member answers all queries, so that all connections get the same answers.
     pub fn offer(&self, event: Event) -> Result<(), Full> {
         let inbox = match &event {
             _ if self.members.len() == 1 => &self.members[0].1,
@@ -91,7 +91,7 @@ impl Server {
         inbox.offer_client(event)
     }
 
-    /// Returns how long a connection must wait after each write, which is as long as the slowest member needs.
+    /// Returns how long a connection must wait after each write: the delay required by the slowest member.
     pub fn rest(&self) -> Duration {
         self.inboxes().map(Inbox::rest).max().unwrap_or_default()
     }

@@ -1,14 +1,13 @@
 //! [`Session`]: one client connection without its socket. A session turns input into requests to the node, and
 //! responses from the node into replies.
 //!
-//! Replies are sent in the order of the commands, although the node may respond in any order. Commands on one
-//! connection run concurrently. However, a command waits for an earlier command on the same key if either of them
-//! writes. As in Redis, a `GET k` after a `SET k` in the same pipeline therefore returns the new value. Pipelined
-//! writes to a single key run one at a time.
+//! Replies are sent in command order, although the node may respond in any order. Commands on a connection run
+//! concurrently, except that a command waits for an earlier one on the same key if either is a write. As in Redis, a
+//! `GET k` pipelined after a `SET k` therefore returns the new value. Pipelined writes to the same key are serialised.
 //!
-//! The number of commands that run concurrently depends on the total load of all connections
-//! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline proceeds as its own responses arrive. It is
-//! never refused just because other connections are busy.
+//! The number of commands that run concurrently depends on the total load across all connections
+//! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline advances as its own responses arrive, and is
+//! never rejected just because other connections are busy.
 
 use std::borrow::ToOwned;
 use std::collections::BTreeSet;
@@ -42,41 +41,40 @@ use crate::real::redis::turns::Turns;
 use crate::real::redis::users::{Login, Right, User};
 use crate::real::redis::{info, options};
 
-/// The maximum number of commands, and also of requests, that one connection may have in progress. At this limit, the
-/// next command is left unread. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
+/// The maximum number of commands, and of requests, that a connection may have in flight. At this limit, the session
+/// stops reading commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
 const OPEN_MAX: usize = 128;
-/// The maximum size of the replies that are buffered for a slow client, in bytes. At this limit, the client's next
-/// commands are left unread.
+/// The maximum size of the output buffer for a slow client, in bytes. At this limit, the session stops reading the
+/// client's commands.
 const OUTPUT_MAX: usize = 1 << 20;
-/// The maximum length of a request from a client that has not logged in yet, and the maximum size of the replies that
-/// are buffered for such a client, in bytes.
+/// The maximum request length and output buffer size for an unauthenticated client, in bytes.
 const STRANGER_MAX: usize = 16 << 10;
-/// The maximum delay that is imposed on a client, regardless of how many writes it sends at once.
+/// The maximum delay imposed on a client, however many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// The state of a connection.
 #[derive(Debug)]
 pub struct Session {
     server: Server,
-    /// The number that identifies the connection.
+    /// The connection's ID.
     number: u64,
     user: Arc<User>,
     replies: UnboundedSender<(u64, u16, Answer)>,
     dialect: Dialect,
-    /// The options that were set with `KV.DEFAULTS`.
+    /// The options set with `KV.DEFAULTS`.
     defaults: Options,
     pending: Pending,
     keys: Keys,
-    /// The number of requests in progress at the node.
+    /// The number of requests in flight to the node.
     open: usize,
-    /// The minimum length of the next command, in bytes.
+    /// A lower bound on the length of the next command, in bytes.
     needed: usize,
-    /// Whether the next command waits until all requests in progress have ended.
+    /// Whether the next command must wait for all in-flight requests to complete.
     waits_for_all: bool,
-    /// The number of writes that have started since the last call to [`Session::rest`].
+    /// The number of writes started since the last call to [`Session::rest`].
     writes: u32,
     /// The name of the last command, for `CLIENT LIST`.
     called: Vec<u8>,
-    /// The open transaction, if there is one. `MULTI` opens it, and `EXEC` or `DISCARD` closes it.
+    /// The open transaction, if any. `MULTI` opens it, and `EXEC` or `DISCARD` closes it.
     transaction: Option<Transaction>,
     watches: Watches,
     /// Whether the session has stopped reading. If so, the connection closes after the last reply.
@@ -84,7 +82,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Creates the session of a new connection. The node sends its responses through `replies`.
+    /// Creates the session for a new connection. The node sends its responses through `replies`.
     pub fn new(server: Server, ends: Ends, replies: UnboundedSender<(u64, u16, Answer)>) -> Session {
         Session {
             number: server.roll.enter(ends),
@@ -106,8 +104,9 @@ impl Session {
         }
     }
 
-    /// Starts as many commands from the front of `input` as may run now, and returns their total length in bytes. The
-    /// caller passes the rest of the input again when more input or a response has arrived, or replies have been sent.
+    /// Starts as many commands from the start of `input` as can run now, and returns the number of bytes consumed. The
+    /// caller passes in the remaining input again after more input or a response arrives, or after replies have been
+    /// sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
         let (mut used, mut commands) = (0, 0);
         let strong = self.server.inbox.strong();
@@ -155,7 +154,7 @@ impl Session {
         used
     }
 
-    /// Remembers the name of a command and, if it has one, its subcommand.
+    /// Records a command's name and subcommand, if any.
     fn call(&mut self, args: &[&[u8]]) {
         fn start(word: &[u8]) -> &[u8] {
             word.get(..32).unwrap_or(word)
@@ -170,18 +169,18 @@ impl Session {
         }
     }
 
-    /// Updates what `CLIENT LIST` shows about this connection.
+    /// Updates this connection's entry in `CLIENT LIST`.
     fn show(&self) {
         self.server.roll.note(self.number, &self.called, &self.user, self.dialect);
     }
 
-    /// Stops reading. The connection closes once all commands in progress have been answered.
+    /// Stops reading. The connection closes once all pending commands have been answered.
     pub fn close(&mut self) {
         self.closing = true;
     }
 
     /// Returns how long to wait before reading more input from this client. The delay is proportional to the number of
-    /// writes that have started since the last call. It is zero unless the disk of the node cannot keep up.
+    /// writes started since the last call. It is zero unless the node's disk cannot keep up.
     pub fn rest(&mut self) -> Duration {
         let writes = core::mem::take(&mut self.writes);
         if writes == 0 { Duration::ZERO } else { self.server.rest().saturating_mul(writes).min(REST_MAX) }
@@ -192,22 +191,22 @@ impl Session {
         self.closing
     }
 
-    /// Returns whether the client has logged in, or does not need to log in.
+    /// Returns whether the client has authenticated, or does not need to.
     pub fn is_known(&self) -> bool {
         self.user.right > Right::Greet
     }
 
-    /// Returns the minimum length of the next command, in bytes.
+    /// Returns a lower bound on the length of the next command, in bytes.
     pub fn needed(&self) -> usize {
         self.needed
     }
 
-    /// Returns whether no replies are pending. If none are pending, any remaining input is an incomplete command.
+    /// Returns whether no replies are pending. If so, any remaining input is an incomplete command.
     pub fn is_idle(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Accepts the node's response to request `part` of command `seq`.
+    /// Handles the node's response to request `part` of command `seq`.
     pub fn answer(&mut self, seq: u64, part: u16, answer: Answer) {
         self.open -= 1;
         self.server.inbox.ended(1);
@@ -216,13 +215,13 @@ impl Session {
         }
     }
 
-    /// Appends replies to `out` in the order of the commands, up to the first reply that is not ready.
+    /// Appends replies to `out` in command order, up to the first reply that is not ready.
     pub fn write(&mut self, out: &mut Vec<u8>) {
         self.pending.write(out, OUTPUT_MAX);
     }
 
-    /// Starts a command that consists of these `words` and whose request is `bytes` bytes long. Returns false if the
-    /// command must wait for an earlier command.
+    /// Starts the command given by `words`. `bytes` is the size of its request. Returns false if the command must wait
+    /// for an earlier one.
     fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> bool {
         match (action, &mut self.transaction) {
             (Action::Quit(value), _) => {
@@ -278,8 +277,8 @@ impl Session {
             (Action::Ask { requests, shape, full }, _) if requests.len() <= OPEN_MAX => {
                 return self.ask(requests, shape, full);
             }
-            // A command with many keys sends its requests in groups. It needs much memory, so only one such command
-            // runs at a time. While it waits, it is not parsed again.
+            // A command with many keys sends its requests in batches. It uses a lot of memory, so only one such command
+            // runs at a time. It is not reparsed while it waits.
             (Action::Ask { .. }, _) if self.open > 0 => {
                 self.waits_for_all = true;
                 return false;
@@ -347,19 +346,19 @@ impl Session {
     /// Starts or ends a transaction. Returns false if the transaction must wait for an earlier command.
     fn transact(&mut self, step: Step) -> bool {
         let is_refused = self.server.settings.transactions == Transactions::Refused;
-        // The end of a transaction also ends the effect of `WATCH`.
+        // Ending a transaction also clears `WATCH`.
         let ends = step != Step::Multi && self.transaction.is_some();
         let reply = match (step, &self.transaction) {
             (Step::Multi, Some(_)) => Value::error("ERR MULTI calls can not be nested"),
             (Step::Exec, None) => Value::error("ERR EXEC without MULTI"),
             (Step::Discard, None) => Value::error("ERR DISCARD without MULTI"),
-            // `EXEC` is refused instead of `MULTI`, because a client may send a whole transaction in one pipeline. If
-            // `MULTI` were refused, the commands after it would run immediately, although the error from `EXEC` would
-            // suggest that they had not run.
+            // `EXEC` is rejected rather than `MULTI`, because a client may pipeline a whole transaction. If `MULTI`
+            // were rejected, the commands after it would run immediately, yet the error from `EXEC` would suggest that
+            // they had not.
             (Step::Exec, Some(_)) if is_refused => {
                 self.transaction = None;
                 Value::error(
-                    "EXECABORT this node refuses transactions (redis.transactions), and nothing was done: \
+                    "EXECABORT this node refuses transactions (redis.transactions), so nothing was run: \
                      send the commands without MULTI",
                 )
             }
@@ -392,9 +391,9 @@ impl Session {
         true
     }
 
-    /// Adds `change` to the options of the connection, or resets these options if `change` is `None`. Options that
-    /// would make every request fail are refused here, so that the client gets a single error when it sets the options,
-    /// instead of an error for each later request.
+    /// Applies `change` to the connection's options, or resets them if `change` is `None`. Options that would make
+    /// every request fail are rejected up front, so that the client gets one error now rather than one for every later
+    /// request.
     fn set_defaults(&mut self, change: Option<Options>) -> Result<Value, String> {
         let defaults = change.map_or_else(Options::default, |change| change.or(&self.defaults));
         let replicas = match self.server.inbox.replicas() {
@@ -411,7 +410,7 @@ impl Session {
         if !self.reserve(&touches) {
             return false;
         }
-        // All requests of a command have the same options.
+        // All of a command's requests have the same options.
         let inherited = self.defaults.except(&requests[0].options);
         for request in &mut requests {
             request.options = request.options.or(&self.defaults);
@@ -428,13 +427,13 @@ impl Session {
         true
     }
 
-    /// Starts a command with several steps, which runs in the background. Returns false if the command must wait for an
-    /// earlier command.
+    /// Starts a multi-step command, which runs in the background. Returns false if the command must wait for an earlier
+    /// command.
     fn run(&mut self, task: Task) -> bool {
         self.run_in(Turns::lanes(&task.touches), task)
     }
 
-    /// Starts a task that takes its turn in these `lanes`, which it shares with the tasks of other connections.
+    /// Starts a task that must first lock these `lanes`, which are shared with tasks on other connections.
     fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
         if !self.reserve(&task.touches) {
             return false;
@@ -450,7 +449,7 @@ impl Session {
         true
     }
 
-    /// Reserves the keys of a command. Returns false if the command must wait for an earlier command.
+    /// Reserves a command's keys. Returns false if the command must wait for an earlier command.
     fn reserve(&mut self, touches: &[Touch]) -> bool {
         if self.keys.conflict(touches) {
             return false;
@@ -474,8 +473,8 @@ impl Session {
 }
 
 impl Drop for Session {
-    /// Removes a closed connection and its requests from the node's counts. Its requests are still executed, but their
-    /// responses are dropped.
+    /// Subtracts a closed connection and its requests from the node's counters. The requests are still executed, but
+    /// their responses are discarded.
     fn drop(&mut self) {
         self.server.inbox.ended(self.open);
         self.server.roll.leave(self.number);

@@ -9,11 +9,11 @@ use crate::real::redis::held::Held;
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
 
-/// The form of a command's reply.
+/// The format of a command's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// The value, or nil if the key does not exist. If there are several siblings, the reply contains only the sibling
-    /// that was written last.
+    /// The value, or nil if the key does not exist. If there are several siblings, only the most recently written one
+    /// is returned.
     Get,
     /// `OK`.
     Set,
@@ -21,20 +21,20 @@ pub enum Shape {
     Del,
     /// The number of keys that exist.
     Exists,
-    /// The context, followed by all siblings, beginning with the sibling that was written last.
+    /// The context, followed by all siblings, newest first.
     KvGet,
-    /// The context, the dot of the write, the number of acknowledgements, and how many of the acknowledgements confirm
-    /// that the write is on disk.
+    /// The context, the write's dot, the number of acknowledgements, and how many of those are durable.
     KvWrite,
-    /// The result of edits: the number of members or fields that were added or removed.
+    /// The result of an edit command: the number of members or fields that were added or removed.
     Result,
-    /// The value of the counter. If the key or field holds one of these types instead, the reply is this error.
+    /// The value of the counter. If the key or field holds one of the listed types instead, the reply is the given
+    /// error.
     Count(&'static [Holds], &'static str),
     /// The reply to a conditional write.
     If(Met),
-    /// The result of applying this function to the value of the key.
+    /// The result of applying this function to the key's value.
     Look(Show),
-    /// An array with the result of applying this function to the value of each key.
+    /// An array of the results of applying this function to each key's value.
     Each(Show),
 }
 
@@ -49,7 +49,7 @@ pub enum Met {
     Revision,
 }
 
-/// A function that turns the value of a key into a reply or an error.
+/// A function that turns a key's value into a reply or an error.
 #[derive(Clone)]
 pub struct Show(Arc<dyn Fn(Held) -> Result<Value, String> + Send + Sync>);
 
@@ -78,8 +78,8 @@ impl PartialEq for Show {
 impl Eq for Show {}
 
 impl Shape {
-    /// Returns the kind of command that has a reply of this form and uses the given number of keys. The kind determines
-    /// which options the command accepts.
+    /// Returns the kind of command for this reply format and number of keys. The kind determines which options the
+    /// command accepts.
     pub fn taker(&self, keys: usize) -> Taker {
         match self {
             Shape::KvGet => Taker::KvGet,

@@ -1,4 +1,4 @@
-//! The table of all commands.
+//! The command table.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use crate::real::redis::commands::{
 };
 use crate::real::redis::spec::Spec;
 
-/// The families of commands with their names, in the order in which the manual lists them.
+/// The command families and their names, in the order used in the manual.
 pub const FAMILIES: &[(&str, &[Spec])] = &[
     ("Strings", strings::TABLE),
     ("Counters", numbers::TABLE),
@@ -23,7 +23,7 @@ pub const FAMILIES: &[(&str, &[Spec])] = &[
     ("Server", server::TABLE),
     ("Cluster clients", cluster::TABLE),
     ("Additional commands", own::TABLE),
-    ("Additional commands on values that merge", hashes::OWN),
+    ("Additional commands for convergent values", hashes::OWN),
 ];
 
 static INDEX: LazyLock<HashMap<&str, &Spec, foldhash::fast::FixedState>> =
@@ -34,7 +34,7 @@ pub fn all() -> impl Iterator<Item = &'static Spec> {
     FAMILIES.iter().flat_map(|(_, specs)| specs.iter())
 }
 
-/// Returns the command called `name`, which must be in upper case.
+/// Looks up a command by `name`, which must be in upper case.
 pub fn find(name: &str) -> Option<&'static Spec> {
     INDEX.get(name).copied()
 }
@@ -75,7 +75,7 @@ mod tests {
         rows
     }
 
-    /// Returns the part of the manual page that is derived from the table.
+    /// Returns the generated part of the manual page.
     fn generated() -> String {
         let mut text = String::from("\n## The same as in Redis\n\n");
         for (family, specs) in FAMILIES {
@@ -83,7 +83,7 @@ mod tests {
             let names = code(same);
             text += &if names.is_empty() { String::new() } else { format!("- **{family}**: {names}\n") };
         }
-        text += "\n## The same replies, with a limitation\n\n| Commands | Limitation |\n|---|---|\n";
+        text += "\n## Same replies, with a limitation\n\n| Commands | Limitation |\n|---|---|\n";
         text += &explained(|likeness| if let Likeness::Alike(how) = likeness { Some(how) } else { None });
         text += "\n## Different: how, and why\n\n[All command lines][redis_differences] with different replies are \
                  on a separate page.\n\n| Commands | What differs |\n|---|---|\n";
@@ -104,23 +104,23 @@ mod tests {
         text
     }
 
-    /// If `KVNODE_WRITE_MANUAL` is set, this test writes the manual page instead of checking it.
+    /// If `KVNODE_WRITE_MANUAL` is set, this test regenerates the manual page instead of checking it.
     #[test]
-    fn the_manual_contains_the_table_of_commands() {
+    fn the_manual_matches_the_command_table() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual/redis.md");
         let page = std::fs::read_to_string(&path).expect("the page exists");
-        let (written, rest) = page.split_once(START).expect("the page has a generated part");
+        let (written, rest) = page.split_once(START).expect("the page must have a generated part");
         if std::env::var_os("KVNODE_WRITE_MANUAL").is_some() {
             let page = [written, START, &generated()].concat();
-            std::fs::write(&path, page).expect("the page can be written");
+            std::fs::write(&path, page).expect("the page must be writable");
         } else {
             let advice = "run this test with KVNODE_WRITE_MANUAL=1";
-            assert!(rest == generated(), "src/manual/redis.md differs from the table of commands: {advice}");
+            assert!(rest == generated(), "src/manual/redis.md differs from the command table: {advice}");
         }
     }
 
     #[test]
-    fn names_are_unique_and_flags_say_whether_a_command_writes() {
+    fn names_are_unique_and_flags_indicate_whether_a_command_writes() {
         let names: BTreeSet<&str> = all().map(|spec| spec.name).collect();
         assert_eq!(names.len(), all().count());
         for spec in all().filter(|spec| spec.keys.0 > 0) {

@@ -1,4 +1,4 @@
-//! [`Task`]: a command with several steps, such as a read followed by a write.
+//! [`Task`]: a multi-step command, such as a read followed by a write.
 
 use core::fmt;
 use core::pin::Pin;
@@ -16,8 +16,8 @@ use crate::real::redis::resp::Value;
 pub type Steps = Box<dyn FnOnce(Handle) -> Running + Send>;
 type Running = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 
-/// A command with several steps. It runs in the background. Like any other command, it makes a later command on the
-/// same key wait if either of the two commands writes that key.
+/// A multi-step command, which runs in the background. Like any other command, it blocks a later command on the same
+/// key if either of them is a write.
 pub struct Task {
     pub touches: Vec<Touch>,
     /// The kind of command, which determines the accepted options, or `None` if the command accepts no options.
@@ -39,7 +39,7 @@ impl Task {
         Task { touches, taker: taker.into(), options: Options::default(), steps }
     }
 
-    /// Runs all steps, and returns the reply.
+    /// Runs all steps and returns the reply.
     pub async fn run(self, handle: &Handle) -> Value {
         (self.steps)(handle.with(self.options)).await.unwrap_or_else(Value::Error)
     }

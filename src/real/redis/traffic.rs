@@ -1,14 +1,14 @@
-//! [`Traffic`]: counters of the traffic between a node and its clients, which `INFO` shows.
+//! [`Traffic`]: a node's client traffic counters, as reported by `INFO`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// The time between two measurements of the rate of commands.
+/// The sampling interval for the command rate.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// A counter that never decreases.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -22,27 +22,27 @@ impl Count {
     }
 }
 
-/// The counters of all client connections since the node started.
+/// The totals for all client connections since the node started.
 #[derive(Debug, Default)]
 pub struct Traffic {
-    /// The commands that clients have sent, including those that failed.
+    /// The number of commands received from clients, including those that failed.
     pub commands: Count,
-    /// The connections that were refused because there were too many, or they did not meet the TLS requirements.
+    /// The number of connections rejected because of the connection limit or the TLS requirements.
     pub refused: Count,
-    /// The bytes received from clients.
+    /// The number of bytes received from clients.
     pub received: Count,
-    /// The bytes sent to clients.
+    /// The number of bytes sent to clients.
     pub sent: Count,
     rate: AtomicU64,
 }
 
 impl Traffic {
-    /// Returns the number of commands per second, as last measured.
+    /// Returns the most recently measured rate, in commands per second.
     pub fn rate(&self) -> u64 {
         self.rate.load(Ordering::Relaxed)
     }
 
-    /// Measures the rate of commands once per second, forever.
+    /// Samples the command rate once per second. Never returns.
     pub async fn measure(&self) {
         let (mut since, mut before) = (Instant::now(), self.commands.get());
         loop {
@@ -52,8 +52,7 @@ impl Traffic {
         }
     }
 
-    /// Sets the rate for a period that began when the number of commands was `before`. Returns the current number of
-    /// commands.
+    /// Updates the rate for a period that started with a command count of `before`. Returns the current count.
     fn set_rate(&self, before: u64, period: Duration) -> u64 {
         let commands = self.commands.get();
         let rate = (commands - before) as f64 / period.as_secs_f64();

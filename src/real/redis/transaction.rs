@@ -25,7 +25,7 @@ const COMMANDS_MAX: usize = 10_000;
 /// The maximum total size of the requests in a transaction, in bytes.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The registers that a client watches. A transaction fails if one of them has changed since `WATCH`.
+/// The registers that a client is watching. A transaction fails if one of them has changed since `WATCH`.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     keys: Vec<Bytes>,
@@ -42,7 +42,7 @@ impl Watches {
             let held = node.read_all(&keys).await?;
             let mut contexts = contexts.lock().unwrap_or_else(PoisonError::into_inner);
             for (key, held) in keys.into_iter().zip(held) {
-                // If a register is watched twice, only the first call counts.
+                // If a register is watched twice, the context from the first call is kept.
                 contexts.entry(key).or_insert(held.context);
             }
             Ok(Value::Simple("OK"))
@@ -54,7 +54,7 @@ impl Watches {
 #[derive(Debug)]
 struct Queued {
     action: Action,
-    /// The command as the client sent it, if it uses a single register.
+    /// The command's original arguments, kept only if the command accesses a single register.
     words: Vec<Bytes>,
 }
 
@@ -66,7 +66,7 @@ pub struct Transaction {
     queue: Vec<Queued>,
     /// The total size of the requests, in bytes.
     bytes: usize,
-    /// Whether one of the commands was refused. If so, `EXEC` runs none of them.
+    /// Whether one of the commands was rejected. If so, `EXEC` runs none of them.
     is_wrong: bool,
 }
 
@@ -75,7 +75,7 @@ impl Transaction {
         Transaction { strong, ..Transaction::default() }
     }
 
-    /// Adds a command, and returns the reply: `QUEUED` or an error. `words` is the command as the client sent it, and
+    /// Queues a command and returns the reply: `QUEUED` or an error. `words` is the command as the client sent it, and
     /// `bytes` is the length of the request.
     pub fn add(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> Value {
         self.bytes += bytes;
@@ -93,7 +93,7 @@ impl Transaction {
             }
             _ => "ERR Command not allowed inside a transaction".to_owned(),
         };
-        // The queue is no longer needed, because no command of this transaction will run.
+        // The queue is no longer needed, because none of its commands will run.
         self.is_wrong = true;
         self.queue = Vec::new();
         Value::Error(error)
@@ -103,20 +103,20 @@ impl Transaction {
         self.is_wrong
     }
 
-    /// Returns the keys that the commands use, and also the watched registers, because the transaction must wait until
-    /// these have been read.
+    /// Returns the keys that the commands access. The watched registers are included, because the transaction must wait
+    /// until they have been read.
     pub fn touches(&self, watches: &Watches) -> Vec<Touch> {
         let watched = watches.keys.iter().map(Touch::write);
         self.queue.iter().flat_map(|queued| touches(&queued.action)).chain(watched).collect()
     }
 
-    /// Runs the commands, and returns all replies. If all commands use the same register and can be combined, they are
-    /// applied as a single change to it. Otherwise, they run one at a time, and other clients can read and write
-    /// between them.
+    /// Runs the commands and returns all replies. If they all access the same register and can be combined, they are
+    /// applied as a single atomic update. Otherwise, they run one at a time, and may be interleaved with other clients'
+    /// reads and writes.
     pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
         let watched = watches.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if watches.keys.iter().any(|key| !watched.contains_key(key)) {
-            return Err("EXECABORT nothing was done, because a watched key could not be read".to_owned());
+            return Err("EXECABORT nothing was run, because a watched key could not be read".to_owned());
         }
         let all: Vec<Touch> = self.queue.iter().flat_map(|queued| touches(&queued.action)).collect();
         let key = register(&all, &self.strong).cloned();
@@ -124,7 +124,7 @@ impl Transaction {
             && !self.queue.is_empty()
         {
             return Err(format!(
-                "UNSUPPORTED nothing was done: a transaction that watches '{}' must use this key and no other",
+                "UNSUPPORTED nothing was run: a transaction that watches '{}' must not access any other key",
                 quoted(other)
             ));
         }
@@ -132,7 +132,7 @@ impl Transaction {
             let commands: Vec<Step> = self.queue.iter().map(Step::of).collect();
             let work = |copy| ready(apply(&commands, copy));
             match change(&handle, &key, watched.get(&key), work).await {
-                // The commands cannot be combined into a single change. Without `WATCH`, the client may not need
+                // The commands cannot be combined into a single update. Without `WATCH`, the client may not need
                 // isolation, so each command runs separately.
                 Err(error) if watched.is_empty() && error.starts_with("UNSUPPORTED ") => {}
                 result => return Ok(result?.map_or(Value::NullArray, Value::Array)),
@@ -146,7 +146,7 @@ impl Transaction {
     }
 }
 
-/// A command that is part of a change to a register.
+/// A command within a register update.
 enum Step {
     /// A command such as `PING`, whose reply is already known.
     Reply(Value),
@@ -162,8 +162,8 @@ impl Step {
     }
 }
 
-/// Executes commands on a copy of a register, and returns all replies. Fails if one of the commands cannot be part of
-/// such a change.
+/// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in such an
+/// update.
 fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), String> {
     let mut replies = Vec::with_capacity(commands.len());
     for command in commands {
@@ -173,7 +173,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
                 continue;
             }
             Step::Call(words) if words.is_empty() => {
-                return Err("UNSUPPORTED a command without a key cannot be part of a change".to_owned());
+                return Err("UNSUPPORTED a keyless command cannot be part of an update".to_owned());
             }
             Step::Call(words) => words.iter().map(|word| &**word).collect::<Vec<&[u8]>>(),
         };
@@ -185,7 +185,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
     Ok((replies, copy))
 }
 
-/// Returns the key in `touches` if there is only one and it is a register.
+/// Returns the key in `touches`, provided that it is the only key and is a register.
 fn register<'a>(touches: &'a [Touch], strong: &StrongPrefixes) -> Option<&'a Bytes> {
     let key = touches.first()?.key().filter(|key| strong.cover(key))?;
     touches.iter().all(|touch| touch.key() == Some(key)).then_some(key)

@@ -1,6 +1,6 @@
-//! [`Turns`]: the locks that make commands with several steps take turns if they write the same key through the same
-//! node. If two clients of one node send `GETDEL` for the same key, only one client gets the value. If the clients use
-//! different nodes, both clients may get the value.
+//! [`Turns`]: the locks that serialise multi-step commands when they write to the same key through the same
+//! node. If two clients on the same node send `GETDEL` for the same key, only one gets the value. If they use different
+//! nodes, both may get it.
 
 use std::boxed::Box;
 use std::collections::BTreeSet;
@@ -25,14 +25,14 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Returns the lanes of the keys that a command writes. A lane is the index of a lock. Every command locks its
-    /// lanes in ascending order, which prevents deadlocks.
+    /// Returns the lanes of the keys that a command writes. A lane is the index of a lock. Lanes are always locked in
+    /// ascending order to prevent deadlocks.
     pub fn lanes(touches: &[Touch]) -> BTreeSet<usize> {
         let written = touches.iter().filter(|touch| touch.writes).filter_map(Touch::key);
         written.map(|key| (checksum(0, key) % LANES) as usize).collect()
     }
 
-    /// Waits until no other command is using these lanes, and then locks them.
+    /// Waits until these lanes are free, then locks them.
     pub async fn take(&self, lanes: BTreeSet<usize>) -> Vec<MutexGuard<'_, ()>> {
         let mut taken = Vec::with_capacity(lanes.len());
         for lane in lanes {

@@ -1,4 +1,4 @@
-//! The users of a node, their passwords and their rights.
+//! A node's users, with their passwords and rights.
 
 use std::borrow::ToOwned;
 use std::fmt;
@@ -13,17 +13,17 @@ use subtle::ConstantTimeEq;
 use crate::base::bytes::Bytes;
 use crate::real::redis::word::quoted;
 
-/// The user name that applies if a client sends only a password.
+/// The username assumed when a client sends only a password.
 pub const DEFAULT: &str = "default";
 
-/// The right to send certain commands. Each right includes the rights that are listed before it.
+/// A permission level. Each level includes those listed before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Right {
-    /// The right of a client that has not logged in yet. It permits only a few commands, such as `HELLO` and `AUTH`.
+    /// The permission level of an unauthenticated client. It permits only a few commands, such as `HELLO` and `AUTH`.
     Greet,
     Read,
     Write,
-    /// The right to change the cluster and to see the configuration.
+    /// Permission to reconfigure the cluster and view the configuration.
     Admin,
 }
 
@@ -31,13 +31,13 @@ pub enum Right {
 pub struct User {
     pub name: String,
     pub right: Right,
-    /// The prefixes of the keys that the user may use. If there are none, the user may use all keys.
+    /// The key prefixes that the user may access. If the list is empty, the user may access all keys.
     pub prefixes: Vec<String>,
     /// The SHA-256 hash of the password.
     pub hash: [u8; 32],
 }
 
-/// Hides the hash, because a weak password can be guessed from its hash.
+/// Redacts the hash, because a weak password can be cracked from it.
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("User").field("name", &self.name).field("right", &self.right).finish_non_exhaustive()
@@ -45,7 +45,7 @@ impl fmt::Debug for User {
 }
 
 impl User {
-    /// Returns the error for a command that this user may not send. `command` is in upper case.
+    /// Returns the error for a command that this user is not allowed to run. `command` is in upper case.
     pub fn refusal(&self, command: &str) -> String {
         if self.right == Right::Greet {
             return "NOAUTH Authentication required.".to_owned();
@@ -58,7 +58,7 @@ impl User {
         self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
-    /// Returns an error if the user may not use one of the `keys`.
+    /// Fails if the user is not allowed to access one of the `keys`.
     pub fn admit<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
         let Some(key) = keys.find(|key| !self.may_use(key)) else { return Ok(()) };
         Err(format!(
@@ -69,7 +69,7 @@ impl User {
         ))
     }
 
-    /// Describes the user in the format of `ACL LIST`, but without the hash of the password.
+    /// Describes the user in the format of `ACL LIST`, but without the password hash.
     fn line(&self) -> String {
         let rights = match self.right {
             Right::Greet => "-@all",
@@ -86,7 +86,7 @@ pub fn hash(password: &[u8]) -> [u8; 32] {
     Sha256::digest(password).into()
 }
 
-/// A name and a password that a client has sent.
+/// A username and password sent by a client.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
     pub name: Bytes,
@@ -99,7 +99,7 @@ impl fmt::Debug for Login {
     }
 }
 
-/// The users of a node. If there are none, any client may send any command.
+/// A node's users. If there are none, any client may run any command.
 #[derive(Clone, Debug)]
 pub struct Users {
     all: Arc<[Arc<User>]>,
@@ -125,16 +125,16 @@ impl Users {
         self.all.is_empty()
     }
 
-    /// Returns the user that a new connection starts with.
+    /// Returns the initial user for a new connection.
     pub fn newcomer(&self) -> Arc<User> {
         self.newcomer.clone()
     }
 
-    /// Returns the user with this name and password. The duration of this check reveals neither how much of the
-    /// password is correct, nor whether the user exists.
+    /// Returns the user with this name and password. The check's timing leaks neither how much of the password is
+    /// correct nor whether the user exists.
     pub fn find(&self, login: &Login) -> Result<Arc<User>, String> {
         if self.is_empty() {
-            // If the node silently accepted a password, the client would rely on protection that does not exist.
+            // Silently accepting a password would give the client a false sense of security.
             return Err("ERR AUTH <password> called without any password configured for the default user. \
                         Are you sure your configuration is correct?"
                 .to_owned());
@@ -147,7 +147,7 @@ impl Users {
             .ok_or_else(|| "WRONGPASS invalid username-password pair or user is disabled.".to_owned())
     }
 
-    /// Returns a line for each user, as `ACL LIST` does.
+    /// Returns one line per user, as `ACL LIST` does.
     pub fn lines(&self) -> Vec<String> {
         self.shown().map(User::line).collect()
     }
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_is_found_by_name_and_password() {
+    fn a_user_is_authenticated_by_name_and_password() {
         let user = |name: &str, right| User {
             name: name.into(),
             right,

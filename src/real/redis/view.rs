@@ -1,4 +1,4 @@
-//! Values of convergent types in replies.
+//! Formats convergent values for replies.
 
 use std::string::ToString;
 use std::vec;

@@ -1,22 +1,22 @@
-//! Functions that interpret the words of a request as keywords or numbers.
+//! Helpers that parse the words of a request as keywords or numbers.
 
 use std::borrow::ToOwned;
 use std::string::{String, ToString};
 
 pub const SYNTAX: &str = "ERR syntax error";
 
-/// Returns the word in upper case, for comparison with a keyword. Keywords are ASCII, so a word with other bytes never
-/// matches a keyword.
+/// Returns the word in upper case, for comparison with a keyword. Keywords are ASCII, so a non-ASCII word never matches
+/// one.
 pub fn upper(word: &[u8]) -> String {
     String::from_utf8_lossy(word).to_ascii_uppercase()
 }
 
-/// Returns the start of the word in printable characters, for error messages.
+/// Returns a printable prefix of the word, for error messages.
 pub fn quoted(word: &[u8]) -> String {
     word.get(..32).unwrap_or(word).escape_ascii().to_string()
 }
 
-/// Parses a whole number in the only form that Redis accepts: without a plus sign, leading zeros or spaces.
+/// Parses an integer as strictly as Redis does: no plus sign, leading zeros or spaces.
 pub fn integer(word: &[u8]) -> Result<i64, String> {
     let number = str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
     number
@@ -24,7 +24,7 @@ pub fn integer(word: &[u8]) -> Result<i64, String> {
         .ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
 }
 
-/// Returns whether the word is this keyword, in upper or lower case.
+/// Returns whether the word matches this keyword, ignoring case.
 pub fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())
 }

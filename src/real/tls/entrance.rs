@@ -1,4 +1,4 @@
-//! [`Entrance`]: what a node requires of connections to its client port and its HTTP port.
+//! [`Entrance`]: the admission policy for a node's client and HTTP ports.
 
 use std::io;
 use std::sync::Arc;
@@ -12,22 +12,22 @@ use crate::real::tls::pem::{Credentials, Files, PemError};
 use crate::real::tls::renewal::{Renewed, Settings};
 use crate::real::tls::transport::{Transport, begins_handshake};
 
-/// The rules for new connections. By default, a node refuses TLS, and accepts everything else.
+/// The policy for new connections. By default, a node rejects TLS connections and accepts all others.
 #[derive(Clone, Debug, Default)]
 pub struct Entrance(Arc<Rules>);
 
 #[derive(Debug, Default)]
 struct Rules {
     tls: Option<Renewed<Arc<ServerConfig>>>,
-    /// Whether clients on other machines must use TLS and, if `clients_ca` is set, present a certificate.
+    /// Whether remote clients must use TLS and, if `clients_ca` is set, present a certificate.
     is_strict: bool,
     demands_certificate: bool,
-    /// Whether the log already contains a warning about a client that was refused because it uses TLS.
+    /// Whether the warning about rejecting a TLS client has already been logged.
     has_warned: AtomicBool,
 }
 
 impl Entrance {
-    /// Returns the rules for a node that supports TLS. If `is_strict` is false, TLS and certificates are optional.
+    /// Returns the policy for a node that supports TLS. If `is_strict` is false, TLS and certificates are optional.
     pub fn with_tls(files: Files, is_strict: bool) -> Result<Entrance, PemError> {
         let demands_certificate = files.authorities.is_some();
         let tls = Some(Renewed::new(files, Credentials::for_clients)?);
@@ -38,12 +38,12 @@ impl Entrance {
         self.0.tls.is_some()
     }
 
-    /// Returns whether clients on other machines must present a certificate.
+    /// Returns whether remote clients must present a certificate.
     pub fn demands_certificate(&self) -> bool {
         self.0.is_strict && self.0.demands_certificate
     }
 
-    /// Waits for the first byte from a client. If this byte begins a TLS handshake, completes the handshake.
+    /// Waits for the client's first byte and, if it starts a TLS handshake, completes the handshake.
     pub async fn enter(&self, stream: Stream) -> io::Result<Transport> {
         if !begins_handshake(&stream).await? {
             return Ok(Transport::Plain(stream));
@@ -51,24 +51,24 @@ impl Entrance {
         let Some(tls) = &self.0.tls else {
             if !self.0.has_warned.swap(true, Ordering::Relaxed) {
                 let address = stream.peer_addr()?;
-                warn!("refused {address}, which wants to use TLS: set `tls.certificate` and `tls.key`");
+                warn!("refused {address}, which attempted TLS: set `tls.certificate` and `tls.key`");
             }
             return Err(io::ErrorKind::Unsupported.into());
         };
         tls.accept(stream).await
     }
 
-    /// Returns the reason why the node refuses requests on this connection, or `None` if it accepts them. A node always
-    /// accepts requests from its own machine.
+    /// Returns the reason the node rejects requests on this connection, or `None` if it accepts them. Local connections
+    /// are always accepted.
     pub fn objection(&self, transport: &Transport) -> Option<&'static str> {
         if !self.0.is_strict || transport.is_local() {
             return None;
         }
         match transport {
-            Transport::Plain(_) => Some("this node accepts connections from other machines only with TLS"),
+            Transport::Plain(_) => Some("this node requires TLS for remote connections"),
             Transport::Tls(_) => {
                 let is_missing = self.demands_certificate() && transport.certificate().is_none();
-                is_missing.then_some("this node accepts only clients that present a certificate")
+                is_missing.then_some("this node requires a client certificate")
             }
         }
     }

@@ -1,8 +1,8 @@
 //! [`Certificates`]: mutual TLS between nodes.
 //!
-//! A signature by the right authority is not enough, because the same authority may sign the certificates of clients.
-//! The certificate of a peer must also contain a name that is reserved for the nodes of the cluster. Host names are not
-//! checked: all members are trusted alike, and a member's address may change.
+//! A signature from the right CA is not enough, because the same CA may also sign client certificates. A peer's
+//! certificate must also contain a name reserved for the cluster's nodes. Host names are not verified: all members are
+//! equally trusted, and their addresses may change.
 
 use std::boxed::Box;
 use std::format;
@@ -18,11 +18,11 @@ use crate::real::tls::pem::{Credentials, Files, PemError, has_name};
 use crate::real::tls::renewal::{Renewed, Settings};
 use crate::real::tls::transport::Transport;
 
-/// The default name in the certificates of peers. It has only one label, so no wildcard matches it, and no public
-/// authority signs it.
+/// The default name in peer certificates. It is a single label, so no wildcard matches it and no public CA will issue a
+/// certificate for it.
 pub const NAME: &str = "kvnode-peer";
 
-/// The certificate that a node presents to its peers, and what the node requires of their certificates.
+/// The certificate that a node presents to its peers, and its requirements for theirs.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     name: ServerName<'static>,
@@ -56,14 +56,14 @@ impl Settings for Mutual {
 }
 
 impl Certificates {
-    /// Reads the files, which must include the authorities.
+    /// Reads the TLS files, which must include the CA certificates.
     pub fn new(files: Files, name: ServerName<'static>) -> Result<Certificates, PemError> {
         let settings = Renewed::new(files, |content| Mutual::new(content, &name))?;
         Ok(Certificates { name, settings })
     }
 
-    /// Performs the handshake on a connection that this node has opened. If the other node refuses this node's
-    /// certificate, the handshake still succeeds, and the first read fails.
+    /// Performs the handshake on an outgoing connection. If the other node rejects this node's certificate, the
+    /// handshake still succeeds, but the first read fails.
     pub async fn open(&self, stream: Stream) -> io::Result<Transport> {
         let connector = TlsConnector::from(self.settings.with(|mutual| mutual.opening.clone()).await?);
         match connector.connect(self.name.clone(), stream).await {
@@ -76,8 +76,8 @@ impl Certificates {
         }
     }
 
-    /// Performs the handshake on a connection that this node has accepted. Also returns whether the other end is a
-    /// peer, so that the caller can tell anyone else why they are refused.
+    /// Performs the handshake on an incoming connection. Also returns whether the other end is a peer, so that the
+    /// caller can tell non-peers why they were rejected.
     pub async fn accept(&self, stream: Stream) -> io::Result<(Transport, bool)> {
         let transport = self.settings.accept(stream).await.map_err(explained)?;
         let is_peer = transport.certificate().is_some_and(|certificate| has_name(certificate, &self.name));
@@ -85,14 +85,14 @@ impl Certificates {
     }
 }
 
-/// Turns an error of TLS into a refusal that says whose certificate is wrong, and what to do about it. Returns any
-/// other error unchanged.
+/// Converts a TLS error into a message that says whose certificate is at fault and how to fix it. Other errors are
+/// returned unchanged.
 pub fn explained(error: io::Error) -> io::Error {
-    const TIME: &str = "has expired or is not valid yet: renew it, and check the clocks of both nodes";
-    const AUTHORITY: &str = "is from an unknown authority: add that authority to `peer_tls.ca` on all nodes";
+    const TIME: &str = "has expired or is not valid yet: renew it, and check the clocks on both nodes";
+    const AUTHORITY: &str = "was issued by an unknown CA: add that CA to `peer_tls.ca` on all nodes";
     const USAGE: &str = "has a restricted extendedKeyUsage: issue it for both serverAuth and clientAuth";
-    const NAMELESS: &str = "lacks the name that marks a peer: set the same `peer_tls.name` on all nodes";
-    const OTHER: &str = "is not accepted: compare the files in `[peer_tls]` on both nodes";
+    const NAMELESS: &str = "lacks the expected peer name: set the same `peer_tls.name` on all nodes";
+    const OTHER: &str = "was rejected: compare the files in `[peer_tls]` on both nodes";
 
     let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else { return error };
     let text = match cause {

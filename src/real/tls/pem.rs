@@ -1,4 +1,4 @@
-//! Certificates and keys in PEM files, and the TLS settings that are derived from them.
+//! Certificates and keys in PEM files, and the TLS settings built from them.
 
 use std::format;
 use std::path::{Path, PathBuf};
@@ -22,21 +22,21 @@ use tokio_rustls::rustls::{
 };
 use tracing::warn;
 
-/// What a PEM file is used for. The same file can have several purposes.
+/// What a PEM file is used for. The same file can serve several purposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Certificate,
     Key,
-    /// The certificates of the authorities that sign other certificates.
+    /// CA certificates, which sign other certificates.
     Authorities,
 }
 
-/// The reason why a PEM file cannot be used.
+/// Why a PEM file is unusable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PemError {
     pub purpose: Purpose,
     pub message: String,
-    /// What the file should be or contain instead.
+    /// A description of what the file was expected to contain.
     pub expected: &'static str,
 }
 
@@ -46,7 +46,7 @@ impl fmt::Display for PemError {
     }
 }
 
-/// The content of a PEM file.
+/// The contents of a PEM file.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Pem {
     purpose: Purpose,
@@ -54,7 +54,7 @@ pub struct Pem {
     bytes: Vec<u8>,
 }
 
-/// Hides the content, which may be a private key.
+/// Redacts the contents, which may include a private key.
 impl fmt::Debug for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Pem").field(&self.path).finish()
@@ -67,7 +67,7 @@ impl Pem {
             Ok(bytes) => Ok(Pem { purpose, path: path.to_path_buf(), bytes }),
             Err(error) => {
                 let message = format!("cannot read {}: {error}", path.display());
-                Err(PemError { purpose, message, expected: "a PEM file that this program can read" })
+                Err(PemError { purpose, message, expected: "a readable PEM file" })
             }
         }
     }
@@ -80,17 +80,17 @@ impl Pem {
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, PemError> {
         let all = CertificateDer::pem_slice_iter(&self.bytes).collect::<Result<Vec<_>, _>>();
         let all = all.ok().filter(|all| !all.is_empty());
-        all.ok_or_else(|| self.error("there is no certificate in this file", "`-----BEGIN CERTIFICATE-----`"))
+        all.ok_or_else(|| self.error("no certificate found in this file", "`-----BEGIN CERTIFICATE-----`"))
     }
 
     fn key(&self) -> Result<PrivateKeyDer<'static>, PemError> {
-        // The original error is dropped, because it could quote the key.
+        // The original error is discarded, because it could leak the key.
         PrivateKeyDer::from_pem_slice(&self.bytes).map_err(|_| {
-            self.error("there is no private key in this file", "a key in PEM format, without a passphrase")
+            self.error("no private key found in this file", "a key in PEM format, without a passphrase")
         })
     }
 
-    /// Returns the certificates in this file as authorities.
+    /// Returns the certificates in this file as trust anchors.
     fn authorities(&self) -> Result<Arc<RootCertStore>, PemError> {
         let mut roots = RootCertStore::empty();
         for certificate in self.certificates()? {
@@ -99,17 +99,17 @@ impl Pem {
         Ok(roots.into())
     }
 
-    /// Prepares to verify the certificates of those who connect, against the authorities in this file.
+    /// Returns a builder for a verifier that checks incoming connections against the CAs in this file.
     fn verifier(&self) -> Result<ClientCertVerifierBuilder, PemError> {
         Ok(WebPkiClientVerifier::builder_with_provider(self.authorities()?, provider()))
     }
 
-    /// Returns the error for this key, which cannot be used with `certificate`.
+    /// Returns the error to report when this key cannot be used with `certificate`.
     fn unsuitable(&self, certificate: &Pem, error: &Error) -> PemError {
         let certificate = certificate.path.display();
         match error {
             Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => self.error(
-                format_args!("this key does not belong to the certificate in {certificate}"),
+                format_args!("this private key does not match the certificate in {certificate}"),
                 "the key for which the certificate was issued",
             ),
             error => self.error(
@@ -128,9 +128,9 @@ fn provider() -> Arc<CryptoProvider> {
     ring::default_provider().into()
 }
 
-const VERSIONS: &str = "the provider supports the default versions of TLS";
+const VERSIONS: &str = "the provider supports the default TLS versions";
 
-/// The paths of the files that a node needs for TLS.
+/// The paths to a node's TLS files.
 #[derive(Clone, Debug)]
 pub struct Files {
     pub certificate: PathBuf,
@@ -151,48 +151,48 @@ impl Files {
     }
 }
 
-/// What a node needs for TLS.
+/// A node's TLS credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     /// The certificate, followed by any intermediate certificates.
     certificate: Pem,
     key: Pem,
-    /// The authorities that sign the certificates of clients, or of peers.
+    /// The CAs that sign client or peer certificates.
     authorities: Option<Pem>,
 }
 
 impl Credentials {
-    /// Returns the settings for connections from clients.
+    /// Returns the settings for client connections.
     ///
-    /// A handshake succeeds even if the client has no certificate, so that the client can receive a readable error.
+    /// The handshake succeeds even without a client certificate, so that the node can send the client a readable error.
     pub fn for_clients(&self) -> Result<Arc<ServerConfig>, PemError> {
         let builder = ServerConfig::builder_with_provider(provider());
         let builder = builder.with_safe_default_protocol_versions().expect(VERSIONS);
         let builder = match &self.authorities {
             Some(file) => {
                 let verifier = file.verifier()?.allow_unauthenticated().build();
-                builder.with_client_cert_verifier(verifier.expect("there is at least one authority"))
+                builder.with_client_cert_verifier(verifier.expect("there is at least one CA"))
             }
             None => builder.with_no_client_auth(),
         };
         self.present(builder).map(Arc::new)
     }
 
-    /// Returns the settings for connections from peers and to peers. The node's own certificate must contain `name`.
+    /// Returns the settings for incoming and outgoing peer connections. The node's own certificate must contain `name`.
     pub fn for_peers(&self, name: &ServerName) -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), PemError> {
         let authorities = self.authorities.as_ref().expect("the configuration requires `peer_tls.ca`");
-        let verifier = authorities.verifier()?.build().expect("there is at least one authority");
+        let verifier = authorities.verifier()?.build().expect("there is at least one CA");
         let builder = ServerConfig::builder_with_provider(provider());
         let builder = builder.with_protocol_versions(&[&TLS13]).expect(VERSIONS);
         let mut accepting = self.present(builder.with_client_cert_verifier(verifier))?;
         if !has_name(&self.certificate.certificates()?[0], name) {
             return Err(self.certificate.error(
-                format_args!("this certificate lacks the name DNS:{}, which marks a peer", name.to_str()),
-                "a certificate with this name in its subjectAltName, or another `peer_tls.name`",
+                format_args!("this certificate lacks the name DNS:{}, required for peers", name.to_str()),
+                "a certificate with this name in its subjectAltName, or a different `peer_tls.name`",
             ));
         }
         let mut opening = client_settings(authorities, Some((self.certificate.clone(), self.key.clone())))?;
-        // A resumed connection is not verified again, so it would work with a certificate that has expired since.
+        // Resumed sessions are not reverified, so they would keep working after the certificate has expired.
         accepting.send_tls13_tickets = 0;
         Arc::make_mut(&mut opening).resumption = Resumption::disabled();
         Ok((accepting.into(), opening))
@@ -206,7 +206,8 @@ impl Credentials {
         settings.map_err(|error| self.key.unsuitable(&self.certificate, &error))
     }
 
-    /// Logs a warning if the certificate is not currently valid. `others` says who receives the certificate.
+    /// Logs a warning if the certificate is not currently valid. `others` names the parties that receive the
+    /// certificate.
     pub fn warn_if_outdated(&self, others: &str) {
         let chain = self.certificate.certificates().ok();
         if let Some(outdated) = chain.and_then(|chain| outdated(&chain[0], UnixTime::now())) {
@@ -221,8 +222,8 @@ pub fn has_name(certificate: &CertificateDer<'_>, name: &ServerName) -> bool {
     ParsedCertificate::try_from(certificate).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
 }
 
-/// Returns the settings for connections to nodes whose certificates were signed by the authorities in `ca`. `identity`
-/// is the client's certificate and its key.
+/// Returns the settings for connecting to nodes whose certificates are signed by a CA in `ca`. `identity` is the
+/// client's certificate and key.
 pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<ClientConfig>, PemError> {
     let builder = ClientConfig::builder_with_provider(provider());
     let builder = builder.with_safe_default_protocol_versions().expect(VERSIONS);
@@ -232,11 +233,11 @@ pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<Cli
     settings.map(Arc::new).map_err(|error| key.unsuitable(&certificate, &error))
 }
 
-/// Returns a phrase that says why `certificate` is not valid at the time `now`, or `None` if it is valid.
+/// Describes why `certificate` is not valid at `now`, or returns `None` if it is valid.
 fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static str> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    // The verification checks the time first. Without any authorities, it then fails for another reason, which is
-    // ignored here.
+    // Verification checks the validity period first. With no trust anchors, it then fails for a different reason, which
+    // is ignored here.
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {

@@ -1,4 +1,4 @@
-//! [`Renewed`]: TLS settings that follow the changes to their files.
+//! [`Renewed`]: TLS settings that are reloaded when their files change.
 
 use std::boxed::Box;
 use std::io;
@@ -16,18 +16,18 @@ use crate::real::host::socket::Stream;
 use crate::real::tls::pem::{Credentials, Files, PemError};
 use crate::real::tls::transport::Transport;
 
-/// The minimum time between two checks for changes to the files.
+/// The minimum time between checks for changes to the files.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The TLS settings of a port.
 pub trait Settings: Sized + Send + 'static {
-    /// What the log calls those who connect to the port.
+    /// How log messages refer to the parties that connect to the port.
     const OTHERS: &str;
 
-    /// Returns the settings that replace these settings after the files have changed.
+    /// Returns the replacement settings after the files have changed.
     fn renew(&self, content: &Credentials) -> Result<Self, PemError>;
 
-    /// Returns the settings for connections that this node accepts.
+    /// Returns the settings for incoming connections.
     fn accepting(&self) -> Arc<ServerConfig>;
 }
 
@@ -36,7 +36,7 @@ pub trait Settings: Sized + Send + 'static {
 pub struct Renewed<S>(Arc<Mutex<Loaded<S>>>);
 
 impl<S: Settings> Renewed<S> {
-    /// Reads the files, from whose content `derive` produces the first settings.
+    /// Reads the files, and passes their contents to `derive` to produce the initial settings.
     pub fn new(
         files: Files,
         derive: impl FnOnce(&Credentials) -> Result<S, PemError>,
@@ -48,10 +48,10 @@ impl<S: Settings> Renewed<S> {
         Ok(Renewed(Arc::new(Mutex::new(loaded))))
     }
 
-    /// Passes the current settings to `work`.
+    /// Calls `work` with the current settings.
     ///
-    /// Another thread reads the files and does the work, because a signature with an RSA key takes about a millisecond.
-    /// The lock admits one caller at a time, so that a flood of handshakes keeps at most one core busy.
+    /// File I/O and the work itself run on a separate thread, because an RSA signature takes about a millisecond. The
+    /// lock serialises callers, so a flood of handshakes occupies at most one core.
     pub async fn with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&S) -> T + Send + 'static,
@@ -60,7 +60,7 @@ impl<S: Settings> Renewed<S> {
         Ok(spawn_blocking(move || work(loaded.settings())).await?)
     }
 
-    /// Completes the handshake that the other end has begun.
+    /// Completes the handshake initiated by the other end.
     pub async fn accept(&self, stream: Stream) -> io::Result<Transport> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let handshake = self.with(|settings| hello.into_stream(settings.accepting())).await?;
@@ -68,20 +68,20 @@ impl<S: Settings> Renewed<S> {
     }
 }
 
-/// The TLS settings in use, and the files from which they were read.
+/// The TLS settings in use, and the files they were loaded from.
 #[derive(Debug)]
 struct Loaded<S> {
     files: Files,
-    /// The time at which the files were last read.
+    /// When the files were last read.
     seen: Instant,
-    /// The content of the files at that time. If this content cannot be used, `settings` is still based on earlier
-    /// content.
+    /// The contents of the files when they were last read. If these are unusable, `settings` is still based on the
+    /// earlier contents.
     content: Result<Credentials, PemError>,
     settings: S,
 }
 
 impl<S: Settings> Loaded<S> {
-    /// Returns the settings for a new connection. Reads the files again unless they were read recently.
+    /// Returns the settings for a new connection. Rereads the files unless they were read recently.
     fn settings(&mut self) -> &S {
         if self.seen.elapsed() >= RELOAD_EVERY {
             self.seen = Instant::now();
@@ -102,13 +102,13 @@ impl<S: Settings> Loaded<S> {
             Ok((settings, content)) => {
                 self.settings = settings;
                 info!(
-                    "new {} receive the new certificate in {}",
+                    "new {} will receive the updated certificate from {}",
                     S::OTHERS,
                     self.files.certificate.display()
                 );
                 content.warn_if_outdated(S::OTHERS);
             }
-            Err(error) => warn!("{} still receive the previous certificate: {error}", S::OTHERS),
+            Err(error) => warn!("{} will keep receiving the previous certificate: {error}", S::OTHERS),
         }
     }
 }

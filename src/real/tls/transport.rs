@@ -13,10 +13,10 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::real::host::socket::Stream;
 
-/// The first byte of every TLS handshake. No Redis command, HTTP request or greeting of a peer begins with it.
+/// The first byte of every TLS handshake. No Redis command, HTTP request or peer greeting begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// Waits for the first byte of a connection, and returns whether it begins a TLS handshake. The byte remains unread.
+/// Waits for the first byte of a connection, and returns whether it starts a TLS handshake. The byte is not consumed.
 pub async fn begins_handshake(stream: &Stream) -> io::Result<bool> {
     let mut first = [0];
     stream.peek(&mut first).await?;
@@ -29,17 +29,17 @@ pub enum Transport {
     Tls(Box<TlsStream<Stream>>),
 }
 
-/// What [`Transport::exchange`] did.
+/// The result of [`Transport::exchange`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchanged {
-    /// This many bytes of the output were accepted.
+    /// The number of output bytes accepted for sending.
     Sent(usize),
-    /// This many bytes were received. Zero means that the other end has closed its sending side.
+    /// The number of bytes received. Zero means that the other end has shut down its write side.
     Received(usize),
 }
 
 impl Transport {
-    /// Returns the certificate that the other end has presented. The handshake has verified its signature.
+    /// Returns the certificate presented by the other end. The handshake has verified its signature.
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         match self {
             Transport::Plain(_) => None,
@@ -56,7 +56,7 @@ impl Transport {
         stream.peer_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
     }
 
-    /// Sends the beginning of `output`, or appends received bytes to `input`, whichever is possible first.
+    /// Sends a prefix of `output` or appends received bytes to `input`, whichever is ready first.
     pub async fn exchange(
         &mut self,
         output: &[u8],
@@ -64,7 +64,7 @@ impl Transport {
     ) -> io::Result<Exchanged> {
         poll_fn(|context| {
             if output.is_empty() {
-                // With TLS, some accepted bytes may not have been sent yet.
+                // With TLS, some accepted bytes may still be buffered.
                 if let Poll::Ready(Err(error)) = Pin::new(&mut *self).poll_flush(context) {
                     return Poll::Ready(Err(error));
                 }
@@ -79,12 +79,12 @@ impl Transport {
         .await
     }
 
-    /// Sends as many bytes as possible without waiting. Returns `WouldBlock` if no bytes can be sent.
+    /// Sends as many bytes as possible without blocking. Returns `WouldBlock` if no bytes can be sent.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Transport::Plain(stream) => stream.try_write(bytes),
             Transport::Tls(stream) => {
-                // A waker that does nothing is enough, because the next call to `exchange` replaces it.
+                // A no-op waker is enough, because the next call to `exchange` replaces it.
                 let mut context = Context::from_waker(Waker::noop());
                 match Pin::new(&mut **stream).poll_write(&mut context, bytes) {
                     Poll::Ready(sent) => sent,

@@ -1,12 +1,12 @@
 //! `kvnode backup`: copies the data directory of a running node.
 //!
-//! The node describes the state of its directory at one moment ([`Moment`]), and keeps running. This program then
-//! copies the files as they were at that moment. Meanwhile, the node may remove files. If the program still needs one
-//! of them, it asks for a newer description, and copies what has changed. Tables make up most of the data, and never
-//! change, so on the same file system a hard link is enough.
+//! The node provides a point-in-time description of its directory ([`Moment`]) and keeps running. This tool then copies
+//! the files as of that moment. The node may delete files in the meantime; if the tool still needs one of them, it
+//! requests a newer description and copies what has changed. Tables make up most of the data and are immutable, so on
+//! the same file system a hard link is enough.
 //!
-//! The node will have acknowledged more writes by the time the copy is used. The identity in the copy therefore records
-//! that writes are missing. A node that starts from the copy first fetches these writes from the other replicas.
+//! By the time the copy is used, the node will have acknowledged more writes, so the identity in the copy records that
+//! writes are missing. A node started from the copy first fetches those writes from the other replicas.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -33,23 +33,23 @@ use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 use crate::storage::inspect::{self, Inspection};
 
-/// The maximum number of tables that are copied before the node is asked for a new description. All of them are opened
-/// first, so that they can be copied even if the node removes them.
+/// The maximum number of tables to copy before requesting a new description. They are all opened up front, so that they
+/// can still be copied if the node deletes them.
 const OPEN_MAX: usize = 256;
-/// The number of bytes that are written to a file between two syncs.
+/// The number of bytes written to a file between syncs.
 const PIECE: u64 = 512 << 10;
-/// The maximum number of descriptions that one backup requests.
+/// The maximum number of attempts to copy a member's directory.
 const ROUNDS_MAX: usize = 4096;
 
 /// Copies the data directory of `node` to the new directory `target`, and verifies the copy. Returns the text to print.
 pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
     if fs::read_dir(target).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(error(ErrorKind::AlreadyExists, target, "it already exists: choose a new directory"));
+        return Err(error(ErrorKind::AlreadyExists, target, "already exists: choose a new directory"));
     }
     let name = target
         .file_name()
         .ok_or_else(|| error(ErrorKind::InvalidInput, target, "the path must end with a directory name"))?;
-    // Until the copy is complete and verified, it has a temporary name.
+    // The copy has a temporary name until it is complete and verified.
     let partial = target.with_file_name(format!("{}.partial", name.display()));
     clear(&partial)?;
     copy_members(node, &partial).inspect_err(|_| {
@@ -60,7 +60,7 @@ pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
     report(target, as_json)
 }
 
-/// Returns the text to print about a verified copy.
+/// Returns the summary to print for a verified copy.
 pub fn report(target: &Path, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
     for member in folder::of_members(target) {
@@ -83,7 +83,7 @@ pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::
     io::Error::new(kind, format!("{}: {what}", path.display()))
 }
 
-/// Removes the copy that an interrupted backup has left behind. Fails if the directory contains anything else.
+/// Removes the partial copy left behind by an interrupted backup. Fails if the directory contains anything else.
 fn clear(partial: &Path) -> io::Result<()> {
     folder::of_members(partial).iter().rev().try_for_each(|member| clear_member(member))
 }
@@ -102,7 +102,7 @@ fn clear_member(partial: &Path) -> io::Result<()> {
     fs::remove_dir(partial).map_err(|cause| error(cause.kind(), partial, cause))
 }
 
-/// Returns the current description of each member of the process.
+/// Asks the node to describe the current files of each member in its process.
 fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reply = runtime.block_on(ask(node, "KV.BACKUP"));
@@ -117,21 +117,21 @@ fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
         fs::create_dir_all(&target)?;
         copy(node, index, &target)?;
     }
-    // If a slot moved between the copies of two members, neither copy might contain it.
+    // If a slot moved between two members while they were being copied, it might be missing from both copies.
     if before.len() > 1 && !before.iter().map(Moment::layouts).eq(describe(node)?.iter().map(Moment::layouts))
     {
         let what =
-            "the layout changed during the backup: repeat it once `kvnode cluster status` shows no change";
+            "the layout changed during the backup: retry once `kvnode cluster status` shows it has settled";
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
     folder::of_members(partial).iter().try_for_each(|member| finish(member))?;
     sync_folder(partial)
 }
 
-/// Copies the directory of the member with this index.
+/// Copies the data directory of the member at `index`.
 fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
     for _ in 0..ROUNDS_MAX {
-        let gone = || error(ErrorKind::NotFound, partial, "the member no longer runs: repeat the backup");
+        let gone = || error(ErrorKind::NotFound, partial, "the member has stopped: retry the backup");
         let moment = describe(node)?.into_iter().nth(index).ok_or_else(gone)?;
         if !moment.folder.is_dir() {
             let what = "cannot find the node's data here: run this command on the node's machine";
@@ -139,7 +139,7 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
         }
         if fs::canonicalize(partial)?.starts_with(fs::canonicalize(&moment.folder)?) {
             let what = "this is inside the node's data directory, where a backup would prevent the node from \
-                        restarting: choose another directory";
+                        restarting: choose a different directory";
             return Err(error(ErrorKind::InvalidInput, partial, what));
         }
         if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial)? {
@@ -147,11 +147,11 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
         }
     }
     let what = "the node replaces its tables faster than they can be copied: choose a directory on the same \
-                file system as the node's data, where no copies are necessary";
+                file system as the node's data, where no copying is needed";
     Err(error(ErrorKind::TimedOut, partial, what))
 }
 
-/// Copies all files that can change. Returns false if the node has removed one of them in the meantime.
+/// Copies all mutable files. Returns false if the node has deleted one of them in the meantime.
 fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
     let mut opened = Vec::new();
     for (name, bytes) in &moment.growing {
@@ -178,8 +178,8 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Copies the tables that the manifest in `partial` lists, and removes those that it no longer lists. Returns false if
-/// tables are still missing.
+/// Copies the tables listed in the manifest in `partial`, and deletes those that are no longer listed. Returns false if
+/// any tables are still missing.
 fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
     let live: BTreeSet<FileName> = look(partial, false)?.tables.iter().map(|table| table.file).collect();
     let copied: BTreeSet<FileName> = files(partial)?.into_iter().collect();
@@ -205,15 +205,15 @@ fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
     Ok(is_complete)
 }
 
-/// Copies a table. Tables never change, so the copy is a hard link if possible.
+/// Copies a table. Tables are immutable, so a hard link is used where possible.
 pub fn link(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_other_file_system| write(&mut File::open(from)?, to).map(drop))
 }
 
-/// Reads `from` to its end, writes the data to a new file, and syncs the file. Returns the number of bytes.
+/// Copies all of `from` to a new file and syncs it. Returns the number of bytes copied.
 ///
-/// The file is synced after each piece. Otherwise, the next sync of the node might have to wait until the file system
-/// has written all of the new file.
+/// The file is synced after each chunk. Otherwise, the node's next sync could stall until the file system flushes the
+/// entire new file.
 pub fn write(from: &mut impl Read, to: &Path) -> io::Result<u64> {
     let failed = |cause: io::Error| error(cause.kind(), to, cause);
     let mut file = File::create_new(to).map_err(failed)?;
@@ -232,7 +232,7 @@ pub fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Marks the copy as older than the node's data, and verifies the whole copy.
+/// Marks the copy as stale relative to the node's data, and verifies it in full.
 fn finish(partial: &Path) -> io::Result<()> {
     let failed = |what: &dyn std::fmt::Display| error(ErrorKind::InvalidData, partial, what);
     let mut disk = RealDisk::open(partial)?;

@@ -1,4 +1,4 @@
-//! `kvnode cluster`: shows and changes the members of a running cluster, through any of its nodes.
+//! `kvnode cluster`: shows and changes the membership of a running cluster via any of its nodes.
 
 use std::fmt::Write;
 use std::format;
@@ -14,22 +14,22 @@ use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
 const STATUS: &str = "KV.CLUSTER STATUS";
-/// The time for which a command waits until the members have agreed on its change.
+/// How long a command waits for the members to agree on its change.
 const DECISION: Duration = Duration::from_secs(10);
 const PENDING: &str = "the members have not agreed on the requested change yet; this node keeps trying until it stops, \
                        or until you send it `kvnode cluster abort`";
 
-/// A task for `kvnode cluster`.
+/// A `kvnode cluster` subcommand.
 #[derive(Clone, Debug)]
 pub enum Task {
     Status,
-    /// Show which data a change would move, without making the change. The text describes the change in the syntax of
-    /// `KV.CLUSTER`, for example `REMOVE n3`.
+    /// Show which data a change would move, without applying it. The string specifies the change in `KV.CLUSTER`
+    /// syntax, for example `REMOVE n3`.
     Plan(String),
     Change(String),
 }
 
-/// Carries out `task` through `node`, and returns the text to print.
+/// Runs `task` via `node` and returns the text to print.
 pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
     let line = match task {
         Task::Status => String::from(STATUS),
@@ -61,7 +61,7 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
             "`abort` withdraws the pending change, unless members have already voted for it.".into()
         }
         Task::Plan(_) => plan(&reply),
-        Task::Change(_) => format!("{}\n`kvnode cluster status` shows the progress.", plan(&reply)),
+        Task::Change(_) => format!("{}\nRun `kvnode cluster status` to see progress.", plan(&reply)),
     })
 }
 
@@ -98,7 +98,7 @@ fn table(members: &[Value]) -> String {
             () if member["awaited"] == true => "leaving".into(),
             () if !member["slots"].is_null() => text(&member["slots"]),
             () if member["join"] == "spare" => "spare".into(),
-            () if member["old_data"] == true => "removed; can join again with an empty directory".into(),
+            () if member["old_data"] == true => "removed; can rejoin with an empty directory".into(),
             () => "not a member".into(),
         };
         let is_up = member["state"] == "up";
@@ -128,29 +128,29 @@ fn status(reply: &Value) -> String {
         return out;
     }
     let (now, n) = (number("replicas_now"), number("replicas"));
-    let _infallible = write!(out, "\nlayout {}, replicas of each key: {now}", number("layout"));
+    let _infallible = write!(out, "\nlayout {}, replicas per key: {now}", number("layout"));
     let what = if members.iter().any(|member| member["host"].is_string()) { "hosts" } else { "members" };
     out += &if now < n { format!(" ({n} once there are {n} {what})\n") } else { String::from("\n") };
     let strong = reply["strong"].as_array().into_iter().flatten().map(text);
-    let _infallible = writeln!(out, "prefixes of strong keys: {}", strong.collect::<Vec<_>>().join(" "));
+    let _infallible = writeln!(out, "strong key prefixes: {}", strong.collect::<Vec<_>>().join(" "));
     if reply["strong_ignored"] == true {
         let node = text(&reply["node"]);
         let _infallible = writeln!(
             out,
-            "the setting `strong` of {node} differs from this list and has no effect; correct the setting"
+            "the `strong` setting on {node} differs from this list and is ignored; update the setting"
         );
     }
-    let _infallible = writeln!(out, "members wanted for the current load: {}", number("nodes_wanted"));
+    let _infallible = writeln!(out, "members recommended for the current load: {}", number("nodes_wanted"));
     let age = reply["repair_age_seconds"].as_u64().map(|age| format!("{} ago", span(age)));
     let age = age.unwrap_or_else(|| "none since this node started or the layout changed".into());
     let _infallible = writeln!(out, "last complete comparison with the other replicas: {age}");
     for member in members.iter().filter(|member| member["hints"].as_u64() > Some(0)) {
         let _infallible =
-            writeln!(out, "writes that this node keeps for {}: {}", text(&member["node"]), member["hints"]);
+            writeln!(out, "writes held on this node for {}: {}", text(&member["node"]), member["hints"]);
     }
     if number("slots_short") > 0 {
         let _infallible =
-            writeln!(out, "{} of 16384 slots have a replica that does not respond", number("slots_short"));
+            writeln!(out, "{} of 16384 slots have an unresponsive replica", number("slots_short"));
     }
     if reply["pending"] == true {
         let _infallible = writeln!(out, "pending: {PENDING}");
@@ -162,8 +162,8 @@ fn status(reply: &Value) -> String {
     if !missing.is_empty() {
         let _infallible = writeln!(
             out,
-            "\nToo few members are up to decide on a change. Start the missing nodes again.\n\
-             If they or their disks are gone for good, give them up, together with the writes that only they have\n\
+            "\nToo few members are up to agree on a change. Restart the missing nodes.\n\
+             If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
              (--plan shows how many slots this affects):\n    kvnode cluster force {}",
             missing.join(" ")
         );
@@ -171,7 +171,7 @@ fn status(reply: &Value) -> String {
     out
 }
 
-/// Describes the change in progress, and the nodes that may hold it up.
+/// Describes the change in progress, and the nodes that may be blocking it.
 fn change(members: &[Value]) -> String {
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
@@ -180,19 +180,19 @@ fn change(members: &[Value]) -> String {
         let node = text(&member["node"]);
         out += &match () {
             () if member["awaited"] == true => format!(
-                "waiting for data from {node}, which has left but does not respond: start it again, or give up its \
+                "waiting for data from {node}, which has left but is unresponsive: restart it, or abandon its \
                  data with\n    kvnode cluster remove {node} --force\n"
             ),
             () if member["moving"] == true => format!(
-                "waiting for {node}, which has to fetch data but does not respond: start it again, or run\n    \
+                "waiting for {node}, which must fetch data but is unresponsive: restart it, or run\n    \
                  kvnode cluster remove {node}\n"
             ),
             () => {
-                format!("{node} does not respond; a slot moves only if a majority of its replicas responds\n")
+                format!("{node} is unresponsive; a slot moves only if a majority of its replicas respond\n")
             }
         };
     }
-    out + "`kvnode cluster abort` returns to the earlier members\n"
+    out + "`kvnode cluster abort` restores the previous membership\n"
 }
 
 fn plan(reply: &Value) -> String {
@@ -209,20 +209,20 @@ fn plan(reply: &Value) -> String {
     out.extend(
         reply["seconds"]
             .as_u64()
-            .map(|seconds| format!(" ({} at the pace of earlier transfers)", span(seconds))),
+            .map(|seconds| format!(" ({} at the previous transfer rate)", span(seconds))),
     );
     let fullest = nodes.iter().max_by_key(|node| node["slots"].as_u64());
     out.extend(fullest.map(|node| format!("\nmost slots afterwards: {}", text(&node["node"]))));
     let [before, after] = ["replicas_before", "replicas"].map(|name| reply[name].as_u64().unwrap_or(0));
     if after != before {
         let warning = if after < before { "WARNING: " } else { "" };
-        out += &format!("\n{warning}replicas of each key: {after} instead of {before}");
+        out += &format!("\n{warning}replicas per key: {after} instead of {before}");
     }
     let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {
         let short = &reply["slots_without_majority"];
         let effect = match is_forced {
-            true => "Data that is only on unresponsive replicas may be lost.",
+            true => "Data stored only on unresponsive replicas may be lost.",
             false => "Their data will move when more of their replicas respond.",
         };
         out += &format!("\nWARNING: {short} slots lack a responsive majority. {effect}");

@@ -1,5 +1,5 @@
-//! `kvnode data`: lists and verifies the files of a data directory without changing them. This works even for
-//! directories that a node refuses to open.
+//! `kvnode data`: lists and verifies the files in a data directory without modifying them. It works even on directories
+//! that a node refuses to open.
 
 use std::fmt::Write;
 use std::fs::{self, File};
@@ -85,12 +85,13 @@ impl Disk for ReadOnly {
 #[derive(Debug)]
 pub struct Report {
     pub text: String,
-    /// Whether the inspection found no damage.
+    /// True if the inspection found no damage.
     pub is_sound: bool,
 }
 
-/// Inspects the directory at `path`, including the directories of further members. If `verify` is true, reads and
-/// checks every byte. Fails if a running node is using the directory, because the files could change meanwhile.
+/// Inspects the directory at `path`, including the directories of any additional members. If `verify` is true, reads
+/// and checks every byte. Fails if a running node is using the directory, because the files could change during the
+/// inspection.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
     if folder::is_in_use(path) {
         let text = std::format!("{} is in use by a running node: stop the node first", path.display());
@@ -103,7 +104,7 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
     };
     let found = inspect(path)?;
     if found.files.is_empty() {
-        // The user may have mistyped the path, and the result "sound" would hide this mistake.
+        // The user may have mistyped the path, and reporting "sound" would hide the mistake.
         let text = std::format!("{} contains no node data", path.display());
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
@@ -201,7 +202,7 @@ mod tests {
     fn a_directory_without_data_is_an_error() {
         let path = std::env::temp_dir().join(std::format!("kvnode-no-data-{}", std::process::id()));
         fs::create_dir_all(&path).expect("a temporary directory");
-        let error = look(&path, true, false).expect_err("an empty directory must be an error");
+        let error = look(&path, true, false).expect_err("an empty directory must be rejected");
         fs::remove_dir(&path).expect("the directory must be empty");
         assert!(error.to_string().ends_with("contains no node data"), "{error}");
     }

@@ -1,8 +1,7 @@
-//! `kvnode dev`: a small cluster on this machine, for experiments.
+//! `kvnode dev`: a small local cluster for experimenting.
 //!
-//! As in production, each node is a separate process, so that it can be killed and restarted manually. A node stops
-//! when its standard input is closed. This happens whenever the `kvnode dev` process exits, even if that process is
-//! killed, so no node is left running.
+//! As in production, each node is a separate process, so that it can be killed and restarted manually. A node exits
+//! when its standard input is closed, which happens whenever `kvnode dev` exits or is killed, so no node is orphaned.
 
 use std::format;
 use std::fs::{self, File, OpenOptions};
@@ -20,28 +19,28 @@ use crate::real::host::socket::{ListenError, Listener};
 use crate::real::host::{folder, signal};
 use crate::real::tools::inquiry::ask;
 
-/// The maximum time for the cluster to form.
+/// The time limit for cluster formation.
 const FORMING: Duration = Duration::from_secs(30);
-/// How long a node may take to stop cleanly before it is killed.
+/// How long a node may take to shut down gracefully before it is killed.
 const STOPPING: Duration = Duration::from_secs(10);
-/// The interval between two checks of the nodes.
+/// The interval at which the nodes are polled.
 const GLANCE: Duration = Duration::from_millis(100);
-/// The offset from a client port to the peer port of the same node, if a base port was given.
+/// The offset of a node's peer port from its client port, if a base port is given.
 const PEER_OFFSET: u16 = 1000;
-/// The offset from a client port to the HTTP port of the same node, if a base port was given.
+/// The offset of a node's HTTP port from its client port, if a base port is given.
 const HTTP_OFFSET: u16 = 2000;
 
 /// The cluster to start.
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub nodes: u16,
-    /// The directory for the data, or `None` for a temporary directory that is removed at the end.
+    /// The data directory, or `None` for a temporary directory that is removed on exit.
     pub data: Option<PathBuf>,
-    /// The client port of the first node, or `None` to use any free ports.
+    /// The client port of the first node, or `None` to pick free ports automatically.
     pub base_port: Option<u16>,
 }
 
-/// The reason why the cluster did not start.
+/// Why the cluster failed to start.
 #[derive(Debug)]
 pub enum DevError {
     Listen(ListenError),
@@ -63,13 +62,13 @@ impl fmt::Display for DevError {
             DevError::Listen(error) => error.fmt(f),
             DevError::Io { what, error } => write!(f, "{what}: {error}"),
             DevError::Node { name, log, last } => {
-                write!(f, "{name} did not become ready; the last lines of {}:\n{last}", log.display())
+                write!(f, "{name} did not become ready; last lines of {}:\n{last}", log.display())
             }
         }
     }
 }
 
-/// Adds `what` to an error, to state which file or operation failed.
+/// Adds `what` to an error as context, to show which file or operation failed.
 fn doing<T>(what: impl fmt::Display, result: io::Result<T>) -> Result<T, DevError> {
     result.map_err(|error| DevError::Io { what: what.to_string(), error })
 }
@@ -87,7 +86,7 @@ struct NodeProcess {
     peer: SocketAddr,
     http: Option<SocketAddr>,
     process: Child,
-    /// Whether the exit of the node has been reported.
+    /// Whether the node's exit has been reported.
     ended: bool,
 }
 
@@ -98,12 +97,12 @@ struct Cluster {
     temporary: Option<PathBuf>,
 }
 
-/// Starts the cluster, prints its ports and directories, and stops it on SIGINT or SIGTERM.
+/// Starts the cluster, prints its ports and directories, and stops the cluster on SIGINT or SIGTERM.
 pub fn run(plan: &Plan) -> Result<(), DevError> {
     let (root, temporary) = match &plan.data {
         Some(root) => {
             doing(root.display(), fs::create_dir_all(root))?;
-            // The path is made absolute, so that the nodes can be started again from any directory.
+            // The path is made absolute, so that the nodes can be restarted from any directory.
             (doing(root.display(), root.canonicalize())?, None)
         }
         None => {
@@ -140,9 +139,10 @@ pub fn run(plan: &Plan) -> Result<(), DevError> {
     })
 }
 
-/// Writes the configuration files that are missing. Existing files are kept, with their ports and any manual changes.
+/// Writes any missing configuration files. Existing files are left untouched, preserving their ports and any manual
+/// edits.
 async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
-    // All ports stay open until the last port has been chosen, so that no port is chosen twice.
+    // All ports stay bound until the last one has been chosen, so that none is chosen twice.
     let mut held = Vec::new();
     let mut ports = Vec::new();
     for number in 1..=plan.nodes {
@@ -152,7 +152,7 @@ async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
             let NodeConfig { client, peer, .. } = read_config(&folder)?;
             if wanted.is_some_and(|wanted| wanted != client.port()) {
                 let kept = io::Error::other(format!(
-                    "its client port is {}: leave out --base-port, or remove the file",
+                    "its client port is {}: omit --base-port, or remove the file",
                     client.port()
                 ));
                 return doing(folder.join("node.toml").display(), Err(kept));
@@ -175,7 +175,7 @@ async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
             "cluster = \"dev\"\nnode = \"n{number}\"\ndata = {}\nsync = {}\nclient = \"127.0.0.1:{client}\"\n\
              peer = \"127.0.0.1:{peer}\"\nhttp = \"127.0.0.1:{http}\"\nseeds = [{}]\n",
             toml::Value::from(folder.join("data").to_string_lossy().into_owned()),
-            // The data in a temporary directory does not have to survive a crash of the machine.
+            // The data in a temporary directory does not have to survive a machine crash.
             plan.data.is_some(),
             seeds.join(", "),
         );
@@ -184,7 +184,7 @@ async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
     Ok(())
 }
 
-/// Opens the `wanted` port, or any free port if `wanted` is `None`. Keeps the port open in `held`, and returns its
+/// Binds the `wanted` port, or any free port if `wanted` is `None`. Keeps the listener in `held` and returns the port
 /// number.
 async fn free_port(
     what: &'static str,
@@ -202,7 +202,7 @@ fn folder_of(root: &Path, number: u16) -> PathBuf {
     root.join(format!("node-{number}"))
 }
 
-/// Returns the configuration of the node in `folder`.
+/// Reads the configuration of the node whose directory is `folder`.
 fn read_config(folder: &Path) -> Result<NodeConfig, DevError> {
     let path = folder.join("node.toml");
     let text = doing(path.display(), fs::read_to_string(&path))?;
@@ -216,7 +216,7 @@ fn start(number: u16, root: &Path) -> Result<NodeProcess, DevError> {
     let NodeConfig { client, peer, http, .. } = read_config(&folder)?;
     let log = OpenOptions::new().create(true).append(true).open(folder.join("log"));
     let log = doing(folder.display(), log)?;
-    let program = doing("cannot find this program", std::env::current_exe())?;
+    let program = doing("cannot locate this executable", std::env::current_exe())?;
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(folder.join("node.toml")).arg("--until-eof");
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
@@ -226,7 +226,7 @@ fn start(number: u16, root: &Path) -> Result<NodeProcess, DevError> {
 
 impl NodeProcess {
     /// Returns whether the node responds and reports that the cluster has `nodes` members, all of which have their
-    /// data. Fails if the node expects a password, which the user may have added to an existing configuration.
+    /// data. Fails if the node requires a password, which the user may have added to an existing configuration.
     async fn is_ready(&self, nodes: usize) -> Result<bool, DevError> {
         let status = match ask(&self.client.into(), "KV.CLUSTER STATUS").await {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => doing(&self.name, Err(error))?,
@@ -269,12 +269,11 @@ impl Cluster {
         let _unreadable = File::open(&log).and_then(|mut file| Read::read_to_string(&mut file, &mut text));
         let lines: Vec<&str> = text.lines().collect();
         let last = lines[lines.len().saturating_sub(5)..].join("\n");
-        // The error contains the end of the log, because a log in a temporary directory is removed together with that
-        // directory.
+        // The error includes the tail of the log, because a temporary directory is deleted along with its logs.
         Err(DevError::Node { name: node.name.clone(), log, last })
     }
 
-    /// Returns the text that lists the nodes and suggests the first commands to try.
+    /// Returns the welcome text, which lists the nodes and suggests some commands to try.
     fn introduction(&self) -> String {
         let mut text =
             format!("{:<8} {:>8} {:>11} {:>10}  directory\n", "node", "pid", "client port", "peer port");
@@ -291,8 +290,7 @@ impl Cluster {
         if let Some(http) = first.http {
             text += &format!("  http://{http}/     # open this page in a browser to watch the cluster\n");
         }
-        text +=
-            &format!("  kill -9 {}     # the others keep working; start it again with:\n", last.process.id());
+        text += &format!("  kill -9 {}     # the others keep working; restart it with:\n", last.process.id());
         text += &format!("  kvnode serve --config {}\n", last.folder.join("node.toml").display());
         text += "\nCtrl-C stops all nodes.\n";
         text
@@ -318,14 +316,14 @@ impl Drop for Cluster {
             while node.end().is_none() && Instant::now() < patience {
                 thread::sleep(GLANCE);
             }
-            // Killing has no effect on a node that has already exited.
+            // Killing a node that has already exited has no effect.
             let _ended = node.process.kill();
             let _reaped = node.process.wait();
         }
         let Some(root) = &self.temporary else { return };
         // A node that was restarted manually is not a child of this process, and may still need its directory.
         match self.nodes.iter().find(|node| folder::is_in_use(&node.folder.join("data"))) {
-            Some(node) => print(&format!("{} is still running: {} is kept\n", node.name, root.display())),
+            Some(node) => print(&format!("{} is still running: keeping {}\n", node.name, root.display())),
             None => {
                 let _left_behind = fs::remove_dir_all(root);
             }

@@ -13,17 +13,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::real::redis::users::DEFAULT;
 use crate::real::tools::remote::Remote;
 
-/// The maximum time that a node may take to accept the connection, and the maximum time that it may then take to reply.
+/// The timeout for connecting to a node and, separately, for its reply.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The environment variable that contains the password for the node, or `file:` followed by the path of a file that
-/// contains the password. A password on the command line would be visible to all users of the machine.
+/// The environment variable that holds the node's password, or `file:` followed by the path to a password file. A
+/// password on the command line would be visible to every user on the machine.
 const PASSWORD: &str = "KVNODE_PASSWORD";
-/// The environment variable that contains the name of the user, if that name is not `default`.
+/// The environment variable that holds the user name, if it is not `default`.
 const USER: &str = "KVNODE_USER";
 
-/// Sends the command in `line`, and returns the text of the reply. Fails if the node replies with an error. The error
-/// has the kind `PermissionDenied` if the node expects a different user or password, and `Other` if it refuses the
-/// command.
+/// Sends the command in `line` and returns the reply text. Fails if the node replies with an error. The error kind is
+/// `PermissionDenied` if the node requires different credentials, and `Other` if it rejects the command.
 pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     let mut stream = node.connect(PATIENCE).await?;
     let mut request = Vec::new();
@@ -33,16 +32,15 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     stream.flush().await?;
     let mut reply = String::new();
     tokio::time::timeout(PATIENCE, stream.read_to_string(&mut reply)).await??;
-    // The reply to `AUTH` is skipped unless the password was wrong. A node without passwords also refuses `AUTH`, but
-    // still answers the command. If there is only one reply, the node refused the connection, and the reply contains
-    // the error.
+    // The reply to `AUTH` is skipped unless the password was wrong. A node without passwords also rejects `AUTH`, but
+    // still answers the command. If there is only one reply, the node refused the connection, and that reply is the
+    // error.
     let (_, rest) = reply.split_once("\r\n").unwrap_or_default();
     let is_answer = !has_password || reply.starts_with("-WRONGPASS ") || rest.is_empty();
     text_of(if is_answer { &reply } else { rest })
 }
 
-/// Appends the command that logs in with the user name and password from the environment. Returns false if the
-/// environment contains no password.
+/// Appends a login command with the user name and password from the environment. Returns false if no password is set.
 pub fn log_in(out: &mut Vec<u8>) -> bool {
     let Ok(password) = env::var(PASSWORD) else { return false };
     let file = password.strip_prefix("file:").and_then(|path| fs::read_to_string(path).ok());
@@ -52,7 +50,7 @@ pub fn log_in(out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Appends a command whose words may contain any bytes.
+/// Appends a command whose arguments may contain arbitrary bytes.
 pub fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
     let infallible = "writing to a vector cannot fail";
     write!(out, "*{}\r\n", words.len()).expect(infallible);
@@ -63,9 +61,9 @@ pub fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
     }
 }
 
-/// Extracts the text from `reply`, which is a reply in the Redis protocol.
+/// Extracts the text from `reply`, which is encoded in the Redis protocol.
 fn text_of(reply: &str) -> io::Result<String> {
-    let broken = || io::Error::new(io::ErrorKind::InvalidData, "this is not a reply from a kvnode server");
+    let broken = || io::Error::new(io::ErrorKind::InvalidData, "the response is not a valid kvnode reply");
     let (head, rest) = reply.split_once("\r\n").ok_or_else(broken)?;
     match head.split_at_checked(1) {
         Some(("$", length)) => {
@@ -80,9 +78,7 @@ fn text_of(reply: &str) -> io::Result<String> {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, advice));
             }
             match error.strip_prefix("DENIED ") {
-                Some(error) => {
-                    Err(io::Error::other(format!("{error}: see the options that begin with --tls")))
-                }
+                Some(error) => Err(io::Error::other(format!("{error}: see the --tls options"))),
                 None => Err(io::Error::other(error.trim_start_matches("ERR "))),
             }
         }
@@ -95,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_text_of_a_reply_is_returned() {
+    fn only_the_reply_text_is_returned() {
         assert_eq!(text_of("$5\r\na\r\nbc\r\n+OK\r\n").expect("a string"), "a\r\nbc");
         assert_eq!(text_of("-ERR no\r\n+OK\r\n").expect_err("an error").to_string(), "no");
         let denied = text_of("-NOAUTH Authentication required.\r\n").expect_err("an error");

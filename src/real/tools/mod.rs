@@ -1,5 +1,5 @@
-//! The `kvnode` commands other than `serve`. They start a local cluster for experiments; change, measure and monitor a
-//! running cluster; and back up, restore and inspect data directories.
+//! The `kvnode` commands other than `serve`. They start a local cluster for experimenting; reconfigure, benchmark and
+//! monitor a running cluster; and back up, restore and inspect data directories.
 
 pub mod backup;
 pub mod bench;

@@ -1,4 +1,4 @@
-//! [`Remote`]: the client port of a node, to which the `kvnode` tools connect.
+//! [`Remote`]: a node's client port, which the `kvnode` tools connect to.
 
 use std::boxed::Box;
 use std::fmt;
@@ -18,13 +18,13 @@ use crate::real::host::socket;
 use crate::real::tls::pem::{Pem, PemError, Purpose, client_settings};
 use crate::real::tls::transport::Transport;
 
-/// The arguments that select TLS.
+/// The TLS command-line options.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Tls {
     /// Connect with TLS. FILE contains the certificate of the CA that signed the nodes' certificates (PEM).
     #[arg(long, global = true, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// The certificate to present, if the nodes require one (PEM). Requires --tls-ca and --tls-key.
+    /// The client certificate to present if the nodes require one (PEM). Requires --tls-ca and --tls-key.
     #[arg(long, global = true, value_name = "FILE")]
     tls_certificate: Option<PathBuf>,
     /// The private key for the certificate (PEM).
@@ -33,7 +33,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Returns the client port at `address`, which has the form `host:port`.
+    /// Returns a handle to the client port at `address`, which has the form `host:port`.
     pub fn remote(&self, address: &str) -> io::Result<Remote> {
         let failed = |error: PemError| io::Error::other(error.to_string());
         let read = |purpose, path: &PathBuf| Pem::read(purpose, path).map_err(failed);
@@ -48,7 +48,7 @@ impl Tls {
             }
             _ => {
                 return Err(io::Error::other(
-                    "--tls-certificate and --tls-key must be given together, and require --tls-ca",
+                    "--tls-certificate and --tls-key must be used together and require --tls-ca",
                 ));
             }
         };
@@ -62,7 +62,7 @@ pub struct Remote {
     tls: Option<Arc<ClientConfig>>,
 }
 
-/// A node on this machine, which needs no TLS.
+/// Creates a handle to a local node, which does not need TLS.
 impl From<SocketAddr> for Remote {
     fn from(address: SocketAddr) -> Remote {
         Remote { address: address.to_string(), tls: None }
@@ -76,12 +76,12 @@ impl fmt::Display for Remote {
 }
 
 impl Remote {
-    /// Returns the node at `address`, with the same TLS settings.
+    /// Returns a handle to the node at `address`, with the same TLS settings.
     pub fn at(&self, address: &str) -> Remote {
         Remote { address: address.to_string(), tls: self.tls.clone() }
     }
 
-    /// Connects to the node. Fails if this takes longer than `patience`.
+    /// Connects to the node, timing out after `patience`.
     pub async fn connect(&self, patience: Duration) -> io::Result<Transport> {
         let stream = socket::connect(&self.address, patience).await?;
         let Some(tls) = &self.tls else { return Ok(Transport::Plain(stream)) };

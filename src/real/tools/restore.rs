@@ -1,4 +1,4 @@
-//! `kvnode restore`: copies a backup to the data directory of a node.
+//! `kvnode restore`: restores a backup into a node's data directory.
 
 use std::format;
 use std::fs::File;
@@ -16,17 +16,17 @@ use crate::real::host::folder;
 use crate::real::tools::backup::{error, files, link, path_of, report, sync_folder, verify, write};
 use crate::real::tools::data::ReadOnly;
 
-/// Copies `backup` to the data directory in `config`, which must be empty, and verifies the copy. Returns the text to
-/// print.
+/// Copies `backup` to the data directory specified in `config`, and verifies the copy. The directory must be empty.
+/// Returns the text to print.
 pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<String> {
     let members = folder::of_members(backup);
     if members.len() > config.members.into() {
         let what =
-            format!("it contains {0} members: set `members = {0}` in the configuration", members.len());
+            format!("the backup has {0} members: set `members = {0}` in the configuration", members.len());
         return Err(error(ErrorKind::InvalidInput, backup, what));
     }
     let configs: Vec<NodeConfig> = config.of_members().collect();
-    // The locks on the directories are held until the restore has ended.
+    // The directory locks are held until the restore has finished.
     let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
     let _locks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
@@ -34,19 +34,19 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
         copy(backup, target, |file| file.kind != FileKind::Identity)?;
         verify(target)?;
     }
-    // The identities are copied last, and that of the first member at the very end. A process does not start without
-    // it, so no process can start from an incomplete copy.
+    // The identities are copied last, with the first member's at the very end. A process cannot start without that
+    // identity, so it can never start from an incomplete copy.
     for (backup, target) in targets().rev() {
         copy(backup, target, |file| file.kind == FileKind::Identity)?;
     }
     report(&config.data, as_json)
 }
 
-/// Checks that `backup` suits the member with this configuration, and locks the member's empty directory.
+/// Checks that `backup` matches this member's configuration, and locks the member's empty directory.
 fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     let invalid = |cause: IdentityError| error(ErrorKind::InvalidData, backup, OpenError::from(cause));
     let identity = identity::read(&mut ReadOnly::new(backup)).map_err(invalid)?;
-    let identity = identity.ok_or_else(|| error(ErrorKind::NotFound, backup, "it contains no backup"))?;
+    let identity = identity.ok_or_else(|| error(ErrorKind::NotFound, backup, "no backup found"))?;
     if identity.cluster != config.node.cluster {
         return Err(invalid(IdentityError::OtherCluster { found: identity.cluster }));
     }
@@ -56,7 +56,7 @@ fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     let target = &config.data;
     let disk = folder::open(target).map_err(|error| io::Error::other(error.to_string()))?;
     if !files(target)?.is_empty() {
-        let what = "it contains data, which a restore would replace: move the data elsewhere first";
+        let what = "contains data that a restore would overwrite: move the data elsewhere first";
         return Err(error(ErrorKind::AlreadyExists, target, what));
     }
     Ok(disk)

@@ -1,7 +1,7 @@
-//! `kvnode top`: shows what all nodes of a running cluster are doing.
+//! `kvnode top`: shows the activity on every node in a running cluster.
 //!
-//! Rates and latencies cover the interval between two samples. A sample consists of the state of the cluster, as one
-//! node sees it, and of the text of `INFO` from every member that responds.
+//! Rates and latencies cover the interval between two samples. A sample consists of one node's view of the cluster and
+//! the `INFO` output from every member that responds.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -20,21 +20,21 @@ use crate::real::host::info::{DURATIONS, KINDS};
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
-/// The interval between two samples.
+/// The sampling interval.
 const EVERY: Duration = Duration::from_secs(1);
-/// The `INFO` fields that count the keys that a node has sent or received to repair differences between replicas.
+/// The `INFO` fields that count the keys a node has sent or received for replica repair.
 const REPAIRS: [&str; 3] = ["fact_hint_delivered", "fact_read_repaired", "fact_repaired"];
 
-/// What to print.
+/// The output mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Show {
-    /// A new screen every second, until the process is stopped.
+    /// Refresh the screen every second until the process is stopped.
     Live,
     Once,
     Json,
 }
 
-/// The lines of `INFO`, by name.
+/// The `INFO` fields, keyed by name.
 type Info = BTreeMap<String, String>;
 
 #[derive(Debug)]
@@ -42,11 +42,11 @@ struct Sample {
     at: Instant,
     /// The reply to `KV.CLUSTER STATUS`.
     cluster: Value,
-    /// The `INFO` of each member that responded, by identifier.
+    /// The `INFO` output of each member that responded, keyed by ID.
     infos: BTreeMap<String, Info>,
 }
 
-/// Shows the cluster to which `node` belongs.
+/// Displays the activity in the cluster that `node` belongs to.
 pub fn run(node: &Remote, show: Show) -> io::Result<()> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let mut before = sample(&runtime, core::slice::from_ref(node))?;
@@ -54,7 +54,7 @@ pub fn run(node: &Remote, show: Show) -> io::Result<()> {
     let mut out = io::stdout();
     loop {
         thread::sleep(EVERY.saturating_sub(before.at.elapsed()));
-        // If the node stops, any other member can describe the cluster.
+        // If the node goes down, any other member can report the cluster state.
         let known = members(&before.cluster).filter_map(|member| member["clients"].as_str());
         let known: Vec<Remote> =
             [node.clone()].into_iter().chain(known.map(|other| node.at(other))).collect();
@@ -63,8 +63,8 @@ pub fn run(node: &Remote, show: Show) -> io::Result<()> {
         match show {
             Show::Json => return writeln!(out, "{report}"),
             _ if !is_live => return out.write_all(text(&report).as_bytes()),
-            // The cursor moves to the top left corner, each line is cleared after its text, and then the rest of the
-            // screen is cleared. This prevents flicker.
+            // To avoid flicker, move the cursor to the top left, clear the rest of each line after its text, and then
+            // clear the rest of the screen.
             _ => write!(out, "\x1b[H{}\x1b[J", text(&report).replace('\n', "\x1b[K\n"))?,
         }
         out.flush()?;
@@ -76,7 +76,7 @@ fn members(cluster: &Value) -> impl Iterator<Item = &Value> {
     cluster["members"].as_array().into_iter().flatten()
 }
 
-/// Takes a sample through the first of the `known` nodes that responds.
+/// Takes a sample via the first of the `known` nodes to respond.
 fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
     runtime.block_on(async {
         let mut cluster = Err(io::ErrorKind::NotFound.into());
@@ -115,10 +115,10 @@ fn number(info: &Info, name: &str) -> u64 {
     info.get(name).and_then(|value| value.parse().ok()).unwrap_or(0)
 }
 
-/// The number of requests in each duration bucket.
+/// The number of requests in each latency bucket.
 type Counts = [u64; BOUNDS + 1];
 
-/// Returns the number of requests in each duration bucket since the node started.
+/// Returns the number of requests in each latency bucket since the node started.
 fn durations(info: &Info) -> Counts {
     let mut all = [0; BOUNDS + 1];
     for kind in KINDS {
@@ -129,8 +129,8 @@ fn durations(info: &Info) -> Counts {
     all
 }
 
-/// Returns a percentile in milliseconds, rounded up to the bound of its bucket. Returns `None` if there were no
-/// requests or if the percentile exceeds all bounds.
+/// Returns a percentile in milliseconds, rounded up to its bucket's upper bound. Returns `None` if there were no
+/// requests or if the percentile exceeds the highest bound.
 fn percentile(counts: &Counts, percent: u64) -> Option<f64> {
     let wanted = (counts.iter().sum::<u64>() * percent).div_ceil(100);
     let mut seen = 0;
@@ -155,7 +155,7 @@ fn compare(before: &Sample, now: &Sample) -> Value {
         let Some((node, info)) = member["node"].as_str().and_then(|node| now.infos.get_key_value(node)) else {
             return row;
         };
-        // A restart resets the counters to zero, so values from before the restart are not subtracted.
+        // A restart resets the counters to zero, so pre-restart values are not subtracted.
         let is_same = |old: &&Info| old.get("process_id") == info.get("process_id");
         let old = before.infos.get(node).filter(is_same).unwrap_or(&nothing);
         let rate = |names: &[&str]| {
@@ -191,12 +191,12 @@ fn text(report: &Value) -> String {
         format!("{} requests per second, {} failed", sum("requests_per_second"), sum("failures_per_second"));
     if report["p50_ms"].is_number() {
         let (p50, p99) = (ms(&report["p50_ms"]), ms(&report["p99_ms"]));
-        out += &format!("; half took up to {p50} ms, 99% up to {p99} ms");
+        out += &format!("; latency p50 {p50} ms, p99 {p99} ms");
     }
-    out += &format!("\nlayout {}, replicas of each key: {}", report["layout"], report["replicas"]);
+    out += &format!("\nlayout {}, replicas per key: {}", report["layout"], report["replicas"]);
     out += if report["changing"] == true { ", data is moving" } else { "" };
     if report["slots_short"].as_u64() > Some(0) {
-        out += &format!(", {} of 16384 slots have a replica that does not respond", report["slots_short"]);
+        out += &format!(", {} of 16384 slots have an unresponsive replica", report["slots_short"]);
     }
     let heads = ["slots", "req/s", "failed", "p50 ms", "p99 ms", "open", "queue", "hints"].map(String::from);
     out += &format!("\n\n{}  repair\n", line("node", "clients", "state", heads));
@@ -222,7 +222,7 @@ fn line(node: &str, clients: &str, state: &str, cells: [String; 8]) -> String {
     format!("{node:<16}  {clients:<21}  {state:<11}{}", cells.map(|cell| format!("{cell:>8}")).concat())
 }
 
-/// Describes the repairs that are in progress on a node.
+/// Describes the repairs in progress on a node.
 fn repair(row: &Value) -> String {
     let rate = row["repairs_per_second"].as_f64().unwrap_or(0.0);
     let tables = row["damaged_tables"].as_u64().unwrap_or(0);
@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_percentile_is_rounded_up_to_the_bound_of_its_bucket() {
+    fn a_percentile_is_rounded_up_to_its_bucket_boundary() {
         let mut counts = [0; BOUNDS + 1];
         assert_eq!(percentile(&counts, 50), None);
         (counts[0], counts[2]) = (99, 1);
@@ -250,6 +250,6 @@ mod tests {
         counts[2] = 2;
         assert_eq!(percentile(&counts, 99), Some(0.256));
         counts[BOUNDS] = 100;
-        assert_eq!(percentile(&counts, 99), None, "the percentile exceeds all bounds");
+        assert_eq!(percentile(&counts, 99), None, "the percentile exceeds the highest bound");
     }
 }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 const LAYOUT: u64 = 4;
 
-/// An in-memory replica that stores a digest for each key. The merge of two digests is the larger digest.
+/// An in-memory replica that stores a digest for each key. Merging two digests yields the larger one.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Replica {
     stored: BTreeMap<Bytes, u128>,
@@ -32,7 +32,7 @@ impl Replica {
         self.stored.insert(key, new);
     }
 
-    /// Lists at most two keys per page, so that the tests need many pages.
+    /// Lists at most two keys per page, to exercise pagination.
     fn list(&self, span: &Span) -> Listing {
         let mut entries: Vec<(Bytes, u128)> = self
             .stored
@@ -65,7 +65,7 @@ fn answer(replica: &Replica, message: Exchange) -> Result<Response, Refused> {
     respond(&replica.forest, LAYOUT, &|_| true, COMPARED_SLOTS_MAX, &mut rng(), message)
 }
 
-/// Runs one round until no messages are left. The first replica begins the round.
+/// Runs one round, initiated by the first replica, until no messages remain.
 fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut Stream) -> Cost {
     let mut cost = Cost::default();
     let mut queue: VecDeque<(usize, Exchange)> = VecDeque::new();
@@ -77,7 +77,7 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
         cost.bytes += bytes.len();
         let from = 1 - to;
         let response = respond(&replicas[to].forest, LAYOUT, shared, COMPARED_SLOTS_MAX, rng, message)
-            .expect("the message is valid");
+            .expect("the message must be valid");
         queue.extend(response.messages.into_iter().map(|message| (from, message)));
         for action in response.actions {
             let (send, messages) = match action {
@@ -109,7 +109,7 @@ fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut S
                 }
             }
         }
-        assert!(cost.messages < 100_000, "the round does not finish");
+        assert!(cost.messages < 100_000, "the round did not finish");
     }
     cost
 }
@@ -119,7 +119,7 @@ fn everything(_: Slot) -> bool {
 }
 
 #[test]
-fn equal_replicas_exchange_one_message() {
+fn identical_replicas_exchange_only_one_message() {
     let replica = Replica::holding((0..500).map(|number| (key(number), 1)));
     let cost = round(&mut [replica.clone(), replica], &everything, &mut rng());
     assert_eq!((cost.messages, cost.keys), (1, 0));
@@ -129,7 +129,7 @@ fn equal_replicas_exchange_one_message() {
 }
 
 #[test]
-fn one_difference_costs_a_few_messages_however_much_is_stored() {
+fn one_difference_costs_a_few_messages_regardless_of_data_size() {
     for stored in [100, 3_000] {
         let mut replicas = [0, 1].map(|_| Replica::holding((0..stored).map(|number| (key(number), 1))));
         replicas[1].put(key(5), 2);
@@ -153,7 +153,7 @@ fn only_shared_slots_are_repaired() {
     assert_eq!(open(&replicas[0].forest, LAYOUT, &|_| false), None);
     let groups = Exchange::Groups { layout: LAYOUT, hashes: vec![(1, 0)] };
     let response = respond(&replicas[0].forest, LAYOUT, &shared, COMPARED_SLOTS_MAX, &mut rng(), groups)
-        .expect("the message is valid");
+        .expect("the message must be valid");
     let [Exchange::Slots(roots)] = response.messages.as_slice() else { panic!("{response:?}") };
     assert!(roots.len() == 64 && roots.iter().all(|&(slot, _)| shared(slot)));
 }
@@ -164,13 +164,13 @@ fn every_differing_slot_gets_its_turn() {
     let mut rng = rng();
     let first = round(&mut replicas, &everything, &mut rng);
     assert!((COMPARED_SLOTS_MAX..2 * COMPARED_SLOTS_MAX).contains(&first.keys), "{first:?}");
-    // Even if a replica cannot store any data that it receives, the next round must offer it other slots.
+    // Even if a replica cannot store any of the data it receives, the next round must offer it other slots.
     let differing: Vec<(Slot, u64)> = (0..SLOTS).map(|slot| (Slot(slot), 1)).collect();
     let mut offered = |_| {
         let message = Exchange::Slots(differing.clone());
         let response =
             respond(&replicas[0].forest, LAYOUT, &everything, COMPARED_SLOTS_MAX, &mut rng, message)
-                .expect("the message is valid");
+                .expect("the message must be valid");
         response.messages
     };
     assert_ne!(offered(1), offered(2));
@@ -181,7 +181,7 @@ fn every_differing_slot_gets_its_turn() {
 }
 
 #[test]
-fn a_message_for_another_layout_is_rejected() {
+fn a_message_for_a_different_layout_is_rejected() {
     let replica = Replica::default();
     let part = Part { from: (Slot(0), Bytes::default()), to: (Slot(1), Bytes::default()) };
     let page =
@@ -223,7 +223,7 @@ fn forged_messages_are_rejected() {
 }
 
 #[test]
-fn requests_for_slots_that_are_not_shared_get_no_answer() {
+fn requests_for_unshared_slots_are_ignored() {
     let replica = Replica::holding([(key(1), 1)]);
     let slot = slot_of(&key(1));
     let span = Span { slot, leaf: 0, after: None };
@@ -258,8 +258,8 @@ fn some_entries() -> impl Strategy<Value = Vec<(Bytes, u128)>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// One round is enough, because only a few slots differ. The number of keys that differ limits the cost of the
-    /// round.
+    /// One round is enough, because only a few slots differ. The cost of the round is bounded by the number of
+    /// differing keys.
     #[test]
     fn any_two_replicas_converge(one in some_entries(), two in some_entries()) {
         let mut replicas = [Replica::holding(one), Replica::holding(two)];
@@ -269,12 +269,12 @@ proptest! {
         let cost = round(&mut replicas, &everything, &mut rng());
         prop_assert_eq!(&replicas[0], &merged);
         prop_assert_eq!(&replicas[1], &merged);
-        prop_assert!(cost.keys <= 2 * differing, "{:?} for {}", cost, differing);
+        prop_assert!(cost.keys <= 2 * differing, "{:?} for {} differing keys", cost, differing);
     }
 
-    /// Changes one byte in a message from a real round.
+    /// Corrupts one byte of a message from a real round.
     #[test]
-    fn a_damaged_message_does_no_harm(which in 0usize..5, at in any::<prop::sample::Index>(), byte: u8) {
+    fn a_corrupted_message_is_harmless(which in 0usize..5, at in any::<prop::sample::Index>(), byte: u8) {
         let replica = Replica::holding([(key(1), 1), (key(2), 1)]);
         let slot = slot_of(&key(1));
         let span = Span { slot, leaf: leaf_of(&key(1)), after: None };

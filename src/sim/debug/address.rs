@@ -1,8 +1,8 @@
-//! The address of a moment, such as `19; omit; 40:5be1c07a`.
+//! An address identifies a moment in a run, for example `19; omit; 40:5be1c07a`.
 //!
-//! An address lists the moments at which the run was changed, each followed by its change, and then the moment itself.
-//! The fingerprint after the colon comes from the trace hash. Without it, another build or an edited scenario would
-//! silently show a different moment with the same number.
+//! An address lists each moment at which the run was changed, together with the change, and ends with the target
+//! moment. The fingerprint after the colon is derived from the trace hash. Without it, a different build or an edited
+//! scenario would silently show a different moment with the same number.
 
 use std::format;
 use std::string::String;
@@ -25,7 +25,7 @@ pub fn fingerprint(world: &World) -> String {
     format!("{:08x}", world.trace_hash() >> 32)
 }
 
-/// Returns the commands that lead from the beginning of a run to an address.
+/// Returns the commands that navigate from the start of a run to an address.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
         Some("omit" | "delay" | "fault" | "reseed" | "") => part.into(),
@@ -33,7 +33,7 @@ pub fn commands(address: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns an argument for a command line. It is in quotes if a shell would otherwise misread it.
+/// Quotes a command-line argument if the shell would otherwise misinterpret it.
 pub fn quoted(text: &str) -> String {
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/._-+:@%".contains(letter));
     if is_plain { text.into() } else { format!("'{}'", text.replace('\'', "'\\''")) }

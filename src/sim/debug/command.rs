@@ -1,4 +1,4 @@
-//! Interprets the commands of `kvsim debug`.
+//! The command interpreter for `kvsim debug`.
 
 use std::format;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,34 +18,34 @@ use crate::sim::scenario::Scenario;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::Change;
 
-/// The syntax of each command, and what it does.
+/// The syntax and description of each command.
 pub const COMMANDS: [(&str, &str); 26] = [
-    ("next [COUNT]", "process the next event, or several"),
+    ("next [COUNT]", "step forward one or more events"),
     ("next n3", "go to the next event on a node"),
-    ("back [COUNT]", "go back by one event, or by several"),
-    ("goto #120", "go to the moment after an event"),
-    ("goto 1.5s", "go to a time"),
+    ("back [COUNT]", "step back one or more events"),
+    ("goto #120", "jump to just after an event"),
+    ("goto 1.5s", "jump to a point in time"),
     ("goto end", "go to the end of the run"),
-    ("until CONDITION", "go forward until a condition becomes true"),
-    ("since CONDITION", "go back to the moment at which a condition last became true"),
+    ("until CONDITION", "run forward until a condition becomes true"),
+    ("since CONDITION", "rewind to when a condition last became true"),
     ("show", "show the cluster"),
-    ("show n3", "show what a node believes, and what it is waiting for"),
-    ("show KEY", "show the data that each node has for a key"),
-    ("frames [n3]", "list the frames in flight, or only those from and to a node"),
+    ("show n3", "show a node's view of the cluster and what it is waiting for"),
+    ("show KEY", "show each node's data for a key"),
+    ("frames [n3]", "list the frames in flight, or only those to or from a node"),
     ("diff MOMENT [MOMENT]", "show what changed between a moment and now, or between two moments"),
-    ("address", "print the command that opens this moment, with all changes"),
+    ("address", "print a command that reopens this moment, including all changes"),
     ("pending [COUNT]", "list the next scheduled events"),
     ("why n3 has KEY", "show how a node got its data for a key"),
     ("why n2 down n5", "show why n2 believes that n5 is down"),
     ("why op 17", "show how an operation got its result"),
-    ("why c4", "show how the last operation of a client got its result"),
-    ("omit", "leave out the next event"),
+    ("why c4", "show how a client's last operation got its result"),
+    ("omit", "skip the next event"),
     ("delay 10ms", "delay the next event"),
     ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", on = \"now\" }"),
-    ("reseed 7", "draw other latencies and other operations from now on"),
-    ("undo", "undo the last change, and return to the moment at which it was made"),
-    ("verdict", "show how the run ends, both without and with the changes"),
-    ("help", "list the commands and the conditions"),
+    ("reseed 7", "generate different latencies and operations from now on"),
+    ("undo", "undo the last change and rewind to where it was made"),
+    ("verdict", "show how the run ends with and without the changes"),
+    ("help", "list the commands and conditions"),
 ];
 
 /// The run to debug, and the text of its scenario file.
@@ -54,21 +54,19 @@ pub struct Debugger {
     pub text: String,
     /// The command line that opens this run.
     pub opening: String,
-    /// The number of columns that answers may use.
+    /// The number of columns available for output.
     pub width: usize,
 }
 
 type Answer = Result<String, String>;
 
 impl Debugger {
-    /// Runs a command, and returns its output. If the core panics, goes back to the moment before the panic.
+    /// Runs a command and returns its output. If the core panics, rewinds to just before the panic.
     pub fn obey(&mut self, line: &str) -> Answer {
         catch_unwind(AssertUnwindSafe(|| self.perform(line))).unwrap_or_else(|_| {
             let event = self.session.events();
             self.session.go_to(event.saturating_sub(1));
-            Err(format!(
-                "the core panicked during event #{event}. You are now at the moment before this event"
-            ))
+            Err(format!("the core panicked during event #{event}. You are now just before that event"))
         })
     }
 
@@ -152,7 +150,7 @@ impl Debugger {
         }
         if !address::fingerprint(self.session.world()).starts_with(fingerprint) {
             return Err(format!(
-                "this address comes from another run. Use the same scenario, seed and version of kvsim, or leave out \
+                "this address is from a different run. Use the same scenario, seed and kvsim version, or omit \
                  :{fingerprint} to open moment {place} of this run"
             ));
         }
@@ -166,7 +164,7 @@ impl Debugger {
         Ok(compare::worlds(&old?, &new?))
     }
 
-    /// Goes forward until the condition becomes true.
+    /// Runs forward until the condition becomes true.
     fn until(&mut self, mut condition: Condition) -> Answer {
         condition.begin(self.session.world());
         loop {
@@ -174,14 +172,14 @@ impl Debugger {
             let goes_on = self.session.step();
             if !goes_on || condition.after(self.session.world(), is_wanted) {
                 self.session.go_to(self.session.events());
-                let never = "this does not happen before the end of the run";
+                let never = "the condition is not met before the run ends";
                 return if goes_on { Ok(self.place()) } else { Err(never.into()) };
             }
         }
     }
 
-    /// Goes back to the last moment at which the condition became true. The stretches between the session's copies are
-    /// searched one at a time, starting with the last.
+    /// Rewinds to the last moment at which the condition became true. The intervals between the session's snapshots are
+    /// searched one at a time, latest first.
     fn since(&mut self, words: &[&str]) -> Answer {
         let now = self.session.events();
         let mut end = now;
@@ -238,10 +236,10 @@ impl Debugger {
 
     fn change(&mut self, edit: Edit) -> Answer {
         self.session.edit(edit);
-        Ok(format!("changed. `verdict` shows how the run ends now\n{}", self.place()))
+        Ok(format!("change applied. Use `verdict` to see the new outcome\n{}", self.place()))
     }
 
-    /// Injects a fault. Its syntax is the same as in a scenario file, but `at` may be left out.
+    /// Injects a fault. Its syntax is the same as in a scenario file, but `at` may be omitted.
     fn fault(&mut self, text: &str) -> Answer {
         let complain = |why: String| {
             format!("{why}\nexpected a fault such as crash = {{ node = \"n2\", for = \"1s\" }}")
@@ -252,7 +250,7 @@ impl Debugger {
         fault.iter_mut().filter_map(|(_, body)| body.as_table_mut()).for_each(|body| {
             body.entry("at").or_insert(at.clone());
         });
-        let mut table: Table = self.text.parse().expect("this text was parsed before");
+        let mut table: Table = self.text.parse().expect("the text has already been parsed");
         for drawn in ["regression", "rates", "swarm", "adversary", "expect"] {
             table.remove(drawn);
         }

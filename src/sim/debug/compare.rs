@@ -1,6 +1,6 @@
 //! Lists the differences between two worlds in terms of nodes, faults, operations, data and facts.
 //!
-//! A comparison of all fields, like the one between twins, would bury these under timers and buffers.
+//! A field-by-field comparison, as used for twins, would bury these differences in noise from timers and buffers.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -14,10 +14,10 @@ use crate::sim::report::stats::Classes;
 use crate::sim::report::story;
 use crate::sim::world::World;
 
-/// The maximum number of lines about data.
+/// The maximum number of data differences to print, one per line.
 const DATA_MAX: usize = 20;
 
-/// Returns one line for each difference.
+/// Returns one line per difference.
 pub fn worlds(old: &World, new: &World) -> String {
     let both = |name: &str, of: &dyn Fn(&World) -> String| line(name, &of(old), &of(new));
     let mut lines = Vec::new();
@@ -43,7 +43,7 @@ fn line(name: &str, old: &str, new: &str) -> Option<String> {
     (old != new).then(|| format!("  {name}: {old} → {new}\n"))
 }
 
-/// Compares the data for all keys that clients have used, on the nodes that are running in both worlds.
+/// Compares the data for every key that clients have accessed, on the nodes that are running in both worlds.
 fn data(old: &World, new: &World) -> Vec<String> {
     let keys: BTreeSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
     let hosts =

@@ -12,14 +12,14 @@ use crate::sim::explain::watched::Watched;
 use crate::sim::explain::words;
 use crate::sim::world::World;
 
-/// The syntax of each condition, and what it means.
+/// The syntax and meaning of each condition.
 pub const CONDITIONS: [(&str, &str); 6] = [
     ("n3 has KEY", "a node has data for a key"),
-    ("KEY changes", "the data that any node has for a key changes"),
+    ("KEY changes", "a key's data changes on any node"),
     ("KEY differs", "running replicas of a key have different data"),
     ("n2 down n5", "n2 believes that n5 is down"),
     ("fact NAME", "a fact occurs, such as hint_stored"),
-    ("event TEXT", "an event occurs whose description contains the text, such as: event fault"),
+    ("event TEXT", "an event's description contains the text, for example: event fault"),
 ];
 
 #[derive(Clone, Debug)]
@@ -30,20 +30,20 @@ enum What {
     Down(usize, NodeId),
     Fact(Fact, u64),
     Event(String),
-    /// Any event on this node.
+    /// Matches any event on the given node.
     On(usize),
 }
 
 #[derive(Clone, Debug)]
 pub struct Condition {
     what: What,
-    /// The data for the condition's key.
+    /// Tracks each node's data for the key named in the condition.
     watched: Option<Watched>,
     /// Whether the condition was true when it was last checked.
     was: bool,
 }
 
-/// Returns the number of a node such as `n3`, counted from 0.
+/// Returns the zero-based index of a node such as `n3`.
 pub fn node(world: &World, name: &str) -> Result<usize, String> {
     let number = name.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
     let nodes = world.hosts().len();
@@ -54,7 +54,7 @@ pub fn node(world: &World, name: &str) -> Result<usize, String> {
 }
 
 impl Condition {
-    /// Interprets the words of a condition.
+    /// Parses a condition from a list of words.
     pub fn parse(world: &World, words: &[&str]) -> Result<Condition, String> {
         let key = |key: &str| Bytes::from(key);
         let (what, of) = match *words {
@@ -67,8 +67,7 @@ impl Condition {
             ["fact", name] => {
                 let fact = Fact::ALL.iter().copied().find(|fact| fact.name() == name);
                 let names = || Fact::ALL.iter().map(|fact| fact.name()).collect::<Vec<_>>().join(", ");
-                let fact =
-                    fact.ok_or_else(|| format!("there is no fact {name}: expected one of {}", names()))?;
+                let fact = fact.ok_or_else(|| format!("unknown fact {name}: expected one of {}", names()))?;
                 (What::Fact(fact, 0), None)
             }
             ["event", ..] => (What::Event(words[1..].join(" ")), None),
@@ -82,7 +81,7 @@ impl Condition {
 
     /// Starts observing a world at its current moment.
     pub fn begin(&mut self, world: &World) {
-        // The first call reads the current data. Without it, all data would count as changed.
+        // The first call reads the current data. Without this call, all data would count as changed.
         self.is_met(world);
         self.was = self.is_met(world);
     }
@@ -106,7 +105,7 @@ impl Condition {
     }
 
     /// Returns whether the condition became true during the last event. `is_wanted` is what [`Condition::before`]
-    /// returned for this event.
+    /// returned for that event.
     pub fn after(&mut self, world: &World, is_wanted: bool) -> bool {
         let is_met = self.is_met(world) || is_wanted;
         let is_momentary = matches!(self.what, What::Changes | What::Fact(..) | What::Event(_) | What::On(_));

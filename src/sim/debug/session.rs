@@ -1,6 +1,6 @@
 //! [`Session`]: a run that can move to any moment, forwards or backwards.
 //!
-//! To go back, the session continues from a copy of an earlier moment. The simulation is deterministic, so the session
+//! To go back, the session restores an earlier snapshot and replays from there. The simulation is deterministic, so it
 //! reaches exactly the same state as before.
 
 use std::collections::BTreeMap;
@@ -20,20 +20,20 @@ use crate::sim::scenario::Scenario;
 use crate::sim::world::fault::Fault;
 use crate::sim::world::{Change, World};
 
-/// The initial number of events between two copies. The number doubles whenever there are too many copies.
+/// The initial number of events between snapshots. It doubles whenever there are too many snapshots.
 const COPY_EVERY: u64 = 2_000;
 const COPIES_MAX: usize = 64;
-/// The number of events between the nearby copy and the moment for which it was made.
+/// The distance, in events, between the nearby snapshot and the jump target that follows it.
 const NEARBY: u64 = 500;
 
-/// A change to the future of a run.
+/// A change to the rest of a run.
 #[derive(Clone, Debug)]
 pub enum Edit {
     /// Changes the next event.
     Next(Change),
-    /// Draws the future from other random streams, which depend on this number.
+    /// Reseeds the random streams with this value for the rest of the run.
     Reseed(u64),
-    /// Injects the faults that the user described with the text `typed`.
+    /// Injects the faults that the user specified in `typed`.
     Faults { typed: String, faults: Vec<Fault> },
 }
 
@@ -43,10 +43,11 @@ pub struct Session {
     last: Option<String>,
     copies: BTreeMap<u64, Simulation>,
     copy_every: u64,
-    /// A copy from shortly before the target of the last long move, because the next move is often a small step back.
+    /// A snapshot from shortly before the target of the last long jump, because the next move is often a small step
+    /// back.
     nearby: Option<Simulation>,
-    /// The changes to the run, each with the number of events before it. They are applied again when the session moves
-    /// past them.
+    /// The changes to the run, each with the number of events that precede it. They are reapplied whenever the session
+    /// replays past them.
     edits: Vec<(u64, Edit)>,
 }
 
@@ -65,7 +66,7 @@ impl Session {
         &self.now.world
     }
 
-    /// Returns the number of events so far.
+    /// Returns the number of events processed so far.
     pub fn events(&self) -> u64 {
         self.world().events()
     }
@@ -75,7 +76,7 @@ impl Session {
         self.last.as_deref()
     }
 
-    /// Returns whether the run has ended, either because the cluster has recovered or because the time is up.
+    /// Returns whether the run has ended, either because the cluster has recovered or because time has run out.
     pub fn is_over(&self) -> bool {
         let (world, plan) = (self.world(), self.world().scenario());
         let calm = Instant::ZERO + plan.duration;
@@ -83,7 +84,7 @@ impl Session {
         if next > calm + plan.settle || world.events() >= plan.events_max {
             return true;
         }
-        // Once the clients have stopped, a run checks at regular intervals whether the cluster has recovered.
+        // Once the clients have stopped, a run periodically checks whether the cluster has recovered.
         let first = Instant((calm + ASK_EVERY).0.next_multiple_of(TELL_EVERY.0));
         if next <= first {
             return false;
@@ -112,7 +113,7 @@ impl Session {
         true
     }
 
-    /// Moves to the moment after this event. Stops at the end of the run.
+    /// Moves to just after `event`, or to the end of the run if that comes first.
     pub fn go_to(&mut self, event: u64) {
         let before = event.saturating_sub(1);
         if self.events() > before {
@@ -135,7 +136,7 @@ impl Session {
         }
     }
 
-    /// Moves to the moment after all events that are due by `at`.
+    /// Moves to just after the last event due by `at`.
     pub fn go_to_time(&mut self, at: Instant) {
         if self.world().now() > at {
             let earlier = self.copies.iter().rev().find(|(_, copy)| copy.world.now() <= at);
@@ -145,31 +146,31 @@ impl Session {
         self.go_to(self.events());
     }
 
-    /// Moves to the moment at which the run ends.
+    /// Moves to the end of the run.
     pub fn go_to_end(&mut self) {
         while self.step() {}
         self.go_to(self.events());
     }
 
-    /// Goes back to the last copy that is not later than `event`.
+    /// Rewinds to the last snapshot taken at or before `event`.
     fn rewind(&mut self, event: u64) {
-        let copy = self.copies.range(..=event).next_back().expect("the beginning is always kept");
+        let copy = self.copies.range(..=event).next_back().expect("the initial snapshot is always kept");
         let nearby = self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world.events()));
         self.now = nearby.unwrap_or(copy.1).clone();
     }
 
-    /// Returns the moments at which copies were made, up to the current moment, latest first.
+    /// Returns the moments of all snapshots up to the current moment, latest first.
     pub fn stretches(&self) -> Vec<u64> {
         self.copies.range(..self.events().max(1)).rev().map(|(at, _)| *at).collect()
     }
 
-    /// Returns the changes to the run in order, each with the number of events before it.
+    /// Returns the changes to the run in order, each with the number of events that precede it.
     pub fn edits(&self) -> &[(u64, Edit)] {
         &self.edits
     }
 
-    /// Returns how the run ends with these changes. It is repeated from the beginning, because the verdict also depends
-    /// on the copies that are healed along the way.
+    /// Returns the outcome of the run with these changes. The run is replayed from the beginning, because the verdict
+    /// also depends on the copies that are healed along the way.
     pub fn end_with(&self, edits: &[(u64, Edit)]) -> Ended {
         let mut edits = edits.iter().peekable();
         let mut tell = |world: &mut World| {
@@ -194,8 +195,8 @@ impl Session {
         }
     }
 
-    /// Removes the last change, and goes back to the moment at which it was made. Returns false if there is no change
-    /// to undo.
+    /// Undoes the last change and rewinds to the moment at which it was made. Returns false if there is nothing to
+    /// undo.
     pub fn undo(&mut self) -> bool {
         let Some((at, _)) = self.edits.pop() else { return false };
         self.copies.retain(|copy, _| *copy < at);
@@ -234,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_and_forth_leads_to_the_same_state() {
+    fn rewinding_and_replaying_reproduces_the_same_state() {
         let mut session = session();
         session.go_to(2_501);
         let (there, line) = (session.simulation().state_hash(), session.last().map(String::from));
@@ -252,8 +253,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_lies_beyond_the_end_of_the_run() {
-        // This duration is not a multiple of the interval between two checks.
+    fn seeking_past_the_end_stops_at_the_end_of_the_run() {
+        // This duration is not a multiple of the check interval.
         let scenario = Scenario::read(&SMALL.replace("duration = \"10s\"", "duration = \"9100ms\""), "small");
         let mut session = Session::new(Arc::new(scenario.expect("a scenario")), 42);
         session.go_to_end();
@@ -267,9 +268,9 @@ mod tests {
     }
 
     #[test]
-    fn a_nearby_copy_does_not_outlive_a_change_before_it() {
+    fn an_earlier_change_invalidates_the_nearby_snapshot() {
         let mut session = session();
-        // The steps do not make a new nearby copy, so going back would use an old one.
+        // Stepping does not take a new nearby snapshot, so going back would use a stale one.
         let revisit = |session: &mut Session| {
             while session.events() < 2 * NEARBY && session.step() {}
             let there = session.world().trace_hash();
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn each_salt_gives_the_same_past_another_future() {
+    fn reseeding_changes_the_future_but_not_the_past() {
         let future = |salt: Option<u64>| {
             let mut session = session();
             session.go_to(1_000);
@@ -300,11 +301,11 @@ mod tests {
     }
 
     #[test]
-    fn a_node_keeps_its_timers_after_one_of_them_was_changed() {
+    fn a_node_keeps_its_timers_after_one_of_them_is_changed() {
         for change in [Change::Omit, Change::Delay(Duration::from_millis(1))] {
             let mut session = session();
             session.go_to(500);
-            // If a second wake-up were scheduled for the same time, it would take the place of the first.
+            // If a second wake-up were scheduled for the same time, it would replace the first.
             let is_due = |world: &World| {
                 let wakes = world.pending().filter(|(_, event)| matches!(event, Event::Wake { node: 0, .. }));
                 let count = wakes.filter(|(at, _)| Some(*at) == world.next_at()).count();
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_stays_until_it_is_undone() {
+    fn a_change_persists_until_it_is_undone() {
         let mut session = session();
         session.go_to(1_500);
         let before = session.simulation().state_hash();
@@ -340,7 +341,7 @@ mod tests {
         session.go_to(2_200);
         assert_eq!(session.simulation().state_hash(), original);
         assert!(!session.undo());
-        // Even a change before the first event survives a return to the beginning.
+        // Even a change before the first event survives a rewind to the start.
         session.go_to(0);
         let before = session.simulation().state_hash();
         session.edit(Edit::Next(Change::Omit));

@@ -1,4 +1,4 @@
-//! Describes the state of a run at one moment: the cluster, a node, or a key on all nodes.
+//! Describes the state of a run at one moment: the cluster, a node, or a key across all nodes.
 
 use std::format;
 use std::string::{String, ToString};
@@ -24,7 +24,7 @@ pub fn cluster(world: &World) -> String {
     text
 }
 
-/// Describes a node in a few words.
+/// Briefly describes a node's state.
 pub fn state(host: &Host) -> String {
     let Some(node) = &host.node else { return "not running".into() };
     let down: Vec<String> = node.down().map(|id| id.to_string()).collect();
@@ -40,7 +40,7 @@ pub fn faults(world: &World) -> impl Iterator<Item = String> {
         .map(|(fault, _)| format!("{} {}", fault.action.kind(), fault.action.whom()))
 }
 
-/// Lists the frames in flight with their times of arrival: all of them, or those from and to one node.
+/// Lists the frames in flight with their arrival times, optionally only those to or from one node.
 pub fn frames(world: &World, node: Option<usize>) -> String {
     let mut text = String::new();
     for (at, event) in world.pending() {
@@ -58,7 +58,7 @@ pub fn frames(world: &World, node: Option<usize>) -> String {
     if text.is_empty() { "no frames are in flight\n".into() } else { text }
 }
 
-/// Describes a node: what it believes about the cluster, and what it is waiting for. Nodes are numbered from 0.
+/// Describes a node: its view of the cluster and what it is waiting for. Nodes are numbered from 0.
 pub fn node(world: &World, number: usize) -> String {
     let host = &world.hosts()[number];
     let state = match &host.node {
@@ -66,10 +66,10 @@ pub fn node(world: &World, number: usize) -> String {
         Some(node) => node.outlook().to_string(),
     };
     let busy = if host.busy_until > world.now() { ", busy" } else { "" };
-    format!("n{}, start {}, waiting inputs: {}{busy}\n{state}\n", number + 1, host.boot, host.inbox.len())
+    format!("n{}, boot {}, queued inputs: {}{busy}\n{state}\n", number + 1, host.boot, host.inbox.len())
 }
 
-/// Describes the data that each node has for a key.
+/// Describes each node's data for a key.
 pub fn key(world: &World, key: &Bytes) -> String {
     let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key).to_vec()));
     let replicas = replicas.unwrap_or_default();
@@ -79,7 +79,7 @@ pub fn key(world: &World, key: &Bytes) -> String {
         let place = replicas.iter().position(|replica| replica.0 == id);
         let role = place.map_or("non-replica".into(), |place| format!("replica {}", place + 1));
         let hint = match &host.node {
-            Some(node) if node.keeps_hint(key) => ", keeps a hint for another node",
+            Some(node) if node.keeps_hint(key) => ", holds a hint for another node",
             _ => "",
         };
         text.push_str(&format!("  n{id:<3} {role:<11} has {}{hint}\n", watched::read(host, key)));

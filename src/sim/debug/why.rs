@@ -39,8 +39,7 @@ fn draw(rows: Vec<Row>, width: usize) -> String {
     Diagram::new(&rows, &BTreeMap::new(), ROWS_MAX).text(width)
 }
 
-/// Explains the data that a node has for a key: which node or client sent the data, where the sender got the data, and
-/// so on.
+/// Traces where a node's data for a key came from: which node or client sent it, where the sender got it, and so on.
 pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> String {
     let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
@@ -48,8 +47,7 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
         return format!("n{} has never had data for {}\n", node + 1, key.escape_ascii());
     };
     let mut path = std::vec![rows[place].clone()];
-    // If the data changed some time after it had arrived, the row has no sender, and the search continues on the same
-    // node.
+    // If the data changed some time after arriving, the row has no sender, and the search continues on the same node.
     while let Some(from) = rows[place].from.or(rows[place].to).filter(|from| matches!(from, Lane::Node(_))) {
         let brought = |row: &Row| {
             row.concerns_key && row.carries_data && row.kind != Kind::Lost && row.to == Some(from)
@@ -62,8 +60,8 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
     draw(path, width)
 }
 
-/// Explains why one node believes that another is down: the last frame that arrived from the other node, and the
-/// first suspicions that arrived after it. Nodes are numbered from 0.
+/// Explains why one node believes that another is down: the last frame received from the other node, and the first
+/// suspicions received after it. Nodes are numbered from 0.
 pub fn down(
     session: &mut Session,
     (node, whom): (usize, usize),
@@ -93,8 +91,8 @@ pub fn down(
     format!("since event #{event}\n{}", draw(shown, width))
 }
 
-/// Shows what happened to the key of an operation while its client waited, even if that is still in the future. `index`
-/// is the operation's position in the history.
+/// Shows what happened to an operation's key while the client was waiting, even if the operation is still pending.
+/// `index` is the operation's position in the history.
 pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<String, String> {
     let now = session.events();
     let has_ended = |session: &Session| {
@@ -105,7 +103,7 @@ pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<St
     let count = session.world().history().len();
     let answer = (index < count).then(|| course(session, index, width));
     session.go_to(now);
-    answer.ok_or_else(|| format!("there is no such operation: expected a number from 1 to {count}"))
+    answer.ok_or_else(|| format!("no such operation: expected a number from 1 to {count}"))
 }
 
 fn course(session: &mut Session, index: usize, width: usize) -> String {
@@ -114,14 +112,14 @@ fn course(session: &mut Session, index: usize, width: usize) -> String {
     let (client, key) = (operation.client, operation.key.clone());
     let (start, end) = (operation.start, stats::waited_until(world, operation));
     let mut text = format!("{}, after {}\n", story::numbered(world, index), end.since(start));
-    // The frames of these operations are in the diagram too.
+    // List the concurrent operations on the same key, because their frames also appear in the diagram.
     for (place, other) in world.history().iter().enumerate() {
         if place != index
             && other.key == key
             && other.start < end
             && stats::waited_until(world, other) > start
         {
-            text.push_str(&format!("  at the same time, op {}: {other}\n", place + 1));
+            text.push_str(&format!("  concurrent with op {}: {other}\n", place + 1));
         }
     }
     let recorder = repeat(session, Some(key), &mut |_| {});

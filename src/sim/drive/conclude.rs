@@ -1,4 +1,4 @@
-//! The verdict on a run that has ended.
+//! The verdict on a finished run.
 
 use std::format;
 use std::string::String;
@@ -17,20 +17,20 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::operation::Class;
 
-/// The reason why a run ended.
+/// Why a run ended.
 pub enum Stop {
     Recovered,
     /// The cluster did not recover in time.
     Stuck,
     /// The event limit was reached.
     Budget,
-    /// The simulation and its twin differ. The text describes the difference.
+    /// The simulation diverged from its twin. The string describes the difference.
     Parted(String),
     Unhealed(Unhealed),
 }
 
-/// Runs every check that applies to a run that ended because of `stop`. Returns the verdict, its reasons and the
-/// results of all checks.
+/// Runs all applicable checks on a run that ended for the reason in `stop`. Returns the verdict, the reasons for it,
+/// and the result of each check.
 pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, Vec<Check>) {
     let Simulation { world, judge } = simulation;
     let scenario = world.scenario();
@@ -94,14 +94,14 @@ fn is_unmeasured(check: &Check) -> bool {
     !check.ok && check.findings.iter().all(|finding| finding.kind == expect::NOT_MEASURED)
 }
 
-/// Returns whether the disks are free of damage caused by faults. If no client reads the damaged data, the damage
-/// remains until scrubbing finds it, so its repair can take longer than the rest of the recovery.
+/// Returns whether the disks are free of injected damage. Damage to data that no client reads remains until scrubbing
+/// finds it, so its repair can take longer than the rest of the recovery.
 pub fn is_undamaged(Simulation { world, judge }: &Simulation) -> bool {
     judge.ghost().is_quiet() || check::storage::check(world.hosts().iter().map(|host| &host.disk)).ok
 }
 
-/// Returns the reasons why the run proves nothing: a fault had no effect, a required fact did not occur, or no
-/// operation succeeded.
+/// Returns the reasons why the run is vacuous: a fault had no effect, a required fact did not occur, or no operation
+/// succeeded.
 fn vacuous(world: &World) -> Vec<String> {
     let scenario = world.scenario();
     let mut reasons = if scenario.expect.idle { Vec::new() } else { idle_faults(world) };
@@ -134,13 +134,13 @@ fn idle_faults(world: &World) -> Vec<String> {
             .zip(world.effects())
             .filter(|(fault, _)| fault.drawn && fault.aim.is_none());
         if !drawn.any(|(fault, effect)| fault.action.kind() == rate.kind && effect.effective) {
-            reasons.push(format!("no {} drawn from [rates] had an effect", rate.kind));
+            reasons.push(format!("no {} generated from [rates] had any effect", rate.kind));
         }
     }
     let mut faults = world.faults().iter().zip(world.effects());
     if scenario.adversary.is_some() && !faults.any(|(fault, effect)| fault.aim.is_some() && effect.effective)
     {
-        reasons.push("none of the adversary's faults had an effect".into());
+        reasons.push("none of the adversary's faults had any effect".into());
     }
     let counts = world.network().counts();
     for (name, rate, effective) in [

@@ -1,7 +1,7 @@
-//! The first field in which two values differ, with its path: `node 3 / node / store / engine / wal / appended`.
+//! Finds the first field in which two values differ, with its path: `node 3 / node / store / engine / wal / appended`.
 //!
-//! The pretty-printed `Debug` output of both values is compared line by line. This works for every type without
-//! type-specific code. The comparison is slow, but it runs only once, after two worlds have diverged.
+//! The pretty-printed `Debug` output of the two values is compared line by line. This needs no type-specific code. It
+//! is slow, but runs only once, after two worlds have diverged.
 
 use core::fmt::Debug;
 use std::format;
@@ -28,18 +28,18 @@ pub fn first(root: &str, one: &dyn Debug, other: &dyn Debug) -> Option<String> {
     None
 }
 
-/// A walk over the lines of one `Debug` output.
+/// A cursor over the lines of one `Debug` output.
 struct Walk<'a> {
     frames: Vec<Frame>,
     lines: Vec<&'a str>,
 }
 
-/// A structure, list or map whose closing line has not been reached yet.
+/// A struct, list or map whose closing line has not been reached yet.
 struct Frame {
     label: Option<String>,
-    /// The number of the line that opens the structure, list or map.
+    /// The number of the line on which the struct, list or map starts.
     line: usize,
-    /// The number of elements found so far.
+    /// The number of elements seen so far.
     count: usize,
     /// Whether this is a tuple struct or a tuple variant. If so, paths omit the positions of its fields.
     is_wrapper: bool,
@@ -52,13 +52,13 @@ impl Frame {
 }
 
 impl Walk<'_> {
-    /// Moves past a line, and updates the open structures, lists and maps.
+    /// Consumes a line and updates the stack of open structs, lists and maps.
     fn take(&mut self, number: usize) {
         let line = self.lines[number].trim();
         let closes = line.starts_with(['}', ')', ']']);
         let closed = if closes && self.frames.len() > 1 { self.frames.pop() } else { None };
         let opens = line.ends_with(['{', '(', '[']);
-        // A line such as `): Value {` ends a map key that spans several lines.
+        // A line such as `): Value {` ends a multi-line map key.
         let key = closed.filter(|_| line.contains(": ")).map(|frame| self.text(frame.line, number));
         if closes && key.is_none() {
             return;

@@ -1,10 +1,10 @@
 //! Fork and heal: checks whether the cluster would recover if all faults ended now.
 //!
 //! Recovery at the end of a run proves little: the cluster may have been stuck earlier, until a later write, crash or
-//! restart freed it. Therefore, the simulation is cloned at intervals, and after a fault begins or ends. In the clone,
-//! clients stop, all faults end, and all stopped nodes start. The clone must recover within the scenario's `settle`
-//! time, without losing an acknowledged write. Afterwards, the clone is discarded. The original does not change; a test
-//! verifies this by comparing hashes.
+//! restart unblocked it. The simulation is therefore cloned periodically and whenever a fault starts or ends. In the
+//! clone, clients stop, all faults end, and all stopped nodes are restarted. The clone must recover within the
+//! scenario's `settle` time, without losing an acknowledged write. It is then discarded. The original is unaffected,
+//! which a test verifies by comparing hashes.
 
 use std::format;
 use std::string::String;
@@ -23,8 +23,8 @@ use crate::sim::world::World;
 
 /// The interval at which a calm cluster is checked for recovery, in virtual time.
 pub const ASK_EVERY: Duration = Duration::from_millis(500);
-/// A fault triggers a clone only if the time since the last clone is at least the regular interval divided by this
-/// number. Without this minimum, flapping links would cause far too many clones.
+/// A fault triggers a clone only if at least the regular interval divided by this number has elapsed since the last
+/// one. Without this rate limit, flapping links would trigger far too many clones.
 const SHARE_BETWEEN: u64 = 10;
 
 /// The verdict on a clone that did not recover, or that lost an acknowledged write.
@@ -35,17 +35,17 @@ pub struct Unhealed {
     pub findings: Vec<Finding>,
 }
 
-/// The schedule for making clones, and the results so far.
+/// The cloning schedule and the results so far.
 #[derive(Clone, Debug)]
 pub struct Heals {
     every: Duration,
     last: Instant,
-    /// The number of faults that had begun plus the number that had ended when the last clone was made.
+    /// The total number of fault starts and ends as of the last clone.
     turns: usize,
     clones: u64,
     events: u64,
     slowest: Duration,
-    /// The creation time of the clone that is currently being healed.
+    /// When the clone currently being healed was created.
     underway: Option<Instant>,
 }
 
@@ -75,7 +75,7 @@ impl Heals {
         let began = world.now();
         (self.last, self.turns, self.underway) = (began, turns(world), Some(began));
         let mut clone = simulation.clone();
-        // Audits of the clone are unnecessary, because the original simulation's judge already audits every promise.
+        // The clone needs no audits, because the original's judge already audits every promise.
         clone.judge.stop_audits();
         clone.calm_down();
         let recovered = recover(&mut clone, began + world.scenario().settle);
@@ -118,20 +118,20 @@ impl Heals {
         self.underway
     }
 
-    /// Returns the number of clones, and the number of events processed in them.
+    /// Returns the number of clones, and the number of events they processed.
     pub fn effort(&self) -> (u64, u64) {
         (self.clones, self.events)
     }
 }
 
-/// Returns the number of faults that have begun plus the number that have ended.
+/// Returns the total number of fault starts and ends so far.
 fn turns(world: &World) -> usize {
     let effects = world.effects().iter();
     effects.map(|effect| usize::from(effect.began.is_some()) + usize::from(effect.ended.is_some())).sum()
 }
 
-/// Continues a calm simulation until the cluster has recovered. Returns false if the cluster has not recovered by
-/// `end`, or if the event limit is reached.
+/// Runs a calm simulation until the cluster has recovered. Returns false if the cluster has not recovered by `end`, or
+/// if the event limit is reached.
 fn recover(simulation: &mut Simulation, end: Instant) -> bool {
     let (mut ask, mut recovery) = (simulation.world.now(), Recovery::default());
     loop {
@@ -151,16 +151,16 @@ fn recover(simulation: &mut Simulation, end: Instant) -> bool {
     }
 }
 
-/// Checks again and again whether a calm cluster has recovered.
+/// Polls a calm cluster for recovery.
 #[derive(Default)]
 pub struct Recovery {
-    /// The [`progress`] at the last check that read all keys and found that the cluster had not recovered.
+    /// The value of [`progress`] at the last full key scan that found the cluster still unrecovered.
     stuck_at: Option<u64>,
 }
 
 impl Recovery {
-    /// Returns whether the cluster has recovered completely. Reading all keys is slow, so they are read again only if
-    /// a node has made progress, or if this is the last check.
+    /// Returns whether the cluster has fully recovered. Reading all keys is slow, so they are reread only if a node has
+    /// made progress, or if this is the last check.
     pub fn is_complete(&mut self, world: &World, is_last: bool) -> bool {
         if !stuck::is_at_rest(world) || (!is_last && self.stuck_at == Some(progress(world))) {
             return false;
@@ -180,7 +180,7 @@ fn progress(world: &World) -> u64 {
     hosts.fold(0, mix)
 }
 
-/// Returns whether the cluster has recovered completely.
+/// Returns whether the cluster has fully recovered.
 pub fn has_recovered(world: &World) -> bool {
     Recovery::default().is_complete(world, true)
 }
@@ -203,7 +203,7 @@ mod tests {
         let scenario = Scenario::read(text, "small").expect("a valid file");
         let mut simulation = Simulation::new(Arc::new(scenario), seed);
         while simulation.world.now() < Instant::ZERO + until {
-            simulation.step().expect("no event is left");
+            simulation.step().expect("the event queue is empty");
         }
         simulation
     }
@@ -216,10 +216,10 @@ mod tests {
         reasons.iter().any(|reason| reason.contains(part))
     }
 
-    /// A partition cuts off n4 and n5, and the other nodes store hints for them. After this partition has ended, the
-    /// test cuts off n5 again, permanently.
+    /// A partition isolates n4 and n5, and the other nodes store hints for them. After the partition heals, the test
+    /// isolates n5 again, this time permanently.
     #[test]
-    fn an_undeliverable_hint_is_reported_with_what_nodes_believe() {
+    fn an_undeliverable_hint_is_reported_with_the_membership_views() {
         let mut cut = simulation(SMALL, Duration::from_millis(6_500));
         cut.calm_down();
         let end = cut.world.now() + Duration::from_secs(30);
@@ -265,9 +265,9 @@ mod tests {
         assert!(said(&reasons, "still open: "), "{reasons:?}");
     }
 
-    /// The disk of n2 fails while the copy heals, so a write that this disk has not completed yet never completes.
+    /// The disk on n2 fails while the copy is healing, so a pending write to it never completes.
     #[test]
-    fn a_node_that_fails_while_the_copy_heals_is_reported() {
+    fn a_node_that_fails_during_healing_is_reported() {
         let mut simulation = simulation(SMALL, Duration::from_secs(3));
         let unhealed = (0..50).find_map(|_| {
             (0..10).for_each(|_| assert!(simulation.step().is_some()));
@@ -279,7 +279,7 @@ mod tests {
         assert!(said(&reasons, "n2"), "{reasons:#?}");
     }
 
-    /// The copy recovers every acknowledged write except one that the test made up.
+    /// The copy recovers every acknowledged write except one that the test fabricated.
     #[test]
     fn losing_an_acknowledged_write_in_a_copy_breaks_a_promise() {
         let mut simulation = simulation(SMALL, Duration::from_millis(2_500));
@@ -293,7 +293,7 @@ mod tests {
             }
             _ => None,
         });
-        Arc::make_mut(&mut simulation.world.history).push(made_up.expect("no client has written"));
+        Arc::make_mut(&mut simulation.world.history).push(made_up.expect("the history must contain a write"));
         let Unhealed { verdict, reasons, .. } =
             heals().heal(&simulation).expect_err("the lost write must be reported");
         assert_eq!(verdict, Verdict::Safety);
@@ -312,7 +312,7 @@ mod tests {
                 due.push(simulation.world.now().0 / 1_000_000_000);
             }
         }
-        // The partition begins at 4 s. The crash at 5 s follows too soon after the first clone, so the second clone, at
+        // The partition starts at 4 s. The crash at 5 s follows too soon after the first clone, so the second clone, at
         // 6 s, covers both the crash and the restart. The end of the partition at 7 s follows too soon after the second
         // clone, so the third clone is made at 8 s.
         assert_eq!(due, [4, 6, 8]);

@@ -1,8 +1,8 @@
-//! Describes a run as text, event by event, for people who want to follow a single request or node.
+//! Narrates a run event by event, so that a reader can follow a single request or node.
 //!
-//! Each event is described on one line, which contains the number, time and kind of the event, and the node, client or
-//! fault concerned. If a frame is delivered, the line also contains the message in the frame. The line is written
-//! before the event happens, and writing it does not affect the run.
+//! Each event gets one line with its number, time and kind, and the node, client or fault involved. For a frame
+//! delivery, the line also shows the message. The line is written before the event is processed, and writing it does
+//! not affect the run.
 //!
 //! ```text
 //! #1207 2.001334518s deliver n3 -> n1 Stored { op: OpId(12), ack: Some(OnDisk), beside: None }
@@ -16,13 +16,13 @@ use crate::node::wire;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 
-/// Returns the line that describes the next event, or `None` if no event is left.
+/// Returns the line that describes the next event, or `None` if no events remain.
 pub fn next(world: &World) -> Option<String> {
     let (at, event) = world.next_event()?;
     Some(format!("#{} {at} {}", world.events() + 1, describe(world, event)))
 }
 
-/// Describes an event that has not happened yet, without its number and time.
+/// Describes a pending event, without its number and time.
 pub fn describe(world: &World, event: &Event) -> String {
     let (kind, whom) = event.label();
     let cluster = world.scenario().nodes[0].cluster;

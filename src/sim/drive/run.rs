@@ -1,8 +1,8 @@
-//! A run: a simulation driven to its end, and the verdict on it.
+//! Runs a simulation to completion and produces its verdict.
 //!
-//! For the scenario's `duration`, clients send requests and faults occur. At intervals, the simulation is copied, and
-//! the copy shows whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). After the `duration`,
-//! the calm phase begins: clients stop, faults end, all nodes run, and the cluster has a limited time to recover.
+//! For the scenario's `duration`, clients send requests and faults occur. The simulation is copied periodically to
+//! check whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). After the `duration`, the calm
+//! phase begins: clients stop, faults end, all nodes are started, and the cluster has a limited time to recover.
 //! Finally, all checks run ([`conclude`](crate::sim::drive::conclude)).
 
 use std::any::Any;
@@ -26,33 +26,32 @@ use crate::sim::world::World;
 /// The interval between progress reports, in virtual time.
 pub const TELL_EVERY: Duration = Duration::from_millis(250);
 
-/// A run that has ended.
+/// A finished run.
 #[derive(Clone, Debug)]
 pub struct Ended {
     pub seed: u64,
     pub world: World,
     pub judge: Judge,
     pub verdict: Verdict,
-    /// The reasons for the verdict. The list is empty if the run passed.
+    /// The reasons for the verdict. Empty if the run passed.
     pub reasons: Vec<String>,
     pub checks: Vec<Check>,
-    /// The results from the copies that were healed during the run.
+    /// The results from the copies healed during the run.
     pub heals: Heals,
     pub state_hash: u64,
 }
 
-/// A simulation that runs to its end, with a twin if determinism is to be verified.
+/// A simulation being run to completion, with a twin if determinism is being verified.
 struct Driver<'a> {
     simulation: Simulation,
     twins: Option<Twins>,
     heals: Heals,
-    /// A function that is called before each event. It may change the next event.
+    /// A callback invoked before each event. It may modify that event.
     tell: Option<&'a mut dyn FnMut(&mut World)>,
 }
 
-/// Runs `scenario` with `seed` from beginning to end. If `twin` is true, a second simulation runs in lockstep, and the
-/// run ends with the verdict `nondeterminism` as soon as a difference between the two is found. `progress` is called
-/// periodically.
+/// Runs `scenario` with `seed` to completion. If `twin` is true, a second simulation runs in lockstep, and the run ends
+/// with the verdict `nondeterminism` as soon as a divergence is detected. `progress` is called periodically.
 ///
 /// A panic in the core ends the run with the verdict `safety`.
 pub fn run(scenario: Arc<Scenario>, seed: u64, twin: bool, progress: &mut dyn FnMut(&World)) -> Ended {
@@ -72,7 +71,7 @@ pub fn run_told<'a>(
 }
 
 fn finish(mut driver: Driver<'_>, seed: u64, progress: &mut dyn FnMut(&World)) -> Ended {
-    // After a panic, the simulation is only read, never stepped again.
+    // After a panic, the simulation is only inspected and is never stepped again.
     let stop = catch_unwind(AssertUnwindSafe(|| driver.drive(progress)));
     let Driver { simulation, heals, .. } = driver;
     let (verdict, reasons, mut checks) = match stop {
@@ -116,8 +115,8 @@ impl<'a> Driver<'a> {
         Driver { simulation, twins, heals, tell: None }
     }
 
-    /// Runs the simulation until there is a reason to stop, and returns this reason. If the simulation has a twin, the
-    /// two are then compared once more.
+    /// Runs the simulation until a stop condition is met, and returns the reason. If there is a twin, the two are then
+    /// compared one last time.
     fn drive(&mut self, progress: &mut dyn FnMut(&World)) -> Stop {
         let stop = self.drive_on(progress);
         match (&stop, &mut self.twins) {
@@ -158,7 +157,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Processes all events that are due by `until`. If the run must end earlier, returns the reason.
+    /// Processes all events that are due by `until`. If the run must end before then, returns the reason.
     fn advance(&mut self, until: Instant) -> Option<Stop> {
         let events_max = self.simulation.world.scenario().events_max;
         while self.simulation.world.next_at().is_some_and(|at| at <= until) {
@@ -202,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_is_found_before_the_first_event() {
+    fn a_difference_in_the_initial_state_is_detected() {
         let ended = run_apart(&scenario(), (1, 2));
         assert_eq!(ended.verdict, Verdict::Nondeterminism);
         assert!(ended.reasons[0].starts_with("before the first event: node 1 / "), "{:?}", ended.reasons);
     }
 
     #[test]
-    fn true_twins_stay_equal() {
+    fn identical_twins_never_diverge() {
         let ended = run(scenario(), 1, true, &mut |_| {});
         assert_ne!(ended.verdict, Verdict::Nondeterminism, "{:?}", ended.reasons);
     }

@@ -1,8 +1,8 @@
-//! Checks whether a cluster that has recovered serves its clients again.
+//! Checks that a recovered cluster serves clients again.
 //!
-//! Equal replicas prove only that the nodes can communicate with each other. Even a cluster in which every request
-//! fails could recover, and its history would contain no broken promise. Therefore, new clients send requests to a copy
-//! of the recovered world. Each node has its own client, for which at least one read and one write must succeed.
+//! Identical replicas prove only that the nodes can talk to each other. A cluster that fails every request could still
+//! recover, and its history would show no broken promise. New clients therefore send requests to a copy of the
+//! recovered world. Each node gets its own client, which must complete at least one read and one write successfully.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -18,8 +18,8 @@ use crate::sim::world::operation::Class;
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
 use crate::sim::world::workload::script::Script;
 
-/// The time within which every node must serve a read and a write. Nodes may need most of this time to learn that
-/// another node has returned.
+/// The time limit for every node to serve a read and a write. Nodes may need most of this time to detect that another
+/// node is back.
 const WITHIN: Duration = Duration::from_secs(60);
 /// The maximum number of nodes to test.
 const NODES_MAX: usize = 100;
@@ -48,14 +48,14 @@ pub fn check(recovered: &Simulation) -> Check {
     let mut findings = Findings::default();
     for (node, is_write) in unserved {
         let what = if is_write { "write" } else { "read" };
-        let text = format!("no {what} through n{} succeeded within {WITHIN} of the recovery", node + 1);
+        let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
-    findings.conclude("service", format!("{nodes} nodes, each with a read and a write after the recovery"))
+    findings.conclude("service", format!("{nodes} nodes, each served a read and a write after recovery"))
 }
 
-/// Returns a plan with one client for each node. Each client repeatedly reads a key and then writes to it. The range of
-/// keys is so large that nearly every write creates a new key.
+/// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key range is
+/// so large that nearly every write creates a new key.
 fn plan(nodes: usize, start: Instant) -> ClientPlan {
     ClientPlan {
         count: nodes as u32,
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn every_healthy_node_serves_and_the_original_does_not_change() {
+    fn every_healthy_node_serves_requests_and_the_original_is_unchanged() {
         let simulation = recovered("");
         let before = simulation.state_hash();
         let check = check(&simulation);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_refuses_every_request_is_found() {
+    fn a_node_that_rejects_every_request_is_detected() {
         let mut simulation = recovered("");
         simulation.world.host_mut(1).stop();
         let check = check(&simulation);

@@ -11,7 +11,7 @@ use crate::sim::judge::adversary::Decision;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::{Part, Step, World};
 
-/// A world and its judge as one value. A clone behaves exactly like the original.
+/// A world together with its judge. A clone behaves exactly like the original.
 #[derive(Clone, Debug, Hash)]
 pub struct Simulation {
     pub world: World,
@@ -25,7 +25,7 @@ impl Simulation {
     }
 
     /// Processes the next event. If the event would inject a fault that the judge forbids, the fault is refused.
-    /// Returns `None` if no event is left.
+    /// Returns `None` if no events remain.
     pub fn step(&mut self) -> Option<Step> {
         if !self.judge.allows_next(&self.world) {
             self.world.refuse_next();
@@ -36,7 +36,7 @@ impl Simulation {
         step
     }
 
-    /// Lets the judge's adversary choose targets for the faults that are waiting for one.
+    /// Lets the judge's adversary choose targets for faults that are still untargeted.
     fn aim(&mut self) {
         if self.world.waiting_aims().is_empty() || self.world.strikes_next() {
             return;
@@ -70,8 +70,8 @@ impl Simulation {
         self.judge.observe(&self.world);
     }
 
-    /// Returns the parts of the simulation with their names. The most informative parts come first. When two
-    /// simulations differ, their parts are compared one by one in this order.
+    /// Returns the named parts of the simulation, most informative first. When two simulations differ, their parts are
+    /// compared in this order.
     pub(super) fn parts(&self) -> Vec<(String, &dyn Part)> {
         let mut parts = self.world.parts();
         parts.push(("judge".into(), &self.judge));

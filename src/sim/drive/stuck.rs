@@ -1,5 +1,5 @@
-//! The reasons why a calm cluster does not recover: open requests, remaining hints, slots in which replicas differ, and
-//! the beliefs of the nodes concerned.
+//! Explains why a calm cluster does not recover: outstanding requests, undelivered hints, slots whose replicas differ,
+//! and what the nodes involved believe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -18,9 +18,9 @@ use crate::sim::world::face::Core;
 /// The maximum number of reasons of each kind to show.
 const SHOWN: usize = 3;
 
-/// Returns whether nothing is left to do: all nodes are running, none is rebuilding a lost disk, no client is waiting
-/// for a response, no hint and no write of a dissolved cluster remains to be handed over, and all replicas of each slot
-/// have equal Merkle trees.
+/// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no client is
+/// waiting for a response, no hints or writes from a dissolved cluster remain to be handed over, and all replicas of
+/// each slot have identical Merkle trees.
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
     world.waiting() == 0
@@ -30,7 +30,7 @@ pub fn is_at_rest(world: &World) -> bool {
         && differing(&nodes).next().is_none()
 }
 
-/// Returns the reasons why the cluster does not recover, except those that the liveness checks already report.
+/// Returns the reasons why the cluster does not recover, excluding those already reported by the liveness checks.
 pub fn explain(world: &World) -> Vec<Finding> {
     let probe = probe(world);
     let nodes: Vec<&Core> = running(world).collect();
@@ -75,7 +75,7 @@ fn running(world: &World) -> impl Iterator<Item = &Core> {
     world.hosts().iter().filter_map(|host| host.node.as_ref())
 }
 
-/// Returns each slot in which two replicas have different Merkle trees, together with these two replicas.
+/// Returns each slot in which two replicas have different Merkle trees, together with those replicas.
 fn differing<'a>(nodes: &'a [&'a Core]) -> impl Iterator<Item = (Slot, NodeId, NodeId)> + 'a {
     nodes.iter().flat_map(move |one| {
         let me = one.id();
@@ -84,7 +84,7 @@ fn differing<'a>(nodes: &'a [&'a Core]) -> impl Iterator<Item = (Slot, NodeId, N
             let tree = replicas.contains(&me).then(|| one.tree(slot))?;
             let others = nodes.iter().filter(|node| replicas.contains(&node.id()));
             let other = others.into_iter().find(|node| node.tree(slot) != tree)?.id();
-            // A pair of replicas may be returned twice, once for each replica.
+            // A pair of replicas may be returned twice, once from each side.
             Some((slot, me, other))
         })
     })
@@ -117,7 +117,7 @@ fn keys_apart(probe: &Probe, slot: Slot, one: NodeId, other: NodeId) -> String {
     if apart.is_empty() { "although both hold the same versions".into() } else { apart.join(", ") }
 }
 
-/// Describes what `by` believes about `of` if this prevents `by` from comparing data with `of`.
+/// Describes what `by` believes about `of`, if that belief stops the two from comparing data.
 fn doubt(outlooks: &BTreeMap<NodeId, Outlook>, by: NodeId, of: NodeId) -> Option<String> {
     match outlooks.get(&by)?.belief(of) {
         Some(belief) if belief.suspected || belief.down => Some(format!("{by} believes {belief}")),

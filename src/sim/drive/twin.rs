@@ -1,10 +1,10 @@
 //! [`Twins`]: two simulations with the same seed that run in lockstep, to verify that all randomness comes from the
 //! seed.
 //!
-//! Trace hashes are compared after each event, and hashes of the complete states at each checkpoint. If two hashes
-//! differ, the cause is an event after the last checkpoint, at which both simulations were copied. A binary search
-//! replays events from these copies until it finds the first event that caused any difference. That event may have
-//! happened long before the traces diverged.
+//! Trace hashes are compared after each event, and full state hashes at each checkpoint, where both simulations are
+//! also copied. If two hashes differ, the cause must be an event since the last checkpoint. A binary search then
+//! replays from the copies to find the first event that caused any difference, which may have happened long before the
+//! traces diverged.
 
 use std::format;
 use std::string::String;
@@ -14,29 +14,29 @@ use crate::sim::drive::difference;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::world::{Step, World};
 
-/// The time between two checkpoints, in virtual time.
+/// The interval between checkpoints, in virtual time.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// The twin of a simulation, and copies of both simulations at the last checkpoint.
+/// The twin of a simulation, and snapshots of both simulations from the last checkpoint.
 #[derive(Debug)]
 pub struct Twins {
     twin: Simulation,
     before: (Simulation, Simulation),
     next: Instant,
-    /// A function that is called after each event of the twin. Tests use this function to make the twin diverge. In
-    /// real runs, it does nothing.
+    /// A hook called after each of the twin's events. Tests use it to make the twin diverge; in real runs, it is a
+    /// no-op.
     tamper: fn(&mut Simulation),
 }
 
 impl Twins {
-    /// Pairs `one` with `twin`, which must have been constructed in the same way. Neither simulation may have processed
-    /// an event yet.
+    /// Pairs `one` with `twin`. Both must have been constructed in the same way, and neither may have processed any
+    /// events.
     pub fn new(one: &Simulation, twin: Simulation) -> Twins {
         Twins { before: (one.clone(), twin.clone()), twin, next: Instant::ZERO, tamper: |_| {} }
     }
 
-    /// Processes the next event in both simulations. If their traces then differ, returns a description of the first
-    /// event that caused a difference, and of the first field that differs.
+    /// Processes the next event in both simulations. If their traces diverge, describes the first event that caused a
+    /// difference and the first field that differs.
     pub fn step(&mut self, one: &mut Simulation) -> Result<(), String> {
         one.step();
         self.twin.step();
@@ -49,7 +49,7 @@ impl Twins {
         world.now() >= self.next
     }
 
-    /// Compares the complete states of both simulations. If the states are equal, they become the new checkpoint.
+    /// Compares the full states of both simulations. If they match, they become the new checkpoint.
     pub fn compare(&mut self, one: &Simulation) -> Result<(), String> {
         self.next = one.world.now() + EVERY;
         if one.state_hash() != self.twin.state_hash() {
@@ -59,7 +59,7 @@ impl Twins {
         Ok(())
     }
 
-    /// Describes the first event that made the simulations differ, and the first field that differs.
+    /// Describes the first event that made the simulations diverge, and the first field that differs.
     fn parting(&self, now: &Simulation) -> String {
         let (mut one, mut other) = self.before.clone();
         let began = one.world.now();
@@ -85,16 +85,15 @@ impl Twins {
                 events = part;
             }
         }
-        // The cause lies outside the simulation: for example, a memory address, a thread or a real clock.
+        // The cause of the divergence lies outside the simulation: for example, a memory address, a thread or the wall
+        // clock.
         let differs = field(now, &self.twin);
         let (event, at) = (now.world.events(), now.world.now());
-        format!(
-            "at or before event {event} ({at}): {differs}; a second run from {began} showed no difference"
-        )
+        format!("at or before event {event} ({at}): {differs}; a replay from {began} showed no difference")
     }
 }
 
-/// Describes the event that made the twins differ: one event with two outcomes, or two different events.
+/// Describes the event that made the twins diverge: one event with two outcomes, or two different events.
 fn event(number: u64, (ours, theirs): (Option<Step>, Option<Step>)) -> String {
     let name = |step: Option<Step>| match step {
         Some(Step { at, kind, whom }) => format!("{kind} {whom} at {at}"),
@@ -113,7 +112,7 @@ fn field(one: &Simulation, other: &Simulation) -> String {
     let differing = parts.into_iter().find(|(ours, theirs)| ours.1.state_hash() != theirs.1.state_hash());
     let told = differing.and_then(|((name, ours), (_, theirs))| {
         difference::first(&name, &ours, &theirs)
-            .or(Some(format!("{name}, in something that its `Debug` output does not show")))
+            .or(Some(format!("{name}, in state that its `Debug` output does not show")))
     });
     told.unwrap_or_else(|| "an unnamed field".into())
 }
@@ -129,7 +128,7 @@ mod tests {
     use crate::sim::scenario::Scenario;
     use std::sync::Arc;
 
-    /// The number of the event after which the tests change the twin.
+    /// The tests tamper with the twin after this many events.
     const TAMPERED: u64 = 1_500;
 
     fn parting(tamper: fn(&mut Simulation)) -> String {
@@ -155,10 +154,10 @@ mod tests {
         assert!(parting.starts_with(&event) && parting.contains(part), "{parting}");
     }
 
-    /// In one world, a client makes an extra random draw. The traces do not differ until this client sends its next
+    /// In one world, a client makes an extra random draw. The traces do not diverge until that client sends its next
     /// request.
     #[test]
-    fn an_extra_random_draw_is_found_at_its_event() {
+    fn an_extra_random_draw_is_traced_to_its_event() {
         let parting = parting(|Simulation { world, .. }| {
             if world.events() == TAMPERED {
                 world.clients[1].latency();
@@ -167,10 +166,10 @@ mod tests {
         told(&parting, "client 1 / latency / drawn: ");
     }
 
-    /// In one world, a node processes an extra write. The traces do not differ until the node sends something that
+    /// In one world, a node processes an extra write. The traces do not diverge until the node sends something that
     /// depends on this write.
     #[test]
-    fn an_extra_write_is_found_in_its_node() {
+    fn an_extra_write_is_traced_to_its_node() {
         let parting = parting(|Simulation { world, .. }| {
             if world.events() != TAMPERED {
                 return;
@@ -185,7 +184,7 @@ mod tests {
         told(&parting, "node 3 / ");
     }
 
-    /// The test flips a bit on one of the twin's disks. This change affects no frame and no response.
+    /// The test flips a bit on one of the twin's disks. The change does not affect any frame or response.
     #[test]
     fn a_difference_outside_the_traces_is_found_at_a_checkpoint() {
         let parting = parting(|Simulation { world, .. }| {
@@ -198,7 +197,7 @@ mod tests {
         told(&parting, "node 4 / disk / inodes / ");
     }
 
-    /// Randomness from outside the simulation cannot be reproduced, but it is detected.
+    /// Nondeterminism from outside the simulation cannot be reproduced, but it is detected.
     #[test]
     fn an_irreproducible_difference_is_reported_as_such() {
         use std::sync::atomic::{AtomicBool, Ordering};

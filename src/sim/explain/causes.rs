@@ -1,8 +1,8 @@
 //! [`Causes`]: the cause of each event in a run.
 //!
-//! The cause of an event is the event during which it was scheduled. There is one exception. If a node's processor is
-//! busy when an input arrives, the input waits. Its effects are then attributed to the event that delivered the input,
-//! and not to the event that kept the processor busy.
+//! The cause of an event is the event during which it was scheduled. There is one exception: if a node's CPU is busy
+//! when an input arrives, the input is queued. Its effects are then attributed to the event that delivered it, not to
+//! the one that kept the CPU busy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::vec::Vec;
@@ -16,16 +16,16 @@ pub struct Causes {
     /// For each event, the number of events that had been scheduled before it happened.
     scheduled: Vec<u64>,
     causes: Vec<Option<u64>>,
-    /// The events at which a chain of causes begins: client requests and node deadlines.
+    /// The events that start a causal chain: client requests and node deadlines.
     origins: BTreeSet<u64>,
     /// For each host, the events that delivered the inputs in its queue.
     waiting: Vec<VecDeque<u64>>,
-    /// The events whose inputs had to wait, each with the event in which the node processed the input.
+    /// Maps each event whose input was queued to the event in which the node processed that input.
     steps: BTreeMap<u64, u64>,
 }
 
 impl Causes {
-    /// Records the cause of the next event. This method must be called before each event.
+    /// Records the cause of the next event. Must be called before each event.
     pub fn note(&mut self, world: &World) {
         self.waiting.resize(world.hosts().len(), VecDeque::new());
         for (waiting, host) in self.waiting.iter_mut().zip(world.hosts()) {
@@ -62,8 +62,8 @@ impl Causes {
         self.steps.get(&event).copied().unwrap_or(event)
     }
 
-    /// Returns the event itself, its cause, the cause of its cause, and so on, back to a client request or a node
-    /// deadline. Anything earlier has nothing to do with the event.
+    /// Returns the causal chain from the event back to a client request or a node deadline: the event itself, its
+    /// cause, and so on. Anything earlier is unrelated to the event.
     pub fn chain(&self, event: u64) -> impl Iterator<Item = u64> {
         std::iter::successors(
             Some(event),
@@ -82,10 +82,10 @@ mod tests {
     use crate::sim::drive::run::run_told;
     use crate::sim::scenario::Scenario;
 
-    /// A single node answers each read at once, so the cause of each response is the request. Many requests have to
-    /// wait until the node's processor is free.
+    /// A single node answers each read immediately, so the cause of each response is the request. Many requests are
+    /// queued until the node's CPU is free.
     #[test]
-    fn a_request_that_had_to_wait_still_causes_its_response() {
+    fn a_queued_request_is_still_the_cause_of_its_response() {
         let text = "[cluster]\nnodes = 1\nn = 1\n[run]\nduration = \"600ms\"\n[clients]\ncount = 30\n\
                     mix = { get = 1 }\nthink = { min = \"0us\", max = \"50us\" }\n[expect]\nidle = true\n";
         let scenario = Arc::new(Scenario::read(text, "busy").expect("a scenario"));

@@ -1,4 +1,4 @@
-//! [`Diagram`]: the events between the clients and nodes of a run, from top to bottom (a space-time diagram).
+//! [`Diagram`]: a space-time diagram of the events between a run's clients and nodes, from top to bottom.
 //!
 //! ```text
 //!                  c0    n1    n2
@@ -14,22 +14,22 @@ use std::vec::Vec;
 use super::record::{Kind, Lane, Row};
 use crate::sim::report::{story, wrap};
 
-/// The distance between two participants, in columns.
+/// The distance between adjacent participants, in columns.
 const STEP: usize = 6;
-/// The names of the participants are repeated after this number of rows, so that they are always in sight.
+/// The participants' names are repeated after this many rows, so that they are always visible.
 pub const NAMES_EVERY: usize = 24;
 
 pub struct Diagram<'a> {
     pub lanes: Vec<Lane>,
-    /// The rows to show, each with the number of rows that were left out before it.
+    /// The rows to show, each with the number of rows omitted before it.
     pub rows: Vec<(usize, &'a Row)>,
     /// The events on which the failure depends, each with its mark.
     pub marks: &'a BTreeMap<u64, char>,
 }
 
 impl<'a> Diagram<'a> {
-    /// Selects the faults, the rows that concern the key, and the rows on which the failure depends. If there are more
-    /// than `most` such rows, only the last `most` rows and those on which the failure depends are shown.
+    /// Selects the faults, the rows that involve the key, and the rows that the failure depends on. If there are more
+    /// than `most`, shows only the last `most` plus those that the failure depends on.
     pub fn new(rows: &'a [Row], marks: &'a BTreeMap<u64, char>, most: usize) -> Diagram<'a> {
         let is_shown = |row: &Row| row.concerns_key || marks.contains_key(&row.event);
         let surplus = rows.iter().filter(|row| is_shown(row)).count().saturating_sub(most);
@@ -52,13 +52,12 @@ impl<'a> Diagram<'a> {
         lane.and_then(|lane| self.lanes.binary_search(&lane).ok())
     }
 
-    /// Returns the mark of a row. A frame that was lost when it was sent has the number of the event that sent it, but
-    /// not the mark of this event.
+    /// Returns a row's mark. A frame dropped at send time shares the sending event's number, but not its mark.
     pub fn mark(&self, row: &Row) -> Option<char> {
         self.marks.get(&row.event).copied().filter(|_| row.kind != Kind::Lost)
     }
 
-    /// Draws the diagram as text, with a line break after each row.
+    /// Renders the diagram as text, with a newline after each row.
     pub fn text(&self, width: usize) -> String {
         let heads: String = self.lanes.iter().map(|lane| format!("{:<STEP$}", lane.to_string())).collect();
         let mut text = String::new();
@@ -103,7 +102,7 @@ impl<'a> Diagram<'a> {
     }
 }
 
-/// Describes a row, including the resulting changes to the nodes' data, and the facts that they reported.
+/// Describes a row, including the resulting changes to the nodes' data, and the facts that the nodes reported.
 pub fn described(row: &Row) -> String {
     let lost = if row.kind == Kind::Lost { " (lost)" } else { "" };
     let text = match (row.changes.is_empty(), row.what.is_empty()) {
@@ -140,8 +139,7 @@ mod tests {
         assert_eq!(lines[1], "       #1    0.001000s  ●────▶│     │     put a = 1");
         assert_eq!(lines[2], "*      #2    0.002000s  ●─────┼────▶│     store 1 → n2 has 1");
         assert_eq!(lines[3], "       #3    0.003000s  │     │✗────●     stored (lost)");
-        // If there is not enough space for all rows, the diagram shows the last rows and those on which the failure
-        // depends.
+        // If not all rows fit, the diagram shows the last ones and those that the failure depends on.
         let shown: Vec<(usize, u64)> =
             Diagram::new(&rows, &marks, 1).rows.iter().map(|(skipped, row)| (*skipped, row.event)).collect();
         assert_eq!(shown, [(1, 2), (0, 3)]);

@@ -1,7 +1,7 @@
-//! Draws a [`Diagram`] as SVG.
+//! Renders a [`Diagram`] as SVG.
 //!
-//! Time runs from top to bottom. All rows have the same height, whatever the time between them, because most events
-//! happen in quick succession. The drawing adapts to light and dark themes, and each arrow has a tooltip.
+//! Time runs from top to bottom. All rows have the same height, regardless of the time between them, because most
+//! events happen in quick succession. The drawing adapts to light and dark themes, and each arrow has a tooltip.
 
 use std::format;
 use std::string::String;
@@ -13,7 +13,7 @@ use super::record::{Kind, Row};
 use crate::sim::report::story;
 
 /// Sizes in SVG user units: the width of the time column on the left, the distance between participants, the height of
-/// a row, and a generous width of one letter.
+/// a row, and a conservative estimate of the character width.
 const LEFT: usize = 170;
 const STEP: usize = 56;
 const HEIGHT: usize = 22;
@@ -32,8 +32,8 @@ const STYLE: &str = "\
 .diagram rect { fill: #fb0; opacity: 0 }
 .diagram g:hover rect, .diagram g:target rect { opacity: .2 }";
 
-/// Draws the diagram as an `svg` element, which can be a file or a part of a page. `title` describes the whole diagram.
-/// The first row of event 7 gets the ID `{prefix}-7`, so that a page can link to it.
+/// Renders the diagram as an `svg` element, which can be a standalone file or embedded in a page. `title` describes the
+/// whole diagram. The first row of event 7 gets the ID `{prefix}-7`, so that a page can link to it.
 pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
     let (mut body, mut y, mut last) = (String::new(), 0, None);
     for rows in diagram.rows.chunks(NAMES_EVERY) {
@@ -68,7 +68,7 @@ fn x(place: usize) -> usize {
 }
 
 fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
-    let skipped = if skipped > 0 { format!(" (events left out before: {skipped})") } else { String::new() };
+    let skipped = if skipped > 0 { format!(" (preceding events omitted: {skipped})") } else { String::new() };
     let what = described(row);
     let (event, at, mark) = (row.event, story::exact(row.at), diagram.mark(row).unwrap_or(' '));
     let mut svg = format!(

@@ -1,4 +1,4 @@
-//! [`Explanation`]: everything that `kvsim explain` finds out about a failure.
+//! [`Explanation`]: everything that `kvsim explain` discovers about a failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -23,7 +23,7 @@ use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 
-/// The maximum total number of events in all repetitions of one sort. It limits the number of repetitions.
+/// The event budget for all reruns of one kind. It limits the number of reruns.
 const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
@@ -31,22 +31,23 @@ const ROWS_MAX: usize = 200;
 pub struct Explanation<'a> {
     ended: &'a Ended,
     setting: &'a Setting,
-    /// The command that repeats the original run, if the explained run is a smaller one.
+    /// The command that reproduces the original run, if the run being explained is a reduced version of it.
     from: Option<String>,
     failure: Failure,
     key: Option<String>,
     rows: Vec<Row>,
     needed: Needed,
-    /// The rows of this run begin at its change.
+    /// The nearest passing run. Its rows start at the changed event.
     nearest: Option<Nearest>,
 }
 
 impl<'a> Explanation<'a> {
-    /// Repeats the run with many small changes. Returns `None` unless the verdict is `safety` or `liveness`.
+    /// Reruns the simulation many times with small changes. Returns `None` unless the verdict is `safety` or
+    /// `liveness`.
     pub fn find(ended: &'a Ended, setting: &'a Setting, from: Option<String>, map: &Map) -> Option<Self> {
         let (failure, finding) = Failure::all(ended).into_iter().next()?;
         let key = finding.as_ref().and_then(|finding| finding.key.clone());
-        // If the finding names no key, the explanation follows the key of the last write.
+        // If the finding does not name a key, the explanation follows the most recently written key.
         let key = key
             .or_else(|| ended.world.history().iter().rfind(|one| one.is_write()).map(|one| one.key.clone()));
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
@@ -76,7 +77,8 @@ impl<'a> Explanation<'a> {
         Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
     }
 
-    /// Returns what keeps the cluster from recovering, and what its nodes believe. Only a liveness failure has this.
+    /// Returns the reasons why the cluster cannot recover, and each node's view of the cluster. Applies only to
+    /// liveness failures.
     fn stuck(&self) -> Vec<&str> {
         let findings = self.ended.checks.iter().flat_map(|check| &check.findings);
         findings.filter(|finding| finding.check == "stuck").map(|finding| finding.text.as_str()).collect()
@@ -116,7 +118,7 @@ impl<'a> Explanation<'a> {
         let passing = self.nearest.as_ref().map(|nearest| {
             drawing::svg(
                 &Diagram::new(&nearest.rows, &BTreeMap::new(), ROWS_MAX),
-                "The run that passes",
+                "The passing run",
                 "passing",
             )
         });
@@ -151,10 +153,10 @@ impl<'a> Explanation<'a> {
         })
     }
 
-    /// Describes the change that makes the run pass, and the first operation that then has another result.
+    /// Describes the change that makes the run pass, and the first operation whose result changes because of it.
     fn way_out(&self) -> String {
         let Some(Nearest { event, change, ended, .. }) = &self.nearest else {
-            return "None of the changes that were tried makes the run pass.".into();
+            return "None of the attempted changes makes the run pass.".into();
         };
         let row = self.rows.iter().find(|row| row.event == *event && row.kind != Kind::Lost);
         let what = row.map_or("", |row| &row.what);
@@ -176,7 +178,7 @@ impl<'a> Explanation<'a> {
         let run = &self.setting.replay;
         let debug = run.replacen("kvsim run", "kvsim debug", 1);
         let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
-        let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the last event")];
+        let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the run at its last event")];
         let passing = self.nearest.as_ref().map(|nearest| format!("{debug} --at '{}'", address(nearest)));
         commands.extend(passing.map(|command| (command, "opens the passing run")));
         commands.push((format!("{run} --events events.txt"), "lists all events"));
@@ -195,34 +197,37 @@ fn address(nearest: &Nearest) -> String {
 /// Explains the marks in the diagram.
 fn causes(needed: &Needed) -> String {
     let meanings = [
-        (OMITTED, "Without an event marked with *, the run does not fail like this."),
-        (LATE, "If an event marked with ~ happens later, the run does not fail like this."),
-        (ALIKE, "A frame marked with + can be left out, but not together with all frames that say the same."),
+        (OMITTED, "Omitting any event marked with * prevents this failure."),
+        (LATE, "Delaying any event marked with ~ prevents this failure."),
+        (
+            ALIKE,
+            "Omitting a frame marked with + prevents this failure only if its duplicates are omitted too.",
+        ),
         (SENDER, "An event marked with ^ led to another marked event, or belongs to a marked fault."),
     ];
     let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
     let tried = match needed.tried {
-        1 => "One event was left out.".into(),
-        tried => format!("{tried} events were left out, one at a time."),
+        1 => "One event was omitted.".into(),
+        tried => format!("{tried} events were omitted, one at a time."),
     };
     let none = needed.marks.is_empty().then_some("The failure does not depend on any of them.");
     used.map(|(_, meaning)| meaning).chain(none).fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
-/// Returns the time at which the failure became visible. A finding of the `durable` check contains only the time of a
+/// Returns the time at which the failure became visible. A finding from the `durable` check contains only the time of a
 /// write that was lost later.
 fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
 }
 
-/// Returns the last row for a failure that was found in a healed copy. The events in the copy are not listed.
+/// Returns the last row for a failure that was found in a healed copy. The copy's own events are not listed.
 fn healed_copy(ended: &Ended) -> Option<Row> {
     ended.checks.iter().find(|check| check.name == "heal" && !check.ok)?;
     let world = &ended.world;
     let starts = (1..).zip(world.hosts()).filter_map(|(number, host)| match (host.is_up(), host.doomed) {
         (true, None) => None,
-        (true, Some(_)) => Some(format!(", n{number} crashes and starts again")),
-        (false, _) => Some(format!(", n{number} starts again")),
+        (true, Some(_)) => Some(format!(", n{number} crashes and restarts")),
+        (false, _) => Some(format!(", n{number} restarts")),
     });
     let what = format!(
         "clients stop, all faults end{}, and the checks then fail (in a copy)",
@@ -231,8 +236,8 @@ fn healed_copy(ended: &Ended) -> Option<Row> {
     Some(Row::new(world.events(), world.now(), Kind::Fault, what))
 }
 
-/// Shows the events at which a node first reports a fact, such as a flush or a suspicion, even if they do not concern
-/// the key. This does not apply to the start of the cluster, or to requests for other keys.
+/// Shows the events at which a node first reports a fact, such as a flush or a suspicion, even if they do not involve
+/// the key. Cluster startup and requests for other keys are excluded.
 fn show_new_facts(rows: &mut [Row]) {
     let mut known = BTreeSet::new();
     for row in rows.iter_mut().skip_while(|row| !matches!(row.kind, Kind::Request | Kind::Fault)) {

@@ -1,4 +1,4 @@
-//! Tells the most important events of a [`Diagram`] in a few sentences.
+//! Summarises the most important events of a [`Diagram`] in a few sentences.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -19,15 +19,15 @@ pub struct Sentence {
     pub text: String,
 }
 
-/// Returns one sentence for each of the most important rows, in the order of the diagram.
+/// Returns one sentence per important row, in diagram order.
 pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     let rows = diagram.rows.iter().enumerate();
     let mut rows: Vec<_> =
         rows.filter_map(|(place, (_, row))| Some((weight(diagram, row)?, place, *row))).collect();
-    // A lost frame is often sent and lost again. Only the first loss is told.
+    // A lost frame is often resent and lost again. Only the first loss is reported.
     let mut lost = BTreeSet::new();
     rows.retain(|&(.., row)| row.kind != Kind::Lost || lost.insert((row.to, &row.what)));
-    // Of two rows with the same weight, the one that is closer to the failure is kept.
+    // Ties are broken in favour of the row closer to the failure.
     rows.sort_by_key(|(weight, place, _)| (*weight, *place));
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
     rows.sort_by_key(|(_, place, _)| *place);
@@ -41,7 +41,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         Kind::Fault => Some(4),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(3),
-        // Data that changes without a message has usually been lost.
+        // A data change without a message usually means data loss.
         Kind::Job | Kind::Change if !row.changed.is_empty() => Some(3),
         _ if is_marked || !row.changed.is_empty() => Some(2),
         Kind::Lost if row.carries_data => Some(2),
@@ -76,7 +76,7 @@ mod tests {
     use crate::base::time::Instant;
 
     #[test]
-    fn a_long_story_keeps_faults_and_necessary_events_and_its_end() {
+    fn a_long_narrative_keeps_faults_necessary_events_and_the_final_events() {
         let row = |event| Row {
             carries_data: true,
             ..Row::new(event, Instant(event), Kind::Frame, "has 1".into())

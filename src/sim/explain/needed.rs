@@ -1,8 +1,8 @@
 //! [`Needed`]: the events on which a failure depends.
 //!
-//! A failure depends on an event if the run no longer fails in the same way without this event. This is Lewis's
-//! counterfactual definition of causation ("Causation", 1973). By itself, this definition misses most frames, because
-//! a node sends a frame again, or to several replicas. Frames that are alike are therefore also left out together.
+//! A failure depends on an event if the run no longer fails in the same way without that event. This is Lewis's
+//! counterfactual definition of causation ("Causation", 1973). On its own, it misses most frames, because nodes resend
+//! frames or send them to several replicas. Similar frames are therefore also omitted as a group.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +19,13 @@ use crate::sim::drive::run::Ended;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::Change;
 
-/// The marks of needed events in a diagram.
+/// The marks used for needed events in a diagram.
 pub const OMITTED: char = '*';
 pub const LATE: char = '~';
 pub const ALIKE: char = '+';
 pub const SENDER: char = '^';
 
-/// The delays to try for each event, from the shortest to the longest.
+/// The delays to try for each event, shortest first.
 const DELAYS: [Duration; 5] = [
     Duration::from_micros(100),
     Duration::from_millis(1),
@@ -36,18 +36,19 @@ const DELAYS: [Duration; 5] = [
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Needed {
-    /// The frames without which the run does not fail in the same way, in order.
+    /// The frames that are necessary for the failure, in order.
     pub frames: Vec<u64>,
-    /// The requests, faults and steps of jobs without which the run does not fail in the same way, in order.
+    /// The requests, faults and job steps that are necessary for the failure, in order.
     pub others: Vec<u64>,
-    /// The number of events that were left out, one at a time.
+    /// The number of events that were omitted, one at a time.
     pub tried: usize,
-    /// The events whose delay prevents the failure, each with the shortest delay that does so.
+    /// The events that prevent the failure when delayed, each with the shortest such delay.
     pub late: Vec<Late>,
-    /// Groups of frames with the same description. The failure needs none of these frames alone, but does not occur
-    /// if the whole group and all later frames with this description are left out.
+    /// Groups of frames with the same description. No single frame in a group is necessary for the failure, but the
+    /// failure does not occur if the whole group and all later frames with that description are omitted.
     pub alike: Vec<Vec<u64>>,
-    /// The mark of each event above, of the other events of the same faults, and of the events that caused them.
+    /// The diagram marks for the events listed above, for other events belonging to the same faults, and for the causes
+    /// of all these events.
     pub marks: BTreeMap<u64, char>,
     /// For each marked event, the event in which a node processed it. This is a later event if the node was busy.
     pub steps: Vec<u64>,
@@ -64,11 +65,11 @@ fn nanoseconds<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S
     serializer.serialize_u64(span.0)
 }
 
-/// A function that calls its second argument with each number below its first argument, and returns the results. It may
-/// use several threads.
+/// A function that takes a count and a closure, and maps the closure over all indices below the count. It may use
+/// multiple threads.
 pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<bool> + 'a;
 
-/// A run that passes, and that differs from the failing run by one change.
+/// A passing run that differs from the failing run by a single change.
 pub struct Nearest {
     pub event: u64,
     pub change: Change,
@@ -78,7 +79,7 @@ pub struct Nearest {
 
 impl Needed {
     /// Finds the needed events among `rows`, starting from the first request or fault. `most` limits the number of
-    /// trials of each sort.
+    /// trials of each kind.
     pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, most: usize, map: &Map) -> Needed {
         let begins = |row: &Row| matches!(row.kind, Kind::Request | Kind::Fault);
         let rows = &rows[rows.iter().position(begins).unwrap_or_default()..];
@@ -117,7 +118,7 @@ impl Needed {
         }
     }
 
-    /// Keeps the groups that the failure needs.
+    /// Keeps only the groups of equivalent frames that the failure depends on.
     fn find_alike(&mut self, trial: &Trial, mut groups: Vec<(&str, Vec<u64>)>, map: &Map) {
         let fails = map(groups.len(), &|place| trial.fails_without_all(groups[place].1[0], groups[place].0));
         let mut fails = fails.into_iter();
@@ -125,7 +126,7 @@ impl Needed {
         self.alike = groups.into_iter().map(|(_, events)| events).collect();
     }
 
-    /// An event may have several marks. The mark of the more severe change takes precedence.
+    /// An event may qualify for several marks. The mark for the more severe change wins.
     fn mark(&mut self, rows: &[Row], causes: &Causes) {
         let marks = &mut self.marks;
         marks.extend(self.alike.iter().flatten().map(|event| (*event, ALIKE)));
@@ -142,8 +143,8 @@ impl Needed {
         self.steps = marks.keys().map(|event| causes.step_of(*event)).collect();
     }
 
-    /// Finds the run that passes and has the longest beginning in common with the failing run. Leaving out a request
-    /// or a fault says little about the cause, so these changes are tried last.
+    /// Finds the passing run that shares the longest prefix with the failing run. Omitting a request or a fault says
+    /// little about the cause, so these changes are tried last.
     pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
@@ -156,9 +157,9 @@ impl Needed {
     }
 }
 
-/// Returns at most `most` events of these kinds, in order. Of a fault, only the beginning counts. Requests and faults
-/// take precedence, then the events that concern the key, and routine frames come last. Among events of the same rank,
-/// those closer to the failure take precedence.
+/// Returns at most `most` events of these kinds, in order. For a fault, only its start counts. Requests and faults rank
+/// highest, followed by events that involve the key; routine frames rank lowest. Ties are broken in favour of events
+/// closer to the failure.
 fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> {
     let mut begun = BTreeSet::new();
     let mut rank = |row: &Row| match row.kind {

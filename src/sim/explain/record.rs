@@ -1,4 +1,4 @@
-//! [`Recorder`]: lists the events of a run, and marks those that concern a given key.
+//! [`Recorder`]: records a run's events and marks those that involve a given key.
 
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,17 +55,17 @@ pub enum Kind {
     Request,
     Response,
     Fault,
-    /// A sync ended.
+    /// A sync completed.
     Sync,
     /// A job, such as a flush or a compaction, made progress.
     Job,
-    /// Anything else happened on a node: for example, a timer expired.
+    /// Something else happened on a node: for example, a timer expired.
     Change,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
-    /// The number of the event. For a frame that the network lost, this is the event during which the frame was sent.
+    /// The event number. For a frame dropped by the network, this is the event during which the frame was sent.
     pub event: u64,
     #[serde(rename = "at_ns", serialize_with = "nanoseconds")]
     pub at: Instant,
@@ -75,26 +75,26 @@ pub struct Row {
     pub what: String,
     /// The effects of this event on the nodes' data for the key, such as `n2 has 1`.
     pub changes: Vec<String>,
-    /// The facts that nodes reported because of this event.
+    /// The facts that nodes reported as a result of this event.
     pub facts: Vec<&'static str>,
-    /// Whether the event concerns the key.
+    /// Whether the event involves the key.
     pub concerns_key: bool,
-    /// The indices of the faults that begin, strike or end.
+    /// The indices of the faults that start, strike or end.
     #[serde(skip)]
     pub faults: Vec<usize>,
-    /// Whether the event is one of the frames that nodes exchange all the time: gossip, or a comparison of hashes.
+    /// Whether the event is background traffic between nodes: gossip or a hash comparison.
     #[serde(skip)]
     pub is_routine: bool,
-    /// Whether the recipient may have stored data because of the event.
+    /// Whether the recipient may have stored data as a result of the event.
     #[serde(skip)]
     pub carries_data: bool,
-    /// The numbers of the nodes whose data for the key changed because of this event.
+    /// The numbers of the nodes whose data for the key changed during this event.
     #[serde(skip)]
     pub changed: Vec<u32>,
 }
 
 impl Row {
-    /// Returns a row that concerns the key and has no participants.
+    /// Returns a row that involves the key and has no participants.
     pub fn new(event: u64, at: Instant, kind: Kind, what: String) -> Row {
         let (from, to, changes, facts, faults, is_routine, carries_data, changed) = Default::default();
         Row {
@@ -123,14 +123,14 @@ fn nanoseconds<S: Serializer>(at: &Instant, serializer: S) -> Result<S::Ok, S::E
 pub struct Recorder {
     key: Option<Bytes>,
     watched: Option<Watched>,
-    /// The nodes that keep a hint for the key, and those that have not yet synced their data for the key.
+    /// The nodes that hold a hint for the key, and those that have not yet synced their data for the key.
     hints: BTreeSet<usize>,
     unsynced: BTreeSet<usize>,
-    /// The operations that concern the key, each with its node. Nodes are numbered as in [`Lane`].
+    /// The operations that involve the key, each with its node. Nodes are numbered as in [`Lane`].
     operations: BTreeSet<(u32, OpId)>,
-    /// For each fault that has had to wait for its moment, the event of its latest attempt.
+    /// For each fault that has had to wait for its trigger, the event in which it last attempted to strike.
     attempts: BTreeMap<usize, u64>,
-    /// How often each fact had occurred before the last event.
+    /// How many times each fact had occurred before the last event.
     facts: Vec<u64>,
     pub causes: Causes,
     pub rows: Vec<Row>,
@@ -141,7 +141,7 @@ impl Recorder {
         Recorder { watched: key.clone().map(Watched::new), key, ..Recorder::default() }
     }
 
-    /// Records the next event. This method must be called before each event, and once after the last event.
+    /// Records the next event. Must be called before each event, and once after the last event.
     pub fn note(&mut self, world: &World) {
         self.note_lost(world);
         self.note_processes(world);
@@ -163,8 +163,8 @@ impl Recorder {
         }
     }
 
-    /// Records the nodes that stopped or started again during the last event. A crash often strikes later than it was
-    /// scheduled, so the event also belongs to the faults that keep the node down.
+    /// Records the nodes that stopped or restarted during the last event. A crash often strikes later than scheduled,
+    /// so the event also belongs to the faults that keep the node down.
     fn note_processes(&mut self, world: &World) {
         for observation in world.observations() {
             let (host, what) = match *observation {
@@ -206,10 +206,10 @@ impl Recorder {
         let (event, by) = (world.events(), self.input_of(world.events()));
         for (place, (host, what)) in changes.iter().enumerate() {
             let row = self.add(world, *host, what, by);
-            // The first changes concern the data itself, and the others concern hints.
+            // The list starts with the data changes; the remaining entries are hint changes.
             row.changed.extend((place < changed.len()).then_some(*host as u32 + 1));
         }
-        // The end of a sync is a separate event.
+        // The completion of a sync is a separate event.
         for host in synced {
             self.add(world, host, "synced it", event);
         }
@@ -237,8 +237,8 @@ impl Recorder {
         self.rows.get(first).filter(|row| row.event == event && row.kind != Kind::Lost).map(|_| first)
     }
 
-    /// Adds a change to the row of the event `by`, and returns the row. If this event has no row, or concerns another
-    /// host, creates a row for the last event.
+    /// Adds a change to the row of the event `by`, and returns the row. If that event has no row or belongs to a
+    /// different host, creates a row for the last event.
     fn add(&mut self, world: &World, host: usize, what: &str, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
         let is_here = |place: &usize| self.rows[*place].to.is_none_or(|lane| Some(lane) == to);
@@ -252,7 +252,7 @@ impl Recorder {
         row
     }
 
-    /// Removes the row of a fault's previous attempt to strike. A stop can need a thousand attempts.
+    /// Removes the row of a fault's previous attempt to strike. Stopping a node can take a thousand attempts.
     fn replace_attempt(&mut self, fault: usize, event: u64) {
         if let Some(earlier) = self.attempts.insert(fault, event)
             && let Some(place) =
@@ -262,7 +262,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the row for the next event, or `None` for the bookkeeping of hosts and clients.
+    /// Returns the row for the next event, or `None` for internal host and client bookkeeping.
     fn next(&mut self, world: &World) -> Option<Row> {
         let (at, event) = world.next_event()?;
         let number = world.events() + 1;
@@ -358,7 +358,7 @@ impl Recorder {
     }
 }
 
-/// Returns the faults that have begun and not yet ended.
+/// Returns the faults that have started but not yet ended.
 fn in_force(world: &World) -> impl Iterator<Item = usize> {
     let effects = world.effects().iter().enumerate();
     effects.filter(|(_, effect)| effect.began.is_some() && effect.ended.is_none()).map(|(index, _)| index)
@@ -372,7 +372,7 @@ fn set(numbers: &mut BTreeSet<usize>, number: usize, is_member: bool) {
     }
 }
 
-/// Returns the most recent operation of a client.
+/// Returns a client's most recent operation.
 fn last_of(world: &World, client: u32) -> Option<&Operation> {
     world.history().iter().rev().find(|operation| operation.client == client)
 }

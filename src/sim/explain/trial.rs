@@ -1,6 +1,6 @@
-//! Runs a failing simulation again with an event left out or delayed.
+//! Reruns a failing simulation with one event omitted or delayed.
 //!
-//! Up to this event, the new run is identical to the original run, so the event has the same number in both.
+//! The rerun is identical to the original run up to that event, so the event has the same number in both.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::sim::shrink::failure::Failure;
 use crate::sim::world::event::Event;
 use crate::sim::world::{Change, World};
 
-/// A run that fails.
+/// A failing run.
 pub struct Trial {
     pub scenario: Arc<Scenario>,
     pub seed: u64,
@@ -27,14 +27,14 @@ impl Trial {
         run::run_told(self.scenario.clone(), self.seed, false, &mut |_| {}, tell)
     }
 
-    /// Returns whether the run fails in the same way even if this event is changed.
+    /// Returns whether the run still fails in the same way when `event` is changed.
     pub fn fails_despite(&self, event: u64, change: Change) -> bool {
         let mut change = Some((event, change));
         Seen::of(&self.run(&mut |world| apply(&mut change, world)), &self.failure).is_some()
     }
 
-    /// Returns whether the run fails in the same way even if, from the event `first` on, every frame with the
-    /// description `what` is left out.
+    /// Returns whether the run still fails in the same way when every frame described by `what` is dropped from event
+    /// `first` onwards.
     pub fn fails_without_all(&self, first: u64, what: &str) -> bool {
         let cluster = self.scenario.nodes[0].cluster;
         let is_alike =
@@ -49,12 +49,12 @@ impl Trial {
         Seen::of(&ended, &self.failure).is_some()
     }
 
-    /// Runs the simulation again with at most one event changed, and lists what happened.
+    /// Reruns the simulation with at most one event changed, and records what happens.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {
             apply(&mut change, world);
-            // After a change, the driver may announce the same moment again.
+            // After a change, the driver may invoke this callback again for the same moment.
             if noted.replace(world.events()) != Some(world.events()) {
                 recorder.note(world);
             }
@@ -64,7 +64,7 @@ impl Trial {
     }
 }
 
-/// Makes the change if its event is the next one.
+/// Applies the change if it targets the next event.
 fn apply(change: &mut Option<(u64, Change)>, world: &mut World) {
     if let Some((_, change)) = change.take_if(|(event, _)| world.events() + 1 == *event) {
         world.change_next(change);

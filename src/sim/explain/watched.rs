@@ -1,4 +1,4 @@
-//! [`Watched`]: detects changes to the data that a node has for a key.
+//! [`Watched`]: detects changes to a node's data for a key.
 
 use std::string::String;
 use std::vec::Vec;
@@ -10,7 +10,7 @@ use crate::sim::world::face::Core;
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
-/// The data that all nodes have for one key.
+/// Every node's data for one key.
 #[derive(Clone, Debug)]
 pub struct Watched {
     key: Bytes,
@@ -19,10 +19,10 @@ pub struct Watched {
 
 #[derive(Clone, Debug, Default)]
 struct Seen {
-    /// The node's start count and the position of its last write, as of the last time its data was read. The data is
-    /// read again only if either of these has changed.
+    /// The node's boot count and last write position when its data was last read. The data is reread only if one of
+    /// them has changed.
     when: Option<(u32, Position)>,
-    /// The data in words, or `None` if it has not been read yet.
+    /// A description of the data, or `None` if it has not been read yet.
     data: Option<String>,
 }
 
@@ -31,8 +31,8 @@ impl Watched {
         Watched { key, nodes: Vec::new() }
     }
 
-    /// Reads the data of all nodes, and returns the numbers of the nodes whose data has changed since the last call. A
-    /// node that has stopped does not count as changed. Nodes are numbered from 0.
+    /// Reads every node's data and returns the zero-based indices of the nodes whose data has changed since the last
+    /// call. A stopped node does not count as changed.
     pub fn changed(&mut self, world: &World) -> Vec<usize> {
         self.nodes.resize(world.hosts().len(), Seen::default());
         let mut changed = Vec::new();
@@ -50,14 +50,14 @@ impl Watched {
         changed
     }
 
-    /// Describes the data that a node had at the last call to [`Watched::changed`]. If the node was not running,
-    /// describes the data that it had before it stopped.
+    /// Describes a node's data as of the last call to [`Watched::changed`] or, if the node was not running, as of just
+    /// before it stopped.
     pub fn data(&self, node: usize) -> &str {
         self.nodes.get(node).and_then(|seen| seen.data.as_deref()).unwrap_or("nothing")
     }
 }
 
-/// Describes the data that a running node has for a key.
+/// Describes a running node's data for a key.
 pub fn read(host: &Host, key: &[u8]) -> String {
     let reader = host.node.as_ref().map(|node: &Core| node.reader(&host.disk));
     match reader.map(|mut reader| reader.read(key)) {

@@ -1,4 +1,4 @@
-//! Describes messages, and the data that a node has for a key, in a few words.
+//! Short descriptions of messages and of a node's data for a key.
 
 use std::format;
 use std::string::{String, ToString};
@@ -19,7 +19,7 @@ use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::operation::{End, shown};
 
-/// Describes the data that a node has for a key, such as `1 and 2`.
+/// Describes a node's data for a key, such as `1 and 2`.
 pub fn data(siblings: &Siblings) -> String {
     let mut values: Vec<String> = Vec::new();
     for version in siblings.versions() {
@@ -37,8 +37,8 @@ pub fn data(siblings: &Siblings) -> String {
     }
 }
 
-/// Returns the operation to which the message belongs, and whether the message is a response. The ID is unique only on
-/// the node that started the operation.
+/// Returns the ID of the message's operation and whether the message is a response. The ID is unique only within the
+/// node that started the operation.
 pub fn operation(message: &Message) -> Option<(OpId, bool)> {
     let op = match message {
         Message::Forward { op, .. }
@@ -63,7 +63,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
     (op != NO_REPLY).then_some((op, message.is_response()))
 }
 
-/// Returns the key of a message that concerns a single key and is not a response.
+/// Returns the key of a single-key message that is not a response.
 fn key(message: &Message) -> Option<&Bytes> {
     match message {
         Message::Forward { request, .. } => Some(&request.key),
@@ -75,7 +75,7 @@ fn key(message: &Message) -> Option<&Bytes> {
     }
 }
 
-/// Returns whether the message contains this key.
+/// Returns whether the message mentions the given key.
 pub fn names(message: &Message, name: &Bytes) -> bool {
     match message {
         Message::Exchange(exchange) => match &**exchange {
@@ -105,7 +105,7 @@ pub fn carries_data(message: &Message) -> bool {
     }
 }
 
-/// Returns whether nodes send such messages even if nothing happens.
+/// Returns whether nodes send such messages even when the cluster is idle.
 pub fn is_routine(message: &Message) -> bool {
     match message {
         Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
@@ -113,7 +113,7 @@ pub fn is_routine(message: &Message) -> bool {
     }
 }
 
-/// Returns the node on which an event will happen. Nodes are numbered from 0.
+/// Returns the zero-based index of the node on which an event will occur.
 pub fn node(world: &World, event: &Event) -> Option<usize> {
     match *event {
         Event::Deliver { to, .. } | Event::Closed { to, .. } | Event::Garbled { to, .. } => Some(to as usize),
@@ -131,7 +131,7 @@ pub fn node(world: &World, event: &Event) -> Option<usize> {
     }
 }
 
-/// Describes an event that has not happened yet.
+/// Describes a pending event.
 pub fn event(world: &World, event: &Event) -> String {
     match event {
         Event::Deliver { from, to, frame, .. } => {
@@ -159,7 +159,7 @@ pub fn event(world: &World, event: &Event) -> String {
     }
 }
 
-/// Describes a message. The description does not mention the sender, the recipient or the key.
+/// Describes a message without mentioning its sender, recipient or key.
 pub fn message(message: &Message) -> String {
     match message {
         Message::Gossip(gossip) => {
@@ -168,10 +168,10 @@ pub fn message(message: &Message) -> String {
                 if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };
             format!("news about members{accused}")
         }
-        Message::Stopping => "announces that it stops".into(),
+        Message::Stopping => "announces that it is stopping".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(_) => "the layouts".into(),
-        Message::Decision(_) => "a step towards the next layout".into(),
+        Message::Decision(_) => "negotiates the next layout".into(),
         Message::Forward { request, .. } => format!("forwards {}", command(&request.command)),
         Message::Forwarded { outcome: Some(outcome), .. } => format!("forwarded: {}", ended(outcome)),
         Message::Forwarded { outcome: None, .. } => "has no record of the forwarded write".into(),
@@ -197,12 +197,12 @@ pub fn message(message: &Message) -> String {
             Held::Digest(Some(digest)) => format!("has the fingerprint {:08x}", digest >> 96),
             Held::Digest(None) => "has nothing".into(),
             Held::Refused => "refuses to read".into(),
-            Held::Hints(siblings) => format!("has a hint with {}", data(siblings)),
+            Held::Hints(siblings) => format!("has a hint containing {}", data(siblings)),
         },
         Message::Register { ask, .. } => match &**ask {
             RegisterAsk::Look => "asks for the data".into(),
             RegisterAsk::Promise(ballot) => {
-                format!("asks for a promise for round {} of {}", ballot.round, ballot.node)
+                format!("asks for a promise for round {} by {}", ballot.round, ballot.node)
             }
             RegisterAsk::Accept(state) => format!("asks to accept {}", data(state)),
         },
@@ -211,7 +211,7 @@ pub fn message(message: &Message) -> String {
             RegisterAnswer::Holds { state, is_vote: false } => format!("has a copy of {}", data(state)),
             RegisterAnswer::Accepted => "accepts it".into(),
             RegisterAnswer::Refused(ballot) => {
-                format!("refuses: promised round {} of {}", ballot.round, ballot.node)
+                format!("refuses: promised round {} to {}", ballot.round, ballot.node)
             }
             RegisterAnswer::Unable => "cannot vote now".into(),
         },
@@ -250,7 +250,7 @@ fn step_of_repair(exchange: &Exchange) -> &'static str {
         Exchange::Want { .. } => "asks for data that differs",
         Exchange::Refetch { .. } => "asks for lost data",
         Exchange::Content { .. } => "returns lost data",
-        Exchange::Transfer { .. } => "asks for the slots that it lacks",
+        Exchange::Transfer { .. } => "asks for its missing slots",
         Exchange::Transferred { .. } => "transfers slots",
         Exchange::Census { .. } => "compares hashes for a sweep",
         Exchange::Agreed { .. } => "confirms equal hashes",

@@ -1,17 +1,16 @@
-//! The adversary chooses the targets of faults. It uses what the judge knows about the whole cluster.
+//! The adversary chooses fault targets, using the judge's global view of the cluster.
 //!
-//! Faults at random times seldom hit the few milliseconds during which a write is on only one disk. The seed of the run
-//! determines when the adversary begins to look for an opportunity, what kind of target it aims at, and which kind of
+//! Randomly timed faults rarely hit the few milliseconds during which a write is on only one disk. The run's seed
+//! determines when the adversary starts looking for an opportunity, what kind of target it aims at, and which kind of
 //! fault it uses. The node and the exact moment are chosen during the run: an aimed fault waits, event by event, for
 //! the moment at which it would do the most harm. (A related technique is lineage-driven fault injection, which derives
 //! faults from what made a run succeed: Alvaro et al., 2015.)
 //!
-//! Aimed faults never do more harm than the store must be able to survive: the [`budget`](crate::sim::judge::budget)
-//! applies to them as well, and every node that an aimed fault stops is started again.
+//! Aimed faults never do more harm than the store is required to survive: the [`budget`](crate::sim::judge::budget)
+//! applies to them as well, and any node stopped by an aimed fault is restarted.
 //!
-//! To find a target quickly, the adversary also relies on what the nodes believe about the cluster. A wrong belief can
-//! misdirect the adversary, but it cannot distort the verdict on the run, because the adversary does not contribute to
-//! that verdict.
+//! To find a target quickly, the adversary also uses the nodes' own views of the cluster. An incorrect view can mislead
+//! the adversary, but it cannot affect the run's verdict, in which the adversary plays no part.
 
 use std::vec::Vec;
 
@@ -25,18 +24,18 @@ use crate::sim::world::fault::{Aim, FaultKind};
 use crate::sim::world::host::Host;
 use crate::sim::world::operation::Operation;
 
-/// How long an aimed fault waits for the best possible target. After this time, the adversary also accepts worse
-/// targets. If no target appears within twice this time, the fault is dropped.
+/// How long an aimed fault waits for an ideal target before the adversary settles for a worse one. If no target appears
+/// within twice this time, the fault is dropped.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The latest response that any coordinator sent to a client.
+/// The most recent response from any coordinator to a client.
 #[derive(Clone, Debug, Hash)]
 struct Told {
     at: Instant,
     key: Bytes,
     /// The dot of the acknowledged write; `None` for a read.
     written: Option<Dot>,
-    /// Whether the write is on no more disks than the client's request requires.
+    /// Whether the write is on only the minimum number of disks that the request required.
     is_scarce: bool,
 }
 
@@ -45,7 +44,7 @@ pub struct Adversary {
     told: Option<Told>,
 }
 
-/// What happens to an aimed fault.
+/// The adversary's decision about an aimed fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// The fault hits this host.
@@ -70,8 +69,8 @@ impl Adversary {
         self.told = Some(Told { at: world.now(), key: operation.key.clone(), written: Some(dot), is_scarce });
     }
 
-    /// Decides what happens to a fault that started waiting for a target at `since`. The hosts in `taken` are currently
-    /// the targets of other faults.
+    /// Decides what to do with a fault that has been waiting for a target since `since`. The hosts in `taken` are
+    /// already targeted by other faults.
     pub fn decide(
         &self,
         world: &World,
@@ -93,14 +92,14 @@ impl Adversary {
         match targets.first() {
             Some(target) => Decision::Strike(*target),
             // Normally, some client receives a response every few milliseconds, and each response is a chance to find a
-            // target. So a fault that has waited this long is unlikely to find one.
+            // target. A fault that has waited this long is therefore unlikely to find one.
             None if world.now().since(since) > PATIENCE.saturating_mul(2) => Decision::Drop,
             None => Decision::Wait,
         }
     }
 }
 
-/// Returns the running nodes, each with the number of its host.
+/// Returns the running nodes with their host indices.
 fn running(world: &World) -> impl Iterator<Item = (usize, &Core)> {
     world.hosts().iter().enumerate().filter_map(|(number, host)| Some((number, host.node.as_ref()?)))
 }
@@ -113,7 +112,7 @@ fn replicas(world: &World, key: &[u8]) -> Vec<usize> {
 }
 
 /// Returns the running replicas whose disks would still contain the acknowledged write after a power failure. Unless
-/// `is_late` is true, returns an empty list if the write is on the disks of all replicas or soon will be.
+/// `is_late` is true, the list is empty if the write is, or soon will be, on every replica's disk.
 fn last_copies(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     let Some(dot) = told.written else { return Vec::new() };
     let replicas = replicas(world, &told.key);
@@ -130,8 +129,8 @@ fn last_copies(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     if copies.len() < replicas.len() || is_late { copies } else { Vec::new() }
 }
 
-/// Returns the node that keeps a hint for the key of the acknowledged write, if there is exactly one such node. Unless
-/// `is_late` is true, returns an empty list if the write is on more disks than the client's request requires.
+/// Returns the node holding a hint for the acknowledged write's key, if there is exactly one such node. Unless
+/// `is_late` is true, the list is empty if the write is on more disks than the request required.
 fn only_hint(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     if told.written.is_none() || !(told.is_scarce || is_late) {
         return Vec::new();
@@ -141,8 +140,8 @@ fn only_hint(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     if keepers.len() == 1 { keepers } else { Vec::new() }
 }
 
-/// Returns the running replicas of the key. Unless `is_late` is true, returns an empty list if the latest write to the
-/// key is already on the disk of one of these replicas.
+/// Returns the key's running replicas. Unless `is_late` is true, the list is empty if one of them already has the
+/// latest write to the key on disk.
 fn unsynced(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     let mut replicas = replicas(world, &told.key);
     replicas.retain(|&replica| world.hosts()[replica].is_up());
@@ -156,8 +155,8 @@ fn flushing(world: &World) -> Vec<usize> {
     running(world).map(|(host, _)| host).filter(|&host| world.hosts()[host].syncs_manifest()).collect()
 }
 
-/// Returns the running nodes that other running nodes believe to be down. For a wipe, instead returns the nodes that
-/// hold this belief, because a wiped node needs data from the nodes that it believes to be down.
+/// Returns the running nodes that other running nodes believe to be down. For a wipe, returns those other nodes
+/// instead, because a wiped node needs data from the peers that it believes to be down.
 fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     let pairs = running(world).flat_map(|(by, node)| {
         node.down().filter_map(|id| (id.0 as usize).checked_sub(1)).map(move |dead| (by, dead))
@@ -166,7 +165,7 @@ fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     alive.map(|(by, dead)| if kind == FaultKind::Wipe { by } else { dead }).collect()
 }
 
-/// Returns the nodes that are coordinating requests, starting with the busiest node.
+/// Returns the nodes that are coordinating requests, busiest first.
 fn busiest(world: &World) -> Vec<usize> {
     let open = |node: &Core| {
         let open = node.outlook().open;
@@ -186,17 +185,17 @@ mod tests {
     use std::format;
     use std::sync::Arc;
 
-    /// Runs a small cluster until the adversary finds a target. During the run, two nodes are cut off and a third node
-    /// crashes.
+    /// Runs a small cluster until the adversary finds a target. During the run, two nodes are partitioned off and a
+    /// third crashes.
     fn struck(aim: Aim, kind: FaultKind) -> (Simulation, Told, usize) {
         struck_at("quorum", aim, kind)
     }
 
-    /// Does the same as [`struck`], but with `word` as the consistency level.
+    /// Like [`struck`], but with `word` as the consistency level.
     fn struck_at(word: &str, aim: Aim, kind: FaultKind) -> (Simulation, Told, usize) {
         let text = include_str!("../../../tests/sim/small.toml");
-        // Clients are fast and syncs are slow, so that reads find writes that are not yet on any disk. The crash comes
-        // before the partition, so that writes are acknowledged without the crashed replica.
+        // Clients are fast and syncs are slow, so that reads return writes that are not yet on any disk. The crash
+        // precedes the partition, so that writes are acknowledged without the crashed replica.
         let text = text
             .replace("nodes = 5", &format!("nodes = 5\nconsistency = \"{word}\""))
             .replace("{ min = \"10ms\", max = \"40ms\" }", "{ min = \"1ms\", max = \"4ms\" }")
@@ -222,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_copy_is_on_a_disk_while_another_replica_lacks_it() {
+    fn the_last_copy_aim_targets_a_disk_with_an_under_replicated_write() {
         let (simulation, told, target) = struck(Aim::LastCopy, FaultKind::Wipe);
         let dot = told.written.expect("a write was acknowledged");
         let has = |host: &Host| {
@@ -231,11 +230,11 @@ mod tests {
         };
         let hosts = simulation.world.hosts();
         assert!(has(&hosts[target]));
-        assert!(hosts.iter().filter(|host| has(host)).count() < 3, "all replicas have it");
+        assert!(hosts.iter().filter(|host| has(host)).count() < 3, "the write is fully replicated");
     }
 
     #[test]
-    fn the_only_hint_is_kept_by_one_node() {
+    fn the_only_hint_aim_targets_the_sole_keeper() {
         let (simulation, told, target) = struck(Aim::OnlyHint, FaultKind::Crash);
         let keepers = running(&simulation.world).filter(|(_, node)| node.keeps_hint(&told.key));
         assert_eq!(keepers.map(|(host, _)| host).collect::<Vec<_>>(), [target]);
@@ -243,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_hint_is_found_if_stand_ins_count() {
+    fn the_only_hint_aim_finds_a_target_if_stand_ins_count() {
         let (_, told, _) = struck_at("available", Aim::OnlyHint, FaultKind::Crash);
         assert!(told.is_scarce, "the write is on more disks than requested");
     }
@@ -256,13 +255,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_struck_while_its_manifest_is_synced() {
+    fn a_node_is_struck_while_syncing_its_manifest() {
         let (simulation, _, target) = struck(Aim::Manifest, FaultKind::Crash);
         assert!(simulation.world.hosts()[target].syncs_manifest());
     }
 
     #[test]
-    fn a_node_that_is_believed_dead_is_alive() {
+    fn the_believed_dead_aim_targets_a_live_node_reported_as_down() {
         let (simulation, _, target) = struck(Aim::BelievedDead, FaultKind::Crash);
         let id = core(&simulation, target).id();
         assert!(running(&simulation.world).any(|(_, node)| node.down().any(|down| down == id)));
@@ -272,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_node_coordinates_requests() {
+    fn the_coordinator_aim_targets_a_node_with_outstanding_requests() {
         let (simulation, _, target) = struck(Aim::Coordinator, FaultKind::Crash);
         let open = core(&simulation, target).outlook().open;
         assert!(open.reads + open.writes + open.forwards > 0, "{open:?}");

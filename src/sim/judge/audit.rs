@@ -1,30 +1,29 @@
 //! The audit: if the power failed everywhere now, would every acknowledged write still be on as many disks as its
-//! acknowledgement reported, and distributed over the zones as its client requested?
+//! acknowledgement reported, and spread across zones as its client requested?
 //!
 //! The answer must always be yes. A check at the end of the run would miss most violations. A write is visibly lost
-//! only if every copy is gone, and a single crash seldom causes that: if a node acknowledges a write before syncing it,
+//! only if every copy is gone, and a single crash rarely causes that: if a node acknowledges a write before syncing it,
 //! the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few milliseconds, so the
 //! timing of audits matters:
 //!
 //! - When a coordinator sends an acknowledgement, the judge compares it with the synced part of the replicas' logs
 //!   ([`stable`](crate::sim::judge::stable)).
-//! - Every few seconds, all promises made since the last such audit are compared with the disks themselves. All disks
-//!   are cloned, the clones lose their unsynced data, and a store is opened on each clone to see which writes remain.
-//!   The seed determines when such an audit is due. An audit that is due takes place just before the next sync ends,
-//!   because the amount of unsynced data is largest at that moment. Such an audit also precedes every aimed fault and
-//!   every fault that may change disks, and callers can request an audit at any time with
-//!   [`Judge::audit_now`](crate::sim::judge::Judge::audit_now).
+//! - Every few seconds, all promises made since the last such audit are checked against the disks themselves: every
+//!   disk is cloned, unsynced data is discarded, and a store is opened on each clone to see which writes survive. The
+//!   seed determines when such an audit falls due. It then runs just before the next sync completes, when the amount of
+//!   unsynced data is largest. An audit also precedes every aimed fault and every fault that may modify disks, and
+//!   callers can request one at any time with [`Judge::audit_now`](crate::sim::judge::Judge::audit_now).
 //!
 //! Audits do not affect the simulated world.
 //!
 //! After every sync of a node's disk, the judge also checks that the disk contains every write that the node believes
 //! to be durable.
 //!
-//! If a fault has damaged a disk, the disk is assumed to have contained every write before the damage.
+//! A disk damaged by a fault is assumed to have contained every write until the damage occurred.
 //!
-//! A hint counts as a copy of a write if the write was acknowledged with the help of hints. A hint also counts if the
-//! node to which the client sent the write has since joined another cluster and turned its data into hints. The
-//! [`hint_ledger`](crate::sim::judge::hint_ledger) keeps track of all hints.
+//! A hint counts as a copy of a write if the write was acknowledged using hints, or if the node that received the
+//! client's request has since joined a different cluster and converted its data into hints. The
+//! [`hint_ledger`](crate::sim::judge::hint_ledger) tracks all hints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -36,6 +35,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
+use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::promise::Promise;
@@ -44,17 +44,17 @@ use crate::sim::world::face::{Core, Remains};
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
-/// The shortest and the longest time until the next audit of all disks is due. An audit that is due begins just before
-/// the next sync ends.
+/// The minimum and maximum delay until the next full disk audit is due. Once due, the audit runs just before the next
+/// sync completes.
 const EVERY: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(16));
-/// The number of broken promises after which acknowledgements are no longer audited one by one. By then, the run has
-/// failed, and it takes a long time to confirm that another promise is broken.
+/// The number of broken promises after which acknowledgements are no longer audited individually. By then, the run has
+/// failed, and confirming each additional broken promise is slow.
 const BROKEN_MAX: u32 = 8;
 
 /// The promises made since the last audit, and the findings of all audits.
 #[derive(Clone, Debug, Hash)]
 pub struct Audit {
-    /// The promises made since the last audit. Clones of an audit share this list until one of them adds to it.
+    /// The promises made since the last audit. Clones share this list until one of them appends to it.
     promises: Arc<Vec<Promise>>,
     moments: Stream,
     next: Instant,
@@ -89,7 +89,7 @@ impl Audit {
         }
     }
 
-    /// Audits a promise at the moment it is made. `replicas` contains the replicas of the key.
+    /// Audits a promise at the moment it is made. `replicas` lists the key's replicas.
     pub fn acknowledged(
         &mut self,
         promise: &Promise,
@@ -114,12 +114,12 @@ impl Audit {
         if promise.broken(now, &left, site).is_none() {
             return;
         }
-        // A replica may have logged an earlier attempt at the write before the replica last started. Only the disk
-        // itself shows this. Also, while the layout changes, the coordinator and the node to which the client sent the
-        // write may disagree about the replicas. So the disks of all hosts are read.
+        // Every host's disk is read, for two reasons. First, a replica may have logged an earlier attempt at the write
+        // before its last restart, which only the disk itself reveals. Second, during a layout change, the coordinator
+        // and the node that received the client's request may disagree about the replicas.
         left.extend((0..hosts.len()).filter(|&number| stable.read(number, hosts, key).covers(*dot)));
         if promise.broken(now, &left, site).is_some() {
-            // The repair of a table bypasses the log, so a disk can contain more than its log has shown.
+            // Table repair bypasses the log, so a disk can contain data that never appeared in its log.
             let has = |number: &usize| {
                 let remains = hosts[disk_of(*number, hosts)].after_power_loss();
                 remains
@@ -169,30 +169,27 @@ impl Audit {
                 self.synced(host, remains.appended(), now);
             }
         }
-        // If the layout has changed, promises about the same key may rely on hints for different replicas, so each list
-        // of replicas has its own entry.
-        type Copies = Vec<(bool, Siblings)>;
-        let mut known: BTreeMap<(&Bytes, Vec<NodeId>), Copies> = BTreeMap::new();
+        // After a layout change, promises about the same key may rely on hints for different replicas, so each replica
+        // list has its own entry.
+        let mut known: BTreeMap<(&Bytes, Vec<NodeId>), Vec<DiskCopy>> = BTreeMap::new();
         for promise in &*promises {
             let (key, hinted) = (&promise.key, hinted(promise, hosts));
             let copies = known.entry((key, hinted.clone())).or_insert_with(|| {
                 let copies = remains.iter_mut().enumerate().map(|(host, (harmed, remains))| {
-                    let is_replica = || is_replica(host, key, hosts);
-                    let held = remains.as_mut().and_then(|remains| held(remains, key, &hinted, is_replica));
-                    (*harmed, held.unwrap_or_default())
+                    let copy = remains.as_mut().and_then(|remains| DiskCopy::on(remains, key, &hinted));
+                    let is_replica = is_replica(host, key, hosts);
+                    DiskCopy { is_harmed: *harmed, is_replica, ..copy.unwrap_or_default() }
                 });
                 copies.collect()
             });
-            let counts = |(harmed, copy): &(bool, Siblings)| *harmed || copy.clock().covers(promise.dot);
-            let left = copies.iter().enumerate().filter(|(_, copy)| counts(copy)).map(|(host, _)| host);
-            let left: BTreeSet<usize> = left.collect();
+            let left = holders(copies, promise.dot);
             if let Some(broken) = promise.broken(now, &left, |host| hosts[host].site()) {
                 self.findings.add(|| broken_promise(broken, promise, &left, now));
             }
         }
     }
 
-    /// Returns the outcome of all audits.
+    /// Returns the combined result of all audits.
     pub fn check(&self) -> Check {
         let (audits, audited) = (self.audits, self.audited);
         let looked_at =
@@ -201,9 +198,9 @@ impl Audit {
     }
 }
 
-/// Returns what is wrong with the disk of `host`; `None` if nothing is wrong. The node on this host has just been
-/// closed, and `appended` was the last position in its log. After a clean stop, a power failure must not destroy any
-/// part of the log, and the next start must have nothing to repair.
+/// Returns the problem with the disk in `host`, if any. The host's node has just been shut down, and `appended` was its
+/// last log position. After a clean shutdown, the entire log must survive a power failure, and the next startup must
+/// have nothing to repair.
 pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
     if host.harmed {
         return None; // A fault has changed the data. Only the next start will detect the change.
@@ -212,7 +209,7 @@ pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
     if left < appended {
         return Some(format!("it had {} writes in its log, but only {} on its disk", appended.0, left.0));
     }
-    (!host.is_closed()).then(|| "its log has no end frame, as after a crash".into())
+    (!host.is_closed()).then(|| "its log has no end frame, as if it had crashed".into())
 }
 
 /// Returns a finding for a broken promise: after a power failure, only the hosts in `left` would still have the write.
@@ -221,19 +218,18 @@ fn broken_promise(why: String, promise: &Promise, left: &BTreeSet<usize>, now: I
     left.iter().fold(finding, |finding, &host| finding.on_host(host))
 }
 
-/// Returns a finding for a node that believes more writes to be durable than its disk would contain after a power
-/// failure.
+/// Returns a finding for a node that considers writes durable even though they would not survive a power failure.
 fn mistaken(node: &Core, left: Position, now: Instant) -> Finding {
     let (name, believed, left) = (node.id(), node.durable().0, left.0);
     let text = format!(
-        "{name} believes its first {believed} writes to be durable; a power failure at {now} would leave only {left}"
+        "{name} believes its first {believed} writes are durable; a power failure at {now} would leave only {left}"
     );
     Finding::new("not-on-disk", text).on([name]).at(now)
 }
 
-/// Returns the replicas for which hints count as copies. If the node to which the client sent the write has since
-/// joined another cluster, it has turned its data into hints for the replicas in that cluster. These hints count as
-/// well.
+/// Returns the replicas for which hints count as copies. If the node that received the client's request has since
+/// joined a different cluster, it has converted its data into hints for that cluster's replicas, and those hints count
+/// as well.
 fn hinted(promise: &Promise, hosts: &[Host]) -> Vec<NodeId> {
     let is_other = |node: &&Core| ![0, promise.founding].contains(&node.sender().layout.founding);
     let joined = hosts[promise.asked].node.as_ref().filter(is_other);
@@ -247,26 +243,45 @@ fn is_replica(host: usize, key: &Bytes, hosts: &[Host]) -> bool {
     nodes.flat_map(|node| node.replicas(key)).any(|&replica| host_of(replica) == Some(host))
 }
 
-/// Returns the versions of a key on a disk, including those in hints for `targets`. The recorded floor of a replica
-/// does not list the slots that the replica has gained since the last sweep, but it applies to them too.
-fn held(
-    remains: &mut Remains,
-    key: &Bytes,
-    targets: &[NodeId],
-    is_replica: impl Fn() -> bool,
-) -> Option<Siblings> {
-    let mut held = remains.load(key)?;
-    if held.is_empty() && remains.floor() > 0 && is_replica() {
-        held.raise_floor(remains.floor());
+/// What one disk holds for a key.
+#[derive(Clone, Default)]
+struct DiskCopy {
+    /// The stored versions, including those in hints.
+    held: Siblings,
+    /// The floor that the disk records, or zero if the disk stores data for the key.
+    floor: u32,
+    is_replica: bool,
+    is_harmed: bool,
+}
+
+impl DiskCopy {
+    fn on(remains: &mut Remains, key: &Bytes, targets: &[NodeId]) -> Option<DiskCopy> {
+        let mut held = remains.load(key)?;
+        let floor = if held.is_empty() { remains.floor() } else { 0 };
+        held.merge(&remains.load_hints(key, targets));
+        Some(DiskCopy { held, floor, ..DiskCopy::default() })
     }
-    held.merge(&remains.load_hints(key, targets));
-    Some(held)
+}
+
+/// Returns the hosts whose disks count as holding a write. A recorded floor does not list the slots that the replica
+/// has gained since the last sweep, so any replica's floor counts, but only for a value that no replica still holds:
+/// a floor stands for deleted data, and must not hide a missing copy of a live value.
+fn holders(copies: &[DiskCopy], dot: Dot) -> BTreeSet<usize> {
+    let is_live = copies
+        .iter()
+        .filter(|copy| copy.is_replica && !copy.is_harmed)
+        .any(|copy| copy.held.versions().iter().any(|version| version.dot == dot && version.value.is_some()));
+    let is_swept =
+        |copy: &DiskCopy| !is_live && copy.is_replica && Siblings::missing(copy.floor).clock().covers(dot);
+    let counts = |copy: &DiskCopy| copy.is_harmed || copy.held.clock().covers(dot) || is_swept(copy);
+    (0..copies.len()).filter(|&host| counts(&copies[host])).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::causal::dot::Dot;
+    use crate::base::time::WallTime;
+    use crate::causal::dot::{Actor, Write};
     use crate::disk::{Disk, SyncTarget};
     use crate::node::outbox::Outbox;
     use crate::sim::drive::simulation::Simulation;
@@ -279,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_no_disk_holds_breaks_its_promise() {
+    fn a_write_missing_from_every_disk_is_a_broken_promise() {
         let mut simulation = simulation();
         simulation.run_until(Instant::ZERO + Duration::from_millis(3_500));
         let (hosts, now) = (simulation.world.hosts(), simulation.world.now());
@@ -288,7 +303,7 @@ mod tests {
         audit.audit(hosts, now);
         assert!(audit.check().ok && audit.audited > 0, "{:?}", audit.check());
 
-        // This is the same promise, but for a write that never happened.
+        // The same promise, but for a write that never happened.
         let dot = Dot { counter: kept.dot.counter + 1000, ..kept.dot };
         audit.promise(Promise { dot, ..kept });
         audit.audit(hosts, now);
@@ -325,10 +340,10 @@ mod tests {
         assert_eq!(broken(&|host| host.close(now, &mut Outbox::default())), "");
     }
 
-    /// The third replica stores the write shortly after the acknowledgement. So an audit one second later would not
+    /// The third replica stores the write shortly after the acknowledgement, so an audit one second later would not
     /// notice that a promise of three copies was broken when it was made.
     #[test]
-    fn a_promise_that_is_kept_too_late_is_found_at_once() {
+    fn a_premature_promise_is_detected_immediately() {
         let mut simulation = simulation();
         simulation.run_until(Instant::ZERO + Duration::from_millis(2_500));
         let (made, broken) = (0..10_000)
@@ -349,7 +364,7 @@ mod tests {
                 let check = ask(3);
                 (!check.ok).then(|| (made.clone(), check))
             })
-            .expect("some write is acknowledged before all its replicas have it");
+            .expect("some write is acknowledged before it reaches all replicas");
         assert!(broken.detail.contains("was promised on 3 disks"), "{broken:?}");
 
         simulation.run_until(simulation.world.now() + Duration::from_secs(1));
@@ -360,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_durable_writes_are_found_even_if_all_promises_are_kept() {
+    fn missing_durable_writes_are_detected_even_if_all_promises_are_kept() {
         let mut simulation = simulation();
         simulation.run_until(Instant::ZERO + Duration::from_millis(2_500));
         let old = simulation.world.hosts()[0].disk.clone();
@@ -371,5 +386,18 @@ mod tests {
         let check = audit.check();
         assert!(!check.ok && check.detail.contains("n1 believes its first"), "{check:?}");
         assert!(!check.detail.contains("was promised"), "the other disks hold the writes: {check:?}");
+    }
+
+    #[test]
+    fn a_floor_stands_in_for_a_deleted_write_but_not_for_a_live_value() {
+        let left = |value: Option<Bytes>| {
+            let mut held = Siblings::default();
+            let write = Write { actor: Actor::of_life(NodeId(1), 1), above: 0, stamp: WallTime(0), id: None };
+            held.put(write, None, value);
+            let dot = held.versions()[0].dot;
+            let empty = DiskCopy { floor: 3, is_replica: true, ..DiskCopy::default() };
+            holders(&[DiskCopy { held, floor: 0, ..empty.clone() }, empty], dot).len()
+        };
+        assert_eq!((left(None), left(Some(Bytes::from("v")))), (2, 1));
     }
 }

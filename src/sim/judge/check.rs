@@ -1,4 +1,4 @@
-//! The checks. Each of them tests one promise and identifies the operation, node or key that breaks it.
+//! The checks. Each verifies one promise and identifies the operation, node or key that violates it.
 //!
 //! Every run must pass the following checks:
 //!
@@ -9,7 +9,7 @@
 //!   their disks.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
 //!
-//! Whether a [`guarantee`] holds depends on the quorums and on what clients do; [`linear`] and [`session`] judge the
+//! Whether a [`guarantee`] holds depends on the quorums and on client behaviour; [`linear`] and [`session`] judge the
 //! guarantees.
 
 pub mod actors;
@@ -50,7 +50,6 @@ use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::base::site::Site;
-use crate::base::time::Instant;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::ghost::Ghost;
@@ -58,31 +57,37 @@ use crate::sim::judge::probe::Probe;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::operation::{End, Operation};
 
-/// Runs the checks that need only a history.
+/// Runs the checks that require only the operation history.
 pub fn of_history(
     cluster: ClusterId,
     history: &[Operation],
     quorums: Option<Quorums>,
     ghost: &Ghost,
 ) -> Vec<Check> {
+    let mut checks = of_replies(cluster, history, quorums.unwrap_or(Quorums::Overlap), ghost);
+    if let Some(quorums) = quorums {
+        checks.push(recency::check(cluster, history, quorums));
+        checks.extend(results::check(&without_registers(&ghost.without_lost(history)), quorums, |_| true));
+    }
+    checks
+}
+
+/// Runs the checks of what replies contain, which hold at every consistency level.
+fn of_replies(cluster: ClusterId, history: &[Operation], quorums: Quorums, ghost: &Ghost) -> Vec<Check> {
     let all = ghost.without_lost(history);
     let kept = without_registers(&all);
     let mut checks = std::vec![
         provenance::check(history),
         context::check(cluster, &kept),
         visibility::check(cluster, &kept),
-        siblings::check(cluster, &kept)
+        siblings::check(cluster, &kept, quorums)
     ];
-    checks.extend(types::check(cluster, &all));
+    checks.extend(types::check(cluster, &without_forked_registers(&all, ghost)));
     checks.extend(lifetime::check(history));
-    if let Some(quorums) = quorums {
-        checks.push(recency::check(cluster, history, quorums));
-        checks.extend(results::check(&kept, quorums, |_| true));
-    }
     checks
 }
 
-/// Runs the checks of all properties that must always hold.
+/// Runs the checks for all invariants.
 pub fn safety(
     scenario: &Scenario,
     history: &[Operation],
@@ -92,16 +97,14 @@ pub fn safety(
 ) -> Vec<Check> {
     let mut checks = of_world(scenario, history, probe, violations, ghost);
     let cluster = scenario.nodes[0].cluster;
-    checks.extend(of_history(cluster, history, None, ghost));
-    checks.push(levels::check(scenario, history));
     let quorums = Quorums::of_clients(scenario);
-    let harmed_since = ghost.harmed_since().unwrap_or(Instant(u64::MAX));
-    // A replica with a new disk cannot tell what a write replaces. If the other replicas do not respond, the write may
-    // fail to replace a version that it should have replaced. So the next two checks ignore writes that ended after the
-    // first damage to a disk.
-    let counts = |operation: &Operation| {
-        !operation.is_write() || operation.end.unwrap_or(operation.start) < harmed_since
-    };
+    checks.extend(of_replies(cluster, history, quorums, ghost));
+    checks.push(levels::check(scenario, history));
+    // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
+    // relies on such a replica may leave an older version in place, so the next two checks ignore it.
+    let is_blind = |write: &Operation| !ghost.is_quiet() && ghost.overlaps_blind_ack(write);
+    let counts =
+        |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
     let history = before_forgetting(history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, counts));
@@ -110,7 +113,7 @@ pub fn safety(
     checks
 }
 
-/// Runs those checks of [`safety`] that examine the nodes.
+/// Runs the [`safety`] checks that examine the nodes.
 pub fn of_world(
     scenario: &Scenario,
     history: &[Operation],
@@ -123,7 +126,7 @@ pub fn of_world(
     violations.iter().for_each(|violation| nodes.add(|| violation.clone()));
     let mut checks = std::vec![
         nodes.conclude("nodes", format!("{} nodes, no unexplained failure", scenario.nodes.len())),
-        durable::check(cluster, history, probe, ghost),
+        durable::check(cluster, &without_forked_registers(history, ghost), probe, ghost),
         provenance::held(history, probe),
     ];
     let kept = ghost.without_lost(history);
@@ -134,11 +137,11 @@ pub fn of_world(
     checks
 }
 
-/// Returns the history without the reads for which overlapping quorums guarantee nothing. If a node's disk was replaced
-/// by an old copy, the node lost data without noticing. A node may also have lost the last copy of a version. Such a
-/// node may be the only node that a read quorum and a write quorum share. So only reads that ended before the first
-/// such loss are kept. A node with an empty disk notices the loss, and does not respond to reads until it has rebuilt
-/// its data. But such a node does not wait for hints, so reads may miss a version that remains only in hints.
+/// Returns the history without the reads for which quorum overlap guarantees nothing. A node whose disk was replaced by
+/// an old copy has silently lost data. A node may also have lost the last copy of a version. Such a node may be the
+/// only overlap between a read quorum and a write quorum, so only reads that completed before the first such loss are
+/// kept. A node with an empty disk detects the loss and does not serve reads until it has rebuilt its data. However, it
+/// does not wait for hints, so reads may miss a version that survives only in hints.
 fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     if ghost.is_quiet() {
         return Cow::Borrowed(history);
@@ -147,8 +150,8 @@ fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
     Cow::Owned(history.iter().filter(counts).cloned().collect())
 }
 
-/// Returns the history, but with an unknown outcome for each operation during or after which a replica may have lost
-/// its votes without noticing. From then on, replicas may agree on a second state of a register.
+/// Returns the history with the outcome set to unknown for every operation during or after which a replica may have
+/// silently lost its votes. From that point on, replicas may agree on a second state for a register.
 fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     if ghost.is_quiet() {
         return Cow::Borrowed(history);
@@ -160,8 +163,18 @@ fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
     Cow::Owned(kept)
 }
 
-/// Returns the history without the operations on registers. The context of a register identifies its current version.
-/// It does not show what the client has seen, so the context checks do not apply.
+/// Returns the history without the registers whose replicas may have lost votes without noticing. Such a register may
+/// have forked, and the branch that prevails may lack even changes that were acknowledged before the loss.
+fn without_forked_registers<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
+    let is_sound = |operation: &&Operation| !(operation.is_strong && ghost.has_forgotten(&operation.key));
+    match ghost.is_quiet() || history.iter().all(|operation| is_sound(&operation)) {
+        true => Cow::Borrowed(history),
+        false => Cow::Owned(history.iter().filter(is_sound).cloned().collect()),
+    }
+}
+
+/// Returns the history without register operations. A register's context identifies its current version rather than
+/// what the client has seen, so the context checks do not apply.
 fn without_registers(history: &[Operation]) -> Cow<'_, [Operation]> {
     let is_other = |operation: &&Operation| !operation.is_strong;
     match history.iter().all(|operation| is_other(&operation)) {
@@ -170,7 +183,7 @@ fn without_registers(history: &[Operation]) -> Cow<'_, [Operation]> {
     }
 }
 
-/// Runs the checks of all properties that a cluster must eventually have if no further faults disturb it.
+/// Runs the checks for all properties that a cluster must eventually satisfy once faults stop.
 pub fn liveness(scenario: &Scenario, probe: &Probe) -> Vec<Check> {
     let members = scenario.nodes.iter().enumerate().filter(|(node, _)| !probe.gone.contains(node));
     let sites: BTreeMap<_, _> =

@@ -1,9 +1,9 @@
-//! Compares a run with what its scenario expects.
+//! Checks a run against its scenario's expectations.
 //!
-//! The expectations of a scenario are *promises* and *demonstrations*. There are three kinds of promise: limits on
+//! A scenario's expectations consist of *promises* and *demonstrations*. There are three kinds of promise: limits on
 //! availability, throughput, latency and staleness; guarantees that must hold; and limits on how often a fact may
-//! occur. Demonstrations are facts that must occur, and guarantees that must be broken. A broken promise results in the
-//! verdict `safety`, and a missing demonstration results in the verdict `vacuous`.
+//! occur. Demonstrations are facts that must occur, and guarantees that must be broken. A broken promise yields a
+//! `safety` verdict, and a missing demonstration yields `vacuous`.
 
 use std::format;
 use std::string::{String, ToString};
@@ -23,11 +23,11 @@ use crate::sim::scenario::expectation::{Expect, Limits};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, Operation};
 
-/// The kind of finding that says that an expectation could not be checked. A run with such a finding proves nothing.
+/// The finding kind for an expectation that could not be checked. A run with such a finding proves nothing.
 pub const NOT_MEASURED: &str = "not-measured";
 
-/// Adds a finding for each percentile above its limit. `found` is `None` if nothing was measured. In that case, adds a
-/// single finding if there are any limits.
+/// Adds a finding for each percentile that exceeds its limit. `found` is `None` if nothing was measured, in which case
+/// a single finding is added if there are any limits.
 fn hold(
     limits: &Limits,
     what: &str,
@@ -65,7 +65,7 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
             let found = stats::latency(history.iter().filter(|operation| operation.kind == *kind));
             hold(limits, &format!("{} latency", kind.name()), found, nanos, &mut findings);
         }
-        checks.push(findings.conclude("latency", "all as low as expected".into()));
+        checks.push(findings.conclude("latency", "all within the limits".into()));
     }
     if expect.stale_versions != Limits::default() || expect.stale_time != Limits::default() {
         let (missed, mut findings) = (staleness::of(cluster, history), Findings::default());
@@ -103,12 +103,12 @@ pub fn absent(expect: &Expect, facts: impl Iterator<Item = (Fact, u64)>) -> Opti
     (!limits.is_empty()).then(|| findings.conclude("never", looked_at))
 }
 
-/// Checks the demonstrations that can be judged from the history alone.
+/// Checks that the history violates the guarantees that the scenario expects to be broken.
 pub fn demonstrations(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> Vec<Check> {
     let check = |&guarantee: &Guarantee| {
         let judged = guarantee::judge(guarantee, cluster, history);
         let ok = judged.held == Held::Broken;
-        let word = if ok { "broken, as expected" } else { "expected to be broken, but it is not" };
+        let word = if ok { "broken, as expected" } else { "expected to be broken, but was not" };
         Check { ok, ..Check::passed(guarantee.name(), format!("{word}: {}", judged.check.detail)) }
     };
     expect.breaks.iter().map(check).collect()
@@ -137,7 +137,7 @@ fn available(least: Ppm, history: &[Operation]) -> Check {
 fn throughput(least: Ppm, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
     let Some(slowest) = stats::slowest_second(history) else {
-        findings.add(|| Finding::new(NOT_MEASURED, "no whole second was measured".into()));
+        findings.add(|| Finding::new(NOT_MEASURED, "no full second was measured".into()));
         return findings.conclude("throughput", String::new());
     };
     let SlowestSecond { from, succeeded, usual } = slowest;
@@ -156,8 +156,8 @@ mod tests {
     use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::{End, Kind};
 
-    /// Returns a history of 100 writes and 100 reads. One read takes 900 ns, and each of the other operations takes 5
-    /// ns. One read misses a write, and another read is rejected.
+    /// Returns a history of 100 writes and 100 reads. One read takes 900 ns, and every other operation takes 5 ns. One
+    /// read misses a write, and another is rejected.
     fn history() -> Vec<Operation> {
         let mut sample = Sample::default();
         let mut behind = sample.held.clone();
@@ -191,7 +191,7 @@ mod tests {
         let expect = Expect { never: [Fact::MemberDown].into(), ..Expect::default() };
         let check = |count| {
             let facts = [(Fact::MemberUp, 7), (Fact::MemberDown, count)];
-            absent(&expect, facts.into_iter()).expect("one fact must not be reached")
+            absent(&expect, facts.into_iter()).expect("one fact is forbidden")
         };
         assert!(check(0).ok);
         assert!(!check(2).ok && check(2).detail.contains("the count of member_down is 2"), "{:?}", check(2));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn each_limit_is_met_and_then_missed_by_one() {
+    fn each_limit_passes_at_its_boundary_and_fails_just_beyond_it() {
         let limits = |p50, max| Limits { p50: Some(p50), max: Some(max), ..Limits::default() };
         let latency = |kind, max| Expect { latency: [(kind, limits(5, max))].into(), ..Expect::default() };
         let available = |ppm| Expect { availability: Some(Ppm(ppm)), ..Expect::default() };
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn each_second_needs_its_share_of_the_usual_throughput() {
+    fn throughput_in_every_second_must_reach_a_fraction_of_the_median() {
         let mut sample = Sample::default();
         for (second, count) in [(0, 9), (1, 4), (2, 2), (3, 4), (4, 1)] {
             for _ in 0..count {
@@ -249,6 +249,6 @@ mod tests {
         let guarantee = Guarantee::MonotonicWrites;
         assert_eq!(failed(Expect { holds: [guarantee].into(), ..Expect::default() }), Vec::<String>::new());
         let breaks = failed(Expect { breaks: [guarantee].into(), ..Expect::default() });
-        assert!(breaks[0].contains("but it is not"), "{breaks:?}");
+        assert!(breaks[0].contains("but was not"), "{breaks:?}");
     }
 }

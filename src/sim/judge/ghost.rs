@@ -1,14 +1,13 @@
-//! The ghost is an observer that sees all disks at once. It determines which acknowledged versions a fault would
-//! destroy.
+//! The ghost is an observer that can see every disk. It determines which acknowledged versions a fault would destroy.
 //!
-//! Before a fault destroys data, the ghost clones all disks, applies the fault to the clones, simulates a power failure
-//! of all hosts, and opens a store on what is left of each disk. If an acknowledged version is in none of these stores,
-//! the fault would destroy that version. If the [`budget`](crate::sim::judge::budget) forbids this loss, the fault does
-//! not happen. Without a budget, the ghost records the lost versions. If one of these versions is missing at the end of
+//! Before a fault destroys data, the ghost clones all disks, applies the fault to the clones, simulates a cluster-wide
+//! power failure, and opens a store on what is left of each disk. If an acknowledged version is in none of these
+//! stores, the fault would destroy it. If the [`budget`](crate::sim::judge::budget) forbids this loss, the fault is not
+//! injected. Without a budget, the ghost records the lost versions. If one of these versions is missing at the end of
 //! the run, the loss is merely counted. If any other acknowledged version is missing, a promise was broken.
 //!
-//! A hint counts as a copy, like the data of a replica. But if only a hint still contains a version, no replica has the
-//! version until the hint is delivered. Also, a read may have returned a version that no client knows to be
+//! A hint counts as a copy, just as a replica's data does. However, if a version survives only in a hint, no replica
+//! has it until the hint is delivered. Also, a read may have returned a version that no client knows to be
 //! acknowledged, and the budget does not protect such a version. If a fault makes the replicas forget a version of
 //! either kind, the ghost records the version's key.
 
@@ -28,17 +27,18 @@ use crate::sim::judge::stable::host_of;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::face::Remains;
+use crate::sim::world::fault::Action;
 use crate::sim::world::operation::{End, Operation};
 
 pub type Version = (Bytes, Dot);
 
-/// The destruction of data on a disk.
+/// An event that destroys data on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Harm {
     pub at: Instant,
     pub node: usize,
-    /// Whether quorums behave after the loss as if the data had never existed. This is the case if the node might not
-    /// notice the loss, or if no other node has the data.
+    /// Whether quorums subsequently behave as if the lost data had never existed, either because the node might not
+    /// detect the loss or because no other node has the data.
     pub forgets: bool,
 }
 
@@ -47,25 +47,31 @@ pub struct Harm {
 pub struct Losses {
     /// The acknowledged versions that would no longer be on any disk.
     pub versions: Vec<Version>,
-    /// The keys for which the replicas would forget a version that a quorum could have returned. Such a version is
-    /// either an acknowledged version that remains only in hints, or a version that a client has read but that no
-    /// client knows to be acknowledged.
+    /// The keys for which the replicas would forget a version that a quorum could have returned. Such a version either
+    /// was acknowledged but survives only in hints, or was read by a client although no client knows it to be
+    /// acknowledged.
     pub forgotten: Vec<Bytes>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
-    /// The nodes whose disks a fault has made unreadable or has damaged, even while a disk was in another host.
+    /// The nodes whose disks have been damaged by a fault, even if the disk was in another host.
     bad_disks: BTreeSet<usize>,
+    /// How often each node has switched to new actors to repair a table. Read errors can cause a repair too.
+    renewals: BTreeMap<usize, usize>,
+    /// The times, in ascending order, at which replicas with incomplete data acknowledged writes.
+    blind_acks: Vec<Instant>,
+    /// The times at which clusters were founded. A founder that has lost its disk may found a second cluster.
+    foundings: Vec<Instant>,
     predicted: BTreeSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
-    /// at which this first happened.
+    /// of the first such loss.
     forgotten: BTreeMap<Bytes, Instant>,
-    /// The acknowledgements that have not reached their clients yet. Each entry consists of the write's index in the
-    /// history, the write's dot, and the number of replicas that have the write on disk.
+    /// The acknowledgements still in flight to their clients. Each entry holds the write's index in the history, its
+    /// dot, and the number of replicas that have it on disk.
     underway: Vec<(usize, Dot, u8)>,
-    /// The number of disks that were too damaged for their nodes to start, and were therefore replaced by empty disks.
+    /// The number of disks that were replaced with empty ones because they were too damaged for a node to start.
     pub replaced: u64,
 }
 
@@ -79,13 +85,13 @@ impl Ghost {
         }
     }
 
-    /// Records that a coordinator has acknowledged a write. The client has not received the acknowledgement yet.
+    /// Records that a coordinator has sent a write acknowledgement that the client has not yet received.
     pub fn note_acknowledged(&mut self, operation: usize, dot: Dot, durable: u8, history: &[Operation]) {
         self.underway.retain(|&(earlier, ..)| history[earlier].end.is_none());
         self.underway.push((operation, dot, durable));
     }
 
-    /// Returns the nodes whose disks were damaged at most `span` before `now`.
+    /// Returns the nodes whose disks were damaged no more than `span` before `now`.
     pub fn harmed_within(&self, now: Instant, span: Duration) -> impl Iterator<Item = usize> {
         self.harms.iter().filter(move |harm| now.since(harm.at) <= span).map(|harm| harm.node)
     }
@@ -95,43 +101,66 @@ impl Ghost {
         self.harms.iter().any(|harm| harm.node == node)
     }
 
-    /// Records that a fault may force `node` to repair a table.
+    /// Records that a fault has damaged the disk that belongs to `node`.
     pub fn note_bad_disk(&mut self, node: usize) {
         self.bad_disks.insert(node);
     }
 
-    /// Returns whether a fault may have forced this node to begin a new life.
-    pub fn had_bad_disk(&self, node: usize) -> bool {
-        self.was_harmed(node) || self.bad_disks.contains(&node)
+    pub fn note_renewal(&mut self, node: usize) {
+        *self.renewals.entry(node).or_default() += 1;
+    }
+
+    /// Returns the number of lives that a node may have had, or `None` if damage to its disk makes this unpredictable.
+    pub fn lives(&self, node: usize) -> Option<usize> {
+        (!self.bad_disks.contains(&node)).then(|| 1 + self.renewals.get(&node).unwrap_or(&0))
+    }
+
+    pub fn note_founding(&mut self, now: Instant) {
+        self.foundings.push(now);
+    }
+
+    pub fn has_second_cluster(&self) -> bool {
+        self.foundings.len() > 1
+    }
+
+    pub fn note_blind_ack(&mut self, now: Instant) {
+        self.blind_acks.push(now);
+    }
+
+    /// Returns whether a replica with incomplete data acknowledged any write while this operation was in progress.
+    pub fn overlaps_blind_ack(&self, operation: &Operation) -> bool {
+        let first = self.blind_acks.partition_point(|&at| at < operation.start);
+        self.blind_acks.get(first).is_some_and(|&at| operation.end.is_none_or(|end| at <= end))
     }
 
     /// Returns the time of the first loss after which quorums behave as if the lost data had never existed
-    /// ([`Harm::forgets`]). From then on, overlapping quorums guarantee nothing, because the node that lost the data
-    /// may be the only node that two quorums share.
+    /// ([`Harm::forgets`]). From then on, quorum overlap guarantees nothing, because the node that lost the data may be
+    /// the only node that two quorums share.
+    /// A second cluster has the same effect, because its quorums share no node with those of the first.
     fn forgets_since(&self) -> Option<Instant> {
-        self.harms.iter().filter(|harm| harm.forgets).map(|harm| harm.at).min()
+        let losses = self.harms.iter().filter(|harm| harm.forgets).map(|harm| harm.at);
+        losses.chain(self.foundings.get(1).copied()).min()
     }
 
-    /// Returns whether replicas lost data before this operation ended, so that overlapping quorums guarantee nothing
-    /// for this operation.
+    /// Returns whether the replicas of a key may have lost data without noticing, at any time.
+    pub fn has_forgotten(&self, key: &Bytes) -> bool {
+        self.forgets_since().is_some() || self.forgotten.contains_key(key)
+    }
+
+    /// Returns whether replicas lost data before this operation completed, in which case quorum overlap guarantees
+    /// nothing for it.
     pub fn excuses(&self, operation: &Operation) -> bool {
         let end = operation.end.unwrap_or(operation.start);
         let forgotten = self.forgotten.get(&operation.key).copied();
         self.forgets_since().into_iter().chain(forgotten).any(|since| since <= end)
     }
 
-    /// Returns the time at which a disk was first damaged; `None` if no disk was damaged.
-    pub fn harmed_since(&self) -> Option<Instant> {
-        self.harms.iter().map(|harm| harm.at).min()
-    }
-
     pub fn is_quiet(&self) -> bool {
         self.harms.is_empty()
     }
 
-    /// Returns whether the loss of this write was expected. This is the case if a fault removed the write from the last
-    /// disk that had it. It is also the case if the number of disks damaged during the write was at least the number of
-    /// nodes that acknowledged the write.
+    /// Returns whether the loss of this write was expected: either a fault removed it from the last disk that had it,
+    /// or at least as many disks were damaged during the write as there were nodes that acknowledged it.
     pub fn predicted(&self, write: &Operation) -> bool {
         let End::Written { dot, acks, .. } = write.result else { return false };
         let on_its_way = |harm: &&Harm| harm.at >= write.start && write.end.is_none_or(|end| harm.at <= end);
@@ -139,9 +168,9 @@ impl Ghost {
         self.predicted.contains(&(write.key.clone(), dot)) || disks.len() >= usize::from(acks.max(1))
     }
 
-    /// Returns the history, but with an unknown outcome for each write whose loss was expected. This is necessary
-    /// because a clock that covers a later write by the same actor may also cover the lost write, although no node has
-    /// the lost write.
+    /// Returns the history with the outcome set to unknown for each write whose loss was expected. This is necessary
+    /// because a clock that covers a later write by the same actor may also cover the lost write, although no node
+    /// holds that write.
     pub fn without_lost<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
         if self.is_quiet() {
             return Cow::Borrowed(history);
@@ -153,9 +182,9 @@ impl Ghost {
         Cow::Owned(kept)
     }
 
-    /// Returns the losses that a power failure of all hosts would cause. If `instead` is given, it contains the number
-    /// of a host, and a disk that takes the place of that host's disk. Data that is currently unreadable counts as
-    /// lost, because a node may overwrite such data at any time.
+    /// Returns the losses that a cluster-wide power failure would cause. If `instead` is given, it holds a host index
+    /// and a disk to substitute for that host's disk. Data that is currently unreadable counts as lost, because a node
+    /// may overwrite such data at any time.
     pub fn lost(&self, world: &World, instead: Option<(usize, &SimDisk)>) -> Losses {
         let remains = world.hosts().iter().enumerate().filter_map(|(number, host)| {
             let disk = instead.filter(|(other, _)| *other == number).map_or(&host.disk, |(_, disk)| disk);
@@ -168,14 +197,19 @@ impl Ghost {
         }
         let mut lost = Losses::default();
         let placement = newest_placement(world);
+        let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
         for (key, Told { writes, seen }) in self.told(world) {
-            // A node that is no longer a replica of the key may still have the key's data, but no request uses this
-            // data.
+            // A former replica may still hold the key's data, but no request uses it.
             let is_used = |number: usize| {
                 let node = NodeId(number as u64 + 1);
                 placement.is_none_or(|placement| placement.owns(node, slot_of(key)))
+                    && !leavers.contains(&number)
             };
-            let used = remains.iter_mut().filter(|(number, _)| is_used(*number));
+            let mut is_readable = |number| {
+                live.get_mut(&number)
+                    .is_none_or(|live| live.as_mut().is_some_and(|live| live.load(key).is_some()))
+            };
+            let used = remains.iter_mut().filter(|(number, _)| is_used(*number) && is_readable(*number));
             let copies: Vec<_> = used.filter_map(|(_, remains)| remains.load(key)).collect();
             let hints = hinted.get(key).map_or(&[][..], Vec::as_slice);
             for (dot, durable) in writes {
@@ -196,8 +230,8 @@ impl Ghost {
         lost
     }
 
-    /// Collects what clients have learned about each key from responses, or will learn from responses that are on their
-    /// way.
+    /// Collects what clients have learned about each key from responses, or will learn from responses that are still in
+    /// flight.
     fn told<'a>(&self, world: &'a World) -> BTreeMap<&'a Bytes, Told> {
         let (history, cluster) = (world.history(), world.scenario().nodes[0].cluster);
         let mut told: BTreeMap<&Bytes, Told> = BTreeMap::new();
@@ -220,7 +254,29 @@ impl Ghost {
     }
 }
 
-/// Returns the placement under the newest layouts that any running node knows of.
+/// Returns the nodes that have been ordered to leave. If such a node is down when it leaves, the cluster gives up its
+/// data.
+fn leavers(world: &World) -> Vec<usize> {
+    let faults = world.faults().iter().zip(world.effects());
+    let leavers = faults.filter_map(|(fault, effect)| match fault.action {
+        Action::Leave { node } => effect.began.map(|_| node),
+        _ => None,
+    });
+    leavers.collect()
+}
+
+/// Opens each damaged disk as it is now. A pending sync may yet replace the files that a power failure would leave, so
+/// a copy on such a disk counts only if it is readable in both states.
+fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap<usize, Option<Remains>> {
+    let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
+        let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
+        let disk = disk.or(host.harmed.then_some(&host.disk))?;
+        Some((number, host.store_on(disk.without_unreadable())))
+    });
+    stores.collect()
+}
+
+/// Returns the placement under the newest layouts known to any running node.
 pub fn newest_placement(world: &World) -> Option<&Placement> {
     let placements = world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
     placements.max_by_key(|placement| {
@@ -234,14 +290,14 @@ pub fn newest_placement(world: &World) -> Option<&Placement> {
 struct Told {
     /// The acknowledged writes, each with the number of replicas that had the write on disk.
     writes: Vec<(Dot, u8)>,
-    /// The merged clocks of the contexts in the responses to reads.
+    /// The merged clocks from the contexts of read responses.
     seen: Clock,
 }
 
-/// Returns whether the cluster might not recover if `disk` replaced the disk of the host with index `harmed`. There are
-/// two possible reasons. If no node knows the layout, no node can serve requests. If the disk contains a layout that is
-/// no longer in force, and a majority of its members do not know of a newer layout, these members would accept writes
-/// as a second cluster.
+/// Returns whether the cluster might not recover if `disk` replaced the disk in host `harmed`. There are two possible
+/// reasons. First, if no node knows the layout, no node can serve requests. Second, if the disk contains a layout that
+/// is no longer in force, and a majority of its members are unaware of a newer layout, they would accept writes as a
+/// second cluster.
 pub fn loses_layout(world: &World, harmed: usize, disk: &SimDisk) -> bool {
     let version = |number: usize| {
         let host = &world.hosts()[number];
@@ -280,10 +336,24 @@ mod tests {
             ghost.note(Harm { at: Instant(at), node: 0, forgets }, losses);
             ghost
         };
-        let end = read.end.expect("the read has ended").0;
+        let end = read.end.expect("the read has completed").0;
         assert!(!Ghost::default().excuses(&read));
         assert!(harmed(end, false, "k").excuses(&read) && harmed(end, true, "other").excuses(&read));
         assert!(!harmed(end, false, "other").excuses(&read));
         assert!(!harmed(end + 1, true, "k").excuses(&read));
+    }
+
+    #[test]
+    fn a_blind_acknowledgement_affects_only_the_operations_in_progress() {
+        let mut sample = Sample::default();
+        sample.read();
+        let read = sample.read().clone();
+        let overlaps = |at: u64| {
+            let mut ghost = Ghost::default();
+            ghost.note_blind_ack(Instant(at));
+            ghost.overlaps_blind_ack(&read)
+        };
+        let (start, end) = (read.start.0, read.end.expect("the read has completed").0);
+        assert_eq!([start - 1, start, end, end + 1].map(overlaps), [false, true, true, false]);
     }
 }

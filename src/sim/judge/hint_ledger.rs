@@ -1,18 +1,18 @@
 //! The hint ledger accounts for every hint on a node's disk until the hint has served its purpose.
 //!
-//! Even if a hint is lost, Merkle exchange delivers the write to the replica that lacks it. So a lost hint is invisible
-//! in the final data, and only an account of the hints themselves reveals the loss. These are the rules:
+//! Even if a hint is lost, Merkle exchange delivers the write to the replica that lacks it. A lost hint is therefore
+//! invisible in the final data, and only tracking the hints themselves reveals the loss. The rules are:
 //!
-//! - A hint may be deleted only once all of its data is on the target's own disk.
-//! - If the target gains or loses the key in a layout change, it is sufficient that the target or any replica has the
+//! - A hint may be deleted only after all of its data is on the target's own disk.
+//! - If the target gains or loses the key in a layout change, it is enough for the target or any replica to have the
 //!   hint's data. A target that gains the key fetches the data from the replicas, and a target that loses the key
-//!   removes its own copy. So at the end of the run, the replicas or another hint must contain this data.
-//! - As an exception to the two rules above, a node may drop a hint. The node must then report the fact `hint_dropped`.
-//! - A dropped hint must not be the last copy of a write that was acknowledged with the help of hints.
-//! - A node that has nothing left to sync must know of all hints on its disk, and of no other hints. This rule also
-//!   applies when the node starts.
+//!   removes its own copy. At the end of the run, the data must therefore be on the replicas or in another hint.
+//! - As an exception to the two rules above, a node may drop a hint, provided that it reports the `hint_dropped` fact.
+//! - A dropped hint must not be the last copy of a write that was acknowledged using hints.
+//! - A node with nothing left to sync must have an accurate count of the hints on its disk. This also applies at
+//!   startup.
 //!
-//! Disks that a fault has damaged are exempt from these rules.
+//! Disks damaged by a fault are exempt from these rules.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::format;
@@ -32,24 +32,24 @@ use crate::sim::world::face::Core;
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
-/// The account of all hints.
+/// The ledger of all hints.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct HintLedger {
     keepers: Vec<Keeper>,
-    /// For each key, the writes that were acknowledged with the help of hints.
+    /// For each key, the writes that were acknowledged using hints.
     seats: BTreeMap<Bytes, Vec<Dot>>,
-    /// The deleted hints whose targets gained or lost the key in a layout change, each with the keeper of the hint.
+    /// The deleted hints whose targets gained or lost the key in a layout change, each with its keeper.
     moved: Vec<(NodeId, DeletedHint)>,
     delivered: u64,
     dropped: u64,
     findings: Findings,
 }
 
-/// A node that keeps hints.
+/// A node that stores hints.
 #[derive(Clone, Debug, Default, Hash)]
 struct Keeper {
     drops: VecDeque<Drops>,
-    /// Whether the ledger has already reported a wrong number of hints since the node started.
+    /// Whether the ledger has already reported an incorrect hint count since the node started.
     miscounts: bool,
 }
 
@@ -67,7 +67,7 @@ impl HintLedger {
         HintLedger { keepers: std::vec![Keeper::default(); hosts], ..HintLedger::default() }
     }
 
-    /// Records that a write was acknowledged with the help of hints.
+    /// Records that a write was acknowledged using hints.
     pub fn seat(&mut self, key: &Bytes, dot: Dot) {
         self.seats.entry(key.clone()).or_default().push(dot);
     }
@@ -77,13 +77,13 @@ impl HintLedger {
         self.keepers[keeper].drops.push_back(drops);
     }
 
-    /// Begins a new account for a node that has just started.
+    /// Opens a new account for a node that has just started.
     pub fn start(&mut self, keeper: usize, host: &Host, stable: &mut StableStorage) {
         self.keepers[keeper] = Keeper::default();
         self.count(keeper, host, stable);
     }
 
-    /// Compares the number of hints that a node knows of with the number of hints on its disk.
+    /// Compares a node's own hint count with the number of hints on its disk.
     pub fn count(&mut self, keeper: usize, host: &Host, stable: &mut StableStorage) {
         let Some(node) = &host.node else { return };
         let is_exempt = host.hurt || host.harmed || self.keepers[keeper].miscounts;
@@ -91,12 +91,12 @@ impl HintLedger {
         if known == stable.hints(keeper) as u64 || node.appended() != node.durable() || is_exempt {
             return;
         }
-        // Damage may have hidden some hints when the disk was last read, so the disk is read again.
+        // Damage may have hidden some hints when the disk was last read, so the disk is reread.
         stable.start(keeper, host);
         let held = stable.hints(keeper) as u64;
         if known != held {
             self.keepers[keeper].miscounts = true;
-            let text = || format!("{} knows of {known} hints, but its disk contains {held}", node.id());
+            let text = || format!("{} counts {known} hints, but its disk contains {held}", node.id());
             self.findings.add(|| Finding::new("miscounted", text()).on([node.id()]));
         }
     }
@@ -139,7 +139,7 @@ impl HintLedger {
         }
     }
 
-    /// Returns the outcome of the ledger's checks. `probe` contains the data of all nodes at the end of the run.
+    /// Returns the result of the ledger's checks. `probe` contains every node's data at the end of the run.
     pub fn check(&self, probe: &Probe, ghost: &Ghost) -> Check {
         let mut findings = self.findings.clone();
         let is_comparable = ghost.is_quiet() && probe.down.is_empty();
@@ -162,8 +162,8 @@ impl HintLedger {
 }
 
 /// Returns whether `target` gains or loses the key in a layout change. Also returns a list of nodes, at least one of
-/// which must have the data of a hint for `target` when `keeper` deletes this hint. The keeper might not know of the
-/// newest layout yet, so the layouts of all nodes are examined.
+/// which must have the hint's data when `keeper` deletes a hint for `target`. The keeper might not have seen the newest
+/// layout yet, so every node's layouts are examined.
 fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, Vec<NodeId>) {
     let Some(own) = keeper.placement() else { return (false, [target].into()) };
     let all = hosts.iter().filter_map(|host| host.node.as_ref()?.placement());
@@ -225,7 +225,7 @@ mod tests {
     }
 
     impl Bench {
-        /// Returns the outcome of the checks after the hint `deleted` has been deleted.
+        /// Deletes the hint `deleted` and returns the check result.
         fn close(&self, ledger: &mut HintLedger, deleted: &DeletedHint) -> Check {
             let Simulation { world, judge } = &self.simulation;
             ledger.close(self.keeper, deleted, world.hosts(), &mut judge.stable.clone(), &judge.ghost);
@@ -276,7 +276,7 @@ mod tests {
 
     /// The target stored the hint's data, but then lost the key in a layout change. No replica has the write.
     #[test]
-    fn a_hint_for_a_node_that_lost_the_key_has_to_reach_a_replica() {
+    fn a_hint_for_a_former_replica_must_reach_a_current_replica() {
         let Bench { deleted, .. } = bench();
         let mut ledger = HintLedger::new(5);
         ledger.moved.push((NodeId(1), deleted.clone()));
@@ -284,7 +284,7 @@ mod tests {
         let key = probe.keys.entry(deleted.key).or_default();
         key.hinted.push(deleted.clock);
         let quiet = Ghost::default();
-        assert!(ledger.check(&probe, &quiet).ok, "another node still keeps a hint");
+        assert!(ledger.check(&probe, &quiet).ok, "another node still holds a hint");
         probe.keys.values_mut().for_each(|key| key.hinted.clear());
         let check = ledger.check(&probe, &quiet);
         assert!(!check.ok && check.detail.contains("no replica has it at the end"), "{check:?}");

@@ -1,4 +1,4 @@
-//! The history of a run as a file: one line of JSON for each [`Operation`], in the order in which the operations began.
+//! The history file format: one line of JSON per [`Operation`], in order of start time.
 //!
 //! ```text
 //! {"client":3,"op":"put","key":"k17","value":"c3-9","context":"01…","node":2,"start_ns":…,"end_ns":…,
@@ -6,35 +6,34 @@
 //! ```
 //!
 //! - `op`: `get`, `put`, `del`, `incr`, `sadd`, `srem`, or `cas` (see below).
-//! - `strong`: true if the key is a strong key. This field may be omitted for other keys.
+//! - `strong`: true if the key is a strong key. May be omitted for other keys.
 //! - `value`: the value that a `put` or a `cas` writes, the increment of an `incr`, or the member that an `sadd` adds
 //!   or an `srem` removes.
 //! - `values`: the values that a `get` returned. For a counter, the list contains the counter's value; for a set, it
 //!   contains the members.
 //! - `result`: the result of an edit (`incr`, `sadd` or `srem`). This is the counter's new value, or the number of
 //!   members added or removed.
-//! - `request`: the identifier of a write. It consists of the client's number and a number that the client chose. All
-//!   attempts at one request have the same identifier, but each attempt has its own line.
+//! - `request`: a write's identifier, consisting of the client's number and a number chosen by the client. All attempts
+//!   of a request share an identifier, but each has its own line.
 //! - `acks`: the number of nodes that acknowledged the write.
-//! - `durable`: the number of replicas that acknowledged the write and have it on disk. If this field is missing, the
-//!   number is the same as `acks`.
+//! - `durable`: the number of replicas that acknowledged the write and have it on disk. Defaults to `acks`.
 //! - `hints`: the number of stand-ins that acknowledged the write.
-//! - `rounds`: 2 if the coordinator had to write the value again under a new dot. The first dot does not appear in any
+//! - `rounds`: 2 if the coordinator had to rewrite the value under a new dot. The first dot does not appear in any
 //!   response.
 //! - `replicas`: for a read, the number of replicas that have the result on disk.
-//! - `unheard`: for a read, the number of nodes that keep hints for replicas of the key but did not respond in time.
-//! - `context`, `context_out`: the context token sent with the request, and the context token returned with the
-//!   response. Both are in hexadecimal. `context` is null if the request had no context. In a history written by hand,
-//!   a context can be a list of the writes that it covers: `{n1/0:3 +n2/0:7}` covers the first three writes by actor
-//!   `n1/0` (node 1, epoch 0) and the seventh write by `n2/0`.
+//! - `unheard`: for a read, the number of nodes that hold hints for replicas of the key but did not respond in time.
+//! - `context`, `context_out`: the context tokens sent with the request and returned with the response, in hexadecimal.
+//!   `context` is null if the request had no context. In a handwritten history, a context can be a list of the writes
+//!   that it covers: `{n1/0:3 +n2/0:7}` covers the first three writes by actor `n1/0` (node 1, epoch 0) and the seventh
+//!   write by `n2/0`.
 //! - `end_ns`: the time of the response, or null if the client received no response.
 //! - `outcome`: `ok`, `rejected` or `unknown`.
 //!
-//! Lines that begin with `#` are comments.
+//! Lines starting with `#` are comments.
 //!
-//! A history from another store may omit `node`, contexts and dots. In that case, the checks that need the missing
-//! fields are skipped. Such a history may also contain `cas`: a put that succeeds only if `expected` (null for no
-//! value) is the current value. A `cas` that found a different value has the outcome `rejected`.
+//! A history from another store may omit `node`, contexts and dots. Checks that need the missing fields are then
+//! skipped. Such a history may also contain `cas`: a put that succeeds only if `expected` (null for no value) is the
+//! current value. A `cas` that found a different value has the outcome `rejected`.
 
 use std::format;
 use std::string::{String, ToString};
@@ -51,7 +50,7 @@ use crate::causal::dot::{Actor, Dot};
 use crate::node::request::Sources;
 use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 
-/// The largest counter that is allowed in a context written by hand.
+/// The largest counter allowed in a handwritten context.
 const COUNTER_MAX: u64 = 1000;
 
 #[derive(Serialize, Deserialize)]
@@ -73,7 +72,7 @@ struct Line {
     request: Option<(u64, u64)>,
     #[serde(default)]
     node: u32,
-    /// Present only if it differs from `start_ns`.
+    /// The time at which the operation was due. Present only if it differs from `start_ns`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     due_ns: Option<u64>,
     start_ns: u64,
@@ -87,24 +86,24 @@ struct Line {
     dot: Option<LineDot>,
     #[serde(default)]
     acks: u8,
-    /// Present only if stand-ins acknowledged the write.
+    /// The number of stand-ins that acknowledged the write. Omitted if zero.
     #[serde(default, skip_serializing_if = "is_zero")]
     hints: u8,
-    /// Present only if there was more than one round.
+    /// The number of write rounds. Present only if there was more than one.
     #[serde(default, skip_serializing_if = "is_zero")]
     rounds: u8,
-    /// Present only for reads.
+    /// The number of replicas that have the result on disk. Present only for reads.
     #[serde(default, skip_serializing_if = "is_zero")]
     replicas: u8,
     #[serde(default, skip_serializing_if = "is_zero")]
     unheard: u8,
-    /// Present only if it differs from `acks`.
+    /// The number of acknowledging replicas that have the write on disk. Present only if it differs from `acks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     durable: Option<u8>,
-    /// Present only for edits.
+    /// The result of an edit. Omitted for other operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     result: Option<i64>,
-    /// The reason for a rejection. This field is for human readers and is not parsed.
+    /// The reason for a rejection. Informational only; never parsed.
     #[serde(default, skip_deserializing)]
     why: Option<String>,
 }
@@ -124,7 +123,7 @@ fn is_false(flag: &bool) -> bool {
     !flag
 }
 
-/// Formats an operation as a line of JSON, without the line break.
+/// Formats an operation as a line of JSON, without a trailing newline.
 pub fn to_line(operation: &Operation) -> String {
     let mut line = Line {
         client: operation.client,
@@ -177,7 +176,7 @@ pub fn to_line(operation: &Operation) -> String {
     serde_json::to_string(&line).expect("all keys are strings")
 }
 
-/// Parses the history of a cluster. An error contains the number of the invalid line, counted from 1.
+/// Parses a cluster's history. Errors include the one-based number of the offending line.
 pub fn read(cluster: ClusterId, text: &str) -> Result<Vec<Operation>, (usize, String)> {
     let lines = text.lines().enumerate().filter(|(_, line)| !line.starts_with('#'));
     lines.map(|(index, line)| from_line(cluster, line).map_err(|wrong| (index + 1, wrong))).collect()
@@ -216,13 +215,13 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
         return Err("the operation ends before it starts".into());
     }
     if line.outcome == Class::Ok && line.end_ns.is_none() {
-        return Err("an operation with the outcome ok needs an end_ns".into());
+        return Err("end_ns is required when the outcome is ok".into());
     }
     if matches!(line.op, Kind::Get | Kind::Delete) == line.value.is_some() {
-        return Err("get and del must not have a value, and every other operation needs one".into());
+        return Err("get and del take no value; every other operation requires one".into());
     }
     if line.op == Kind::Incr && line.value.as_ref().is_none_or(|step| step.parse::<i64>().is_err()) {
-        return Err("the value of an incr must be a whole number".into());
+        return Err("the value of an incr must be an integer".into());
     }
     if line.op != Kind::Cas && line.expected.is_some() {
         return Err("only a cas may have an expected value".into());
@@ -245,8 +244,8 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
     })
 }
 
-/// Converts a key or a value to text. In a simulation, keys and values are ASCII. If the bytes are not valid UTF-8,
-/// they are escaped, so that different keys remain distinct.
+/// Converts a key or a value to text. In a simulation, keys and values are ASCII. Invalid UTF-8 is escaped so that
+/// different keys remain distinct.
 pub fn text(bytes: &[u8]) -> String {
     match core::str::from_utf8(bytes) {
         Ok(text) => text.into(),
@@ -254,7 +253,7 @@ pub fn text(bytes: &[u8]) -> String {
     }
 }
 
-/// Parses the clock in a context written by hand. The text has the format in which a [`Clock`] is displayed.
+/// Parses the clock in a handwritten context, which uses the [`Clock`] display format.
 fn clock(text: &str) -> Result<Clock, String> {
     let mut clock = Clock::EMPTY;
     for part in text.split_whitespace() {

@@ -1,12 +1,12 @@
-//! The membership record shows how news of a node's failure or return spreads, and which nodes are wrongly declared
+//! The membership record shows how news of a node's failure or recovery spreads, and which nodes are wrongly declared
 //! down.
 //!
-//! A node is *undisturbed* while it is running and no fault affects the node itself or any link. Declaring a node down
-//! is wrong if the node had been undisturbed for longer than news takes to spread. If the node had been undisturbed for
-//! a shorter time, the accuser (the node that declared it down) may have acted on news that was true when it was sent.
-//! An accuser that was itself paused or slow is allowed an additional delay equal to the duration of its impairment.
+//! A node is *undisturbed* while it is running and no fault affects the node itself or any link. It is wrong to declare
+//! a node down if it has been undisturbed for longer than news takes to spread. Before then, the accuser (the node that
+//! declared it down) may have acted on news that was true when it was sent. An accuser that was itself paused or slow
+//! is allowed an additional delay equal to the duration of its impairment.
 //!
-//! Nodes that have never heard of a particular node do not rely on it, and need not learn of its failure.
+//! Nodes that have never heard of a particular node do not depend on it and need not learn of its failure.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -19,19 +19,19 @@ use crate::sim::world::World;
 use crate::sim::world::fault;
 use crate::sim::world::host::Host;
 
-/// The failure or the return of a node, and how far the news of this event has spread. Nodes are numbered from 0.
+/// A node's failure or recovery, and how far news of it has spread. Nodes are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct News {
     pub node: usize,
-    /// True for a failure, false for a return.
+    /// True for a failure, false for a recovery.
     pub failed: bool,
     pub at: Instant,
-    /// The time at which the first node learned of the event.
+    /// When the first node learned of the event.
     pub first: Option<Instant>,
-    /// The time at which the last running node learned of the event.
+    /// When the last running node learned of the event.
     pub all: Option<Instant>,
-    /// The other nodes that had not learned of the failure when the failed node returned, or that had not learned of
-    /// the return when the node failed again.
+    /// The other nodes that had still not learned of the failure when the node recovered, or of the recovery when it
+    /// failed again.
     pub missed: Vec<usize>,
 }
 
@@ -41,7 +41,7 @@ pub struct Conviction {
     pub by: usize,
     pub node: usize,
     pub at: Instant,
-    /// How long `node` had been undisturbed when `by` was last able to follow events.
+    /// How long `node` had been undisturbed when `by` was last able to receive news.
     pub undisturbed: Duration,
 }
 
@@ -49,7 +49,7 @@ pub struct Conviction {
 pub struct Membership {
     /// For each node, the nodes that it believes to be down.
     beliefs: Vec<BTreeSet<usize>>,
-    /// For each node, the time at which it started; `None` if the node is not running.
+    /// Each node's start time, or `None` if it is not running.
     runs: Vec<Option<Instant>>,
     news: Vec<News>,
     convictions: Vec<Conviction>,
@@ -73,7 +73,7 @@ impl Membership {
         }
     }
 
-    /// Records that `node` has started, for the first time or again.
+    /// Records that `node` has started or restarted.
     pub fn started(&mut self, node: usize, hosts: &[Host], at: Instant) {
         self.runs[node] = Some(at);
         if self.news.iter().any(|news| news.node == node) {
@@ -90,7 +90,7 @@ impl Membership {
         news.push(News { node, failed, at, first: None, all: None, missed: Vec::new() });
     }
 
-    /// Records that `by` now believes the nodes in `down`, and no others, to be down.
+    /// Records that `by` now believes exactly the nodes in `down` to be down.
     pub fn heard(&mut self, by: usize, down: &BTreeSet<usize>, world: &World) {
         let (faults, effects, at) = (world.faults(), world.effects(), world.now());
         let well = fault::ill_since(faults, effects, by, world.scenario().news_within(), at);
@@ -131,13 +131,12 @@ impl Membership {
         &self.news
     }
 
-    /// Returns the wrong convictions. A conviction is wrong if the convicted node had been undisturbed for longer than
-    /// `grace`.
+    /// Returns the wrongful convictions: those of nodes that had been undisturbed for longer than `grace`.
     pub fn wrong(&self, grace: Duration) -> impl Iterator<Item = &Conviction> {
         self.convictions.iter().filter(move |conviction| conviction.undisturbed > grace)
     }
 
-    /// Returns the number of convictions that were not wrong.
+    /// Returns the number of excusable convictions.
     pub fn excused(&self, grace: Duration) -> usize {
         self.convictions.len() - self.wrong(grace).count()
     }
@@ -148,7 +147,7 @@ impl Membership {
     }
 }
 
-/// Returns the running nodes that have not yet learned of this failure or return.
+/// Returns the running nodes that have not yet learned of this failure or recovery.
 fn ignorant(
     news: &News,
     beliefs: &[BTreeSet<usize>],
@@ -170,9 +169,8 @@ impl News {
         format!("the {} of n{}", if self.failed { "failure" } else { "return" }, self.node + 1)
     }
 
-    /// Returns the number of gossip rounds between the moment when the first node learned of the event and the moment
-    /// when all running nodes had learned of it. Returns `None` if the news never reached all running nodes. `every` is
-    /// the duration of a round.
+    /// Returns the number of gossip rounds between the first node and the last running node learning of the event, or
+    /// `None` if the news never reached all running nodes. `every` is the duration of a round.
     pub fn rounds(&self, every: Duration) -> Option<u64> {
         let all = self.all?;
         Some(all.since(self.first.unwrap_or(all)).0.div_ceil(every.0))

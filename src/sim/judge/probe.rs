@@ -1,6 +1,6 @@
-//! [`Probe`]: the data of all nodes at one moment.
+//! [`Probe`]: a snapshot of every node's data.
 //!
-//! The probe reads copies of the nodes, so it changes nothing in the world, not even a cache.
+//! The probe reads copies of the nodes, so it has no side effects on the world, not even on caches.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -17,35 +17,35 @@ use crate::sim::world::fault::Action;
 
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
-    /// The running nodes, each with the number of hints that it stores.
+    /// The number of hints stored by each running node.
     pub hints: BTreeMap<NodeId, u64>,
-    /// For each running node with hints on its disk, the key of one of these hints.
+    /// For each running node with hints on its disk, the key of one of those hints.
     pub hinted: BTreeMap<NodeId, Bytes>,
-    /// The numbers of the nodes that are not running. The first node has number 1.
+    /// The one-based numbers of the nodes that are not running.
     pub down: Vec<u32>,
-    /// The numbers of the nodes that were told to leave the cluster. The first node has number 0.
+    /// The zero-based indices of the nodes that were instructed to leave the cluster.
     pub gone: BTreeSet<usize>,
     /// The number of replicas per key, as last set by an operator.
     pub n: Option<u8>,
-    /// Every key that occurs in the history or in a hint.
+    /// Every key that appears in the history or in a hint.
     pub keys: BTreeMap<Bytes, Key>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Key {
-    /// The replicas of the key according to the running nodes. There are several entries if the nodes disagree.
+    /// The key's replica set according to the running nodes. There are multiple entries if the nodes disagree.
     pub replicas: BTreeSet<Vec<NodeId>>,
-    /// The data that each running replica has for the key.
+    /// Each running replica's data for the key.
     pub held: Vec<(NodeId, Result<Siblings, Rejection>)>,
-    /// The clocks of the hints that running nodes keep for the key.
+    /// The clocks of the hints that running nodes hold for the key.
     pub hinted: Vec<Clock>,
     /// The highest floor of any running node. When this floor was determined, every replica had every write below it. A
-    /// replica that was added later does not know of writes that had already been deleted.
+    /// replica added later has no record of writes that had already been deleted.
     pub floor: u32,
 }
 
 impl Key {
-    /// Returns whether the merged data of the replicas, or a single hint, contains everything that `clock` covers.
+    /// Returns whether the replicas' merged data, or a single hint, contains everything that `clock` covers.
     pub fn knows(&self, clock: &Clock) -> bool {
         let mut held = self.held.iter().filter_map(|(_, held)| held.as_ref().ok());
         held.any(|held| held.clock().descends(clock))
@@ -64,24 +64,21 @@ impl Key {
     }
 }
 
-/// Returns whether any running node counts `node` as a member.
+/// Returns whether any running node considers `node` a member.
 fn is_member(world: &World, node: usize) -> bool {
     let mut placements = world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
     placements.any(|placement| placement.layout().member(NodeId(node as u64 + 1)).is_some())
 }
 
-/// Reads the data of every running node.
+/// Reads every running node's data.
 pub fn probe(world: &World) -> Probe {
     let mut probe = Probe::default();
+    if let Some(Action::Replicas { n }) = world.last_order_of_n().map(|index| &world.faults()[index].action) {
+        probe.n = Some(*n);
+    }
     for (fault, effect) in world.faults().iter().zip(world.effects()) {
-        if let Action::Replicas { n } = fault.action
-            && effect.effective
-        {
-            probe.n = Some(n);
-        }
         let Action::Leave { node } = fault.action else { continue };
-        // If the node's disk was replaced after the node had left, the node has forgotten that it left, and may join
-        // again.
+        // If the node's disk was replaced after it left, the node has no record of leaving and may rejoin.
         let may_join = world.hosts()[node].replaced > effect.began;
         if effect.effective && !(may_join && is_member(world, node)) {
             probe.gone.insert(node);
@@ -102,14 +99,14 @@ pub fn probe(world: &World) -> Probe {
             continue;
         };
         let id = node.id();
-        // The node might not know of all hints in its store, so the higher of the two counts is used.
+        // The node might not be aware of all the hints in its store, so the higher of the two counts is used.
         let hints = node.reader(&host.disk).hints().max(node.hints());
         probe.hints.insert(id, hints);
         let mut reader = None;
         for (name, key) in &mut probe.keys {
             let mut replicas = node.replicas(name).to_vec();
             if replicas.contains(&id) {
-                // In a large cluster, few nodes have any of the keys. The other nodes need no reader.
+                // In a large cluster, few nodes hold any of the keys, and the rest do not need a reader.
                 let reader = reader.get_or_insert_with(|| node.reader(&host.disk));
                 key.held.push((id, reader.read(name)));
             }

@@ -1,5 +1,5 @@
-//! A [`Promise`] records what the acknowledgement of a write promises: on how many disks the write is stored, and how
-//! these disks are distributed over the zones.
+//! A [`Promise`] records what a write acknowledgement promises: how many disks hold the write, and how those disks are
+//! distributed across zones.
 //!
 //! The coordinator reports how many disks have the write. The client's request determines how these disks must be
 //! distributed: `local-quorum` means a majority of the replicas in the coordinator's zone, and `each-quorum` means a
@@ -23,34 +23,33 @@ use crate::quorum::tally::Level;
 use crate::sim::scenario::Asked;
 use crate::sim::world::World;
 
-/// What the acknowledgement of a write promises.
+/// The durability guarantee implied by a write acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Promise {
     pub key: Bytes,
     pub dot: Dot,
     /// The number of nodes that have the write on disk, as data or as a hint.
     pub disks: u8,
-    /// The required distribution of the disks that have the write.
+    /// How the disks that hold the write must be spread across zones and quorums.
     pub places: Places,
-    /// The replicas for which there may be hints that contain the write. This list is empty if no stand-in has
-    /// acknowledged the write.
+    /// The replicas for which hints containing the write may exist. Empty if no stand-in acknowledged the write.
     pub hinted: Vec<NodeId>,
-    /// The host to which the client sent the write. Hosts are numbered from 0.
+    /// The zero-based index of the host that received the client's request.
     pub asked: usize,
-    /// The ID that distinguishes the cluster of this host from other clusters with the same name.
+    /// The ID that distinguishes this host's cluster from other clusters with the same name.
     pub founding: u32,
 }
 
-/// The required distribution of the disks that have a write.
+/// How the disks that hold a write must be spread across zones and quorums.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Places {
-    /// The minimum number of distinct zones that these disks must span.
+    /// The minimum number of distinct zones that the disks must span.
     pub zones: u8,
     /// The quorums, all of which must be satisfied.
     pub quorums: Vec<Quorum>,
 }
 
-/// A set of hosts, at least `enough` of which must have the write on disk. Hosts are numbered from 0.
+/// A set of zero-based host indices. At least `enough` of these hosts must have the write on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Quorum {
     pub hosts: Vec<usize>,
@@ -58,8 +57,8 @@ pub struct Quorum {
 }
 
 impl Places {
-    /// Returns the required distribution of a write that a client sent with these `options` to the host with index
-    /// `asked`. `replicas` contains the replicas of the key, and `hints` is the number of hints that counted towards W.
+    /// Returns the required distribution of a write sent to host `asked` with the given `options`. `replicas` lists the
+    /// key's replicas, and `hints` is the number of hints that counted towards W.
     pub fn asked(
         nodes: &[Config],
         asked: usize,
@@ -70,12 +69,12 @@ impl Places {
         let default = nodes[asked].consistency;
         let (levels, zones) = match options.dw.unwrap_or(default.dw) {
             Durability::AsAcknowledged => {
-                // Stand-ins can be in any zone, so W does not restrict the zones if hints counted towards W.
+                // Stand-ins can be in any zone, so W imposes no zone requirement if hints counted towards it.
                 let w = Some(options.w.unwrap_or(default.w)).filter(|_| hints == 0);
                 let levels = w.into_iter().chain([options.pw.unwrap_or(default.pw)]);
                 (levels.collect(), options.zones.unwrap_or(default.zones))
             }
-            // With this setting, replicas that have the write only in memory also count towards W, PW and `zones`. So
+            // With this setting, replicas that have the write only in memory also count towards W, PW and `zones`, so
             // only DW determines which disks must have the write.
             Durability::Replicas(level) => (Vec::from([level]), 0),
         };
@@ -100,8 +99,7 @@ impl Places {
 }
 
 impl Promise {
-    /// Returns the promise that the acknowledgement of a write makes. `operation` is the index of the write in the
-    /// history.
+    /// Returns the promise made by a write acknowledgement. `operation` is the write's index in the history.
     pub fn of(
         world: &World,
         operation: usize,
@@ -112,7 +110,7 @@ impl Promise {
         let (scenario, operation) = (world.scenario(), &world.history()[operation]);
         let asked = operation.node as usize - 1;
         let options = &scenario.clients[world.clients[operation.client as usize].group].options;
-        // The options of a client have no effect on registers.
+        // Client options have no effect on registers.
         let places = match operation.is_strong {
             true => Places::default(),
             false => Places::asked(&scenario.nodes, asked, options, replicas, hints),
@@ -120,19 +118,18 @@ impl Promise {
         let hinted = if hints > 0 { replicas } else { &[] }.to_vec();
         let (mut disks, mut places) = (disks + hints, places);
         if scenario.changes_layout() {
-            // While the layout changes, more replicas than usual may have the write, and some of them remove it later.
-            // Also, the coordinator and the node to which the client sent the write may disagree about the replicas. So
-            // the promise covers at most as many copies as the client requested.
+            // During a layout change, more replicas than usual may have the write, and some of them remove it later.
+            // Also, the coordinator and the node that received the client's request may disagree about the replicas.
+            // The promise therefore covers at most as many copies as the client requested.
             let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[asked].clone() };
-            disks = disks.min(Asked::of(options, &config).copies);
+            disks = disks.min(Asked::of(options, &config).copies).min(config.n);
             places = Places::default();
         }
         let founding = world.hosts()[asked].node.as_ref().map_or(0, |node| node.sender().layout.founding);
         Promise { key: operation.key.clone(), dot, disks, places, hinted, asked, founding }
     }
 
-    /// Returns a weaker version of this promise, which takes into account that some disks may have lost the write.
-    /// `harmed` is the number of these disks.
+    /// Returns a weakened promise that allows for the loss of the write from `harmed` disks.
     pub fn less(mut self, harmed: u8) -> Promise {
         let Places { zones, quorums } = &mut self.places;
         let counts = quorums.iter_mut().map(|quorum| &mut quorum.enough).chain([&mut self.disks, zones]);
@@ -140,9 +137,8 @@ impl Promise {
         self
     }
 
-    /// Returns the reason why the promise is broken if a power failure at `now` leaves the write only on the disks of
-    /// the hosts in `left`. Returns `None` if the promise is kept. `site` returns the site of a host. Nodes
-    /// that share a machine count as one disk.
+    /// Returns why the promise is broken if a power failure at `now` leaves the write only on the hosts in `left`, or
+    /// `None` if it is kept. `site` maps a host to its site. Nodes that share a machine count as one disk.
     pub fn broken<'a>(
         &self,
         now: Instant,
@@ -197,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn zone_levels_decide_which_disks_hold_a_write() {
+    fn zone_levels_determine_which_disks_hold_a_write() {
         assert_eq!(places("w = 2", 0), Places::default());
         assert_eq!(places("w = \"local-quorum\"", 0).quorums, [quorum(&[0, 1], 2)]);
         assert_eq!(places("w = \"local-quorum\"", 2).quorums, [quorum(&[2], 1)]);

@@ -1,9 +1,9 @@
 //! [`StableStorage`]: what each host's disk would still contain if the power failed now.
 //!
-//! Opening a store to see what is on a disk is slow. So the judge follows the synced part of each node's log instead,
-//! and reads every byte only once. The result does not depend on what the node believes to be durable. When a node
-//! starts, it moves the contents of the old log into tables. The judge then immediately reads all hints from the disk.
-//! It reads the data of a key only when this data is needed and the key has not been logged since the node started.
+//! Opening a store to see what is on a disk is slow, so the judge tails the synced part of each node's log instead,
+//! reading each byte only once. The result does not depend on what the node believes to be durable. When a node starts,
+//! it moves the contents of the old log into tables. The judge then immediately reads all hints from the disk. It reads
+//! a key's data only when the data is needed and the key has not been logged since the node started.
 
 use core::hash::{Hash, Hasher};
 use std::collections::BTreeMap;
@@ -22,11 +22,11 @@ use crate::storage::Position;
 /// For each host, the clocks of the keys and hints on its disk.
 #[derive(Clone, Debug, Default)]
 pub struct StableStorage {
-    /// Clones share this list until one of them changes it.
+    /// Clones share this list until one of them modifies it.
     disks: Arc<Vec<StableDisk>>,
 }
 
-/// Adds nothing to the hash, because the contents depend only on the disks in the world.
+/// Contributes nothing to the hash, because this state is derived entirely from the world's disks.
 impl Hash for StableStorage {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -51,12 +51,12 @@ pub struct DeletedHint {
     pub clock: Clock,
 }
 
-/// Returns the number of a node's host. Hosts are numbered from 0, and simulated nodes from 1.
+/// Returns the index of a node's host. Hosts are numbered from 0, and simulated nodes from 1.
 pub fn host_of(node: NodeId) -> Option<usize> {
     (node.0 as usize).checked_sub(1)
 }
 
-/// Returns the host that has the disk of a node. A fault may have swapped the disks of nodes that are down.
+/// Returns the host that holds a node's disk. A fault may have swapped the disks of nodes that are down.
 pub fn disk_of(number: usize, hosts: &[Host]) -> usize {
     let has =
         |other: &usize| !hosts[*other].is_up() && hosts[*other].owner().and_then(host_of) == Some(number);
@@ -69,7 +69,7 @@ impl StableStorage {
         StableStorage { disks: Arc::new(std::vec![StableDisk::default(); hosts]) }
     }
 
-    /// Discards everything, and stops following the disks.
+    /// Discards all state and stops tracking the disks.
     pub fn stop(&mut self) {
         self.disks = Arc::default();
     }
@@ -78,7 +78,7 @@ impl StableStorage {
         self.disks.is_empty()
     }
 
-    /// Discards what is known about a disk, reads the hints on the disk, and starts to follow the log.
+    /// Discards the cached state of a disk, reads its hints, and starts tailing its log.
     pub fn start(&mut self, number: usize, host: &Host) {
         let mut remains = host.after_power_loss();
         let recovered = remains.as_ref().map(Remains::appended).unwrap_or_default();
@@ -89,13 +89,13 @@ impl StableStorage {
         Arc::make_mut(&mut self.disks)[number] = StableDisk { log, recovered, data: Map::default(), hints };
     }
 
-    /// Discards what is known about a node's disk, and reads the disk again, even if it is now in another host.
+    /// Discards the cached state of a node's disk and rereads the disk, even if it is now in a different host.
     pub fn read_again(&mut self, number: usize, hosts: &[Host]) {
         self.start(number, &hosts[disk_of(number, hosts)]);
     }
 
-    /// Reads the disk again if some durable writes did not appear in the log. A write also becomes durable when its
-    /// memtable is flushed, and the log may then be removed without ever having been synced.
+    /// Rereads the disk if some durable writes did not appear in the log. A write also becomes durable when its
+    /// memtable is flushed, and the log may then be deleted without ever having been synced.
     pub fn catch_up(&mut self, number: usize, hosts: &[Host]) {
         let has_gap = self.disks[number].log.as_ref().is_some_and(DurableLog::has_gap);
         let node = hosts[number].node.as_ref();
@@ -104,7 +104,7 @@ impl StableStorage {
         }
     }
 
-    /// Reads the writes that have become durable since the last call, and returns the hints that these writes deleted.
+    /// Reads the writes that have become durable since the last call, and returns the hints that they deleted.
     pub fn follow(&mut self, number: usize, host: &Host) -> Vec<DeletedHint> {
         let mut deleted = Vec::new();
         let StableDisk { log, data, hints, .. } = &mut Arc::make_mut(&mut self.disks)[number];
@@ -130,13 +130,12 @@ impl StableStorage {
         deleted
     }
 
-    /// Returns the clock of a key on a disk, or `None` if the key has been neither logged nor read since the node
-    /// started.
+    /// Returns a key's clock on a disk, or `None` if the key has been neither logged nor read since the node started.
     pub fn clock(&self, number: usize, key: &Bytes) -> Option<&Clock> {
         self.disks[number].data.get(key)
     }
 
-    /// Returns the same clock as [`StableStorage::clock`], but reads the disk of the node if necessary.
+    /// Returns the same clock as [`StableStorage::clock`], but reads the node's disk if necessary.
     pub fn read(&mut self, number: usize, hosts: &[Host], key: &Bytes) -> &Clock {
         self.catch_up(number, hosts);
         let StableDisk { data, .. } = &mut Arc::make_mut(&mut self.disks)[number];
@@ -159,7 +158,7 @@ impl StableStorage {
         (0..self.disks.len()).any(|number| self.has_hint(number, targets, key, dot))
     }
 
-    /// Returns the number of the first host with a hint on its disk, followed by the hint's target, key and clock.
+    /// Returns the index of the first host with a hint on its disk, followed by the hint's target, key and clock.
     #[cfg(test)]
     pub(crate) fn first_hint(&self) -> Option<(usize, NodeId, Bytes, Clock)> {
         self.disks.iter().enumerate().find_map(|(number, disk)| {

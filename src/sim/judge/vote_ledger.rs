@@ -1,16 +1,16 @@
-//! The vote ledger checks that the replicas of registers keep their word.
+//! The vote ledger checks that register replicas keep their promises.
 //!
 //! When a replica promises a ballot, it reports the state that it has accepted. The proposer relies on two facts: the
 //! replica has accepted no newer state, and will accept no other state with a lower ballot
-//! ([`quorum::register`](crate::quorum::register)). If a replica breaks its word, a change can be lost, but only if a
-//! second proposer is active at the right moment. The ledger needs no such coincidence, because it compares all replies
-//! of each replica.
+//! ([`quorum::register`](crate::quorum::register)). If a replica breaks its promise, an update can be lost, but only if
+//! a second proposer is active at just the right moment. The ledger does not depend on such a race, because it
+//! cross-checks all replies from each replica.
 //!
 //! A replica may forget an accepted state after the layout has changed, or after the register has been deleted and
-//! swept. A replica removes the tombstone as soon as another replica has told it of the sweep, so what counts is the
-//! highest floor that any replica has reported. The replica may have received the tombstone through repair instead of
-//! voting for it, so every proposed tombstone counts. If a fault makes a replica lose data and the replica does not
-//! notice, its earlier replies do not count.
+//! swept. A replica removes the tombstone as soon as another replica has notified it of the sweep, so what counts is
+//! the highest floor that any replica has reported. The replica may have received the tombstone through repair instead
+//! of voting for it, so every proposed tombstone counts. If a fault causes a replica to lose data silently, its earlier
+//! replies are disregarded.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -23,14 +23,14 @@ use crate::causal::siblings::Siblings;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 
-/// The number of questions that the ledger keeps for each proposer. Replies to older questions are ignored.
+/// The number of requests that the ledger retains per proposer. Replies to older requests are ignored.
 const QUESTIONS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct VoteLedger {
-    /// The latest questions of each proposer.
+    /// The most recent requests from each proposer.
     questions: BTreeMap<usize, BTreeMap<OpId, (Bytes, RegisterAsk)>>,
-    /// What each replica has said about each register.
+    /// What each replica has reported about each register.
     words: BTreeMap<(usize, Bytes), Word>,
     /// The highest floor that any replica has reported. Tombstones from older series may have been removed everywhere.
     floor: u32,
@@ -40,7 +40,7 @@ pub struct VoteLedger {
     findings: Findings,
 }
 
-/// How the earlier replies of a replica restrict its later replies.
+/// The commitments that a replica made in earlier replies, which constrain its later replies.
 #[derive(Clone, Debug, Default, Hash)]
 struct Word {
     /// The highest ballot that the replica has promised, and the ballot of the state that it reported at the time.
@@ -51,7 +51,7 @@ struct Word {
 }
 
 impl VoteLedger {
-    /// Records a question. A proposer sends the same question to each replica, and may repeat it.
+    /// Records a request. A proposer sends the same request to each replica, and may retransmit it.
     pub fn asked(&mut self, proposer: usize, op: OpId, key: &Bytes, ask: &RegisterAsk) {
         if let RegisterAsk::Accept(state) = ask
             && let (Some(ballot), [version]) = (state.ballot(), state.versions())
@@ -66,7 +66,7 @@ impl VoteLedger {
         }
     }
 
-    /// Compares a reply with the earlier replies of the same replica.
+    /// Checks a reply against the same replica's earlier replies.
     pub fn answered(
         &mut self,
         replica: usize,
@@ -98,23 +98,23 @@ impl VoteLedger {
         }
     }
 
-    /// Forgets the replies of a replica that has lost data without noticing the loss.
+    /// Discards the replies of a replica that has silently lost data.
     pub fn excuse(&mut self, replica: usize) {
         self.words.retain(|(host, _), _| *host != replica);
     }
 
-    /// Returns `None` if no replica has promised or accepted anything.
+    /// Returns the result of the vote check, or `None` if no replica has promised or accepted anything.
     pub fn check(&self) -> Option<Check> {
         let looked_at = format!("{} promises and votes on registers, all kept", self.count);
         (self.count > 0).then(|| self.findings.clone().conclude("votes", looked_at))
     }
 }
 
-/// The kind of a finding, and what the replica did wrong.
+/// The finding kind and a description of the replica's violation.
 type Broken = (&'static str, &'static str);
 
 impl Word {
-    /// `swept` is the highest ballot of a tombstone that may have been removed.
+    /// Checks and records a promise. `swept` is the highest ballot of a tombstone that may have been removed.
     fn promise(
         &mut self,
         ballot: RegisterBallot,
@@ -129,13 +129,13 @@ impl Word {
         if ballot >= self.promised {
             (self.promised, self.reported) = (ballot, reported);
         }
-        is_forgotten.then_some(("vote-forgotten", "forgot the state that it had accepted"))
+        is_forgotten.then_some(("vote-forgotten", "forgot its accepted state"))
     }
 
     fn accept(&mut self, state: &Siblings) -> Option<Broken> {
         let ballot = state.ballot()?;
         self.accepted = self.accepted.max(Some(ballot));
-        // A replica may confirm again that it has accepted the state that it reported.
+        // A replica may reconfirm that it has accepted the state that it reported.
         let is_broken = ballot < self.promised && self.reported != Some(ballot);
         is_broken.then_some(("promise-broken", "accepted a state that it had promised to ignore"))
     }
@@ -176,12 +176,12 @@ mod tests {
         /// The replica promised a ballot, and reported a state.
         Promise(RegisterBallot, Arc<Siblings>),
         Vote(Arc<Siblings>),
-        /// The disk of the replica was replaced by an old copy.
+        /// The replica's disk was replaced by an old copy.
         Forget,
     }
     use Reply::{Forget, Promise, Vote};
 
-    /// Returns the kinds of the findings after one replica has given these replies.
+    /// Returns the kinds of findings produced by the given replies from one replica.
     fn found(replies: Vec<Reply>) -> Vec<&'static str> {
         let mut ledger = VoteLedger::default();
         for (number, reply) in replies.into_iter().enumerate() {
@@ -195,7 +195,7 @@ mod tests {
                     continue;
                 }
             };
-            // Each question comes from a different proposer.
+            // Each request comes from a different proposer.
             ledger.asked(number, OpId(7), &Bytes::from("strong:k"), &ask);
             ledger.answered(2, (number, OpId(7)), &answer, Instant(5));
         }
@@ -225,9 +225,9 @@ mod tests {
         assert!(after(swept(3), LAYOUT).is_empty());
     }
 
-    /// A replica removes a tombstone as soon as another replica has told it of the sweep.
+    /// A replica removes a tombstone as soon as another replica has notified it of the sweep.
     #[test]
-    fn only_tombstones_may_be_swept_and_the_floor_of_any_replica_counts() {
+    fn only_tombstones_below_the_highest_reported_floor_may_be_swept() {
         let forgotten = |accepted: Arc<Siblings>, floor| {
             let (mut ledger, key) = (VoteLedger::default(), Bytes::from("strong:k"));
             let holds = |floor| RegisterAnswer::Holds { state: swept(floor), is_vote: true };

@@ -1,8 +1,7 @@
-//! A run as an SVG drawing: faults, availability, throughput and latency on a common time axis.
+//! Renders a run as an SVG chart: faults, availability, throughput and latency on a shared time axis.
 //!
-//! The drawing contains class names instead of colours. The page assigns a colour to each class, so the drawing adapts
-//! to light and dark themes. Each fault and each time slice has a title, which browsers show as a tooltip. No script is
-//! needed.
+//! The chart uses class names instead of colours. The page assigns a colour to each class, so the chart adapts to light
+//! and dark themes. Each fault and time slice has a title, which browsers show as a tooltip. No scripting is required.
 
 use core::fmt::{Display, Write};
 use std::format;
@@ -17,17 +16,17 @@ use super::timeline::Span;
 use crate::base::time::{Duration, Instant};
 use crate::sim::report::percentiles::Percentiles;
 
-/// The widths of the whole drawing, of the labels on the left, and of the margin on the right, in SVG user units.
+/// The widths of the whole chart, the left-hand labels and the right margin, in SVG user units.
 const WIDTH: f64 = 1040.0;
 const LEFT: f64 = 92.0;
 const RIGHT: f64 = 14.0;
-/// The heights of the row for one fault, of the title of a panel, and of the gap between panels, in SVG user units.
+/// The heights of a fault row, a panel title and the gap between panels, in SVG user units.
 const ROW: f64 = 17.0;
 const TITLE: f64 = 22.0;
 const GAP: f64 = 16.0;
-/// The number of colours that the page defines for kinds of fault.
+/// The number of colours that the page defines for fault kinds.
 const COLOURS: usize = 6;
-/// The minimum height of the area that represents failures. It ensures that even a single failure is visible.
+/// The minimum height of the chart area for failed operations, so that even a single failure is visible.
 const SEEN: f64 = 1.5;
 
 pub struct Chart<'a> {
@@ -36,11 +35,11 @@ pub struct Chart<'a> {
     pub slices: &'a [Slice],
 }
 
-/// The classes that a legend explains, each with its meaning.
+/// The entries of a legend: each CSS class and its meaning.
 type Legend<'a> = [(&'a str, &'a str)];
 
 impl Chart<'_> {
-    /// Returns the drawing as one `svg` element.
+    /// Returns the chart as a single `svg` element.
     pub fn draw(&self) -> String {
         let mut pen = Pen { chart: self, svg: String::new(), y: 2.0 };
         pen.timeline();
@@ -48,14 +47,14 @@ impl Chart<'_> {
         pen.availability();
         pen.throughput();
         pen.latency("latency of gets", |slice| slice.reads);
-        pen.latency("latency of puts and deletes", |slice| slice.writes);
+        pen.latency("put and delete latency", |slice| slice.writes);
         pen.axis();
         let height = pen.y;
         pen.pointed(panels, height - GAP);
         let svg = format!("{}{}{}", self.grid(height), self.shades(height - GAP), pen.svg);
         format!(
             "<svg class=\"chart\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" \
-             aria-label=\"The run over time\">\n{svg}</svg>"
+             aria-label=\"Timeline of the run\">\n{svg}</svg>"
         )
     }
 
@@ -64,13 +63,13 @@ impl Chart<'_> {
         LEFT + share.min(1.0) * (WIDTH - LEFT - RIGHT)
     }
 
-    /// Returns the horizontal position and the width of a span. Even a very short span is wide enough to be visible.
+    /// Returns a span's horizontal position and width. Even a very short span is wide enough to be visible.
     fn stretch(&self, span: &Span) -> (f64, f64) {
         let from = self.x(span.from).min(WIDTH - RIGHT - 2.0);
         (from, (self.x(span.to) - from).max(2.0))
     }
 
-    /// Returns the class name for a kind of fault. Kinds are numbered in the order in which they first occur.
+    /// Returns the CSS class name for a fault kind. Kinds are numbered in order of first occurrence.
     fn class(&self, kind: &str) -> String {
         let mut kinds: Vec<&str> = Vec::new();
         for span in self.spans.iter().filter(|span| !["calm", "failure"].contains(&span.kind)) {
@@ -84,7 +83,7 @@ impl Chart<'_> {
         }
     }
 
-    /// Returns the times at which the time axis has tick marks.
+    /// Returns the times of the axis tick marks.
     fn ticks(&self) -> impl Iterator<Item = Instant> {
         let step = round_up((self.end.0 / 10).max(1));
         (0..=self.end.0 / step).map(move |number| Instant(number * step))
@@ -99,7 +98,7 @@ impl Chart<'_> {
         svg
     }
 
-    /// Draws a shaded area behind the panels for the duration of each fault.
+    /// Shades the background of the panels for the duration of each fault.
     fn shades(&self, height: f64) -> String {
         let mut svg = String::new();
         for span in self.spans {
@@ -119,12 +118,12 @@ impl Chart<'_> {
 struct Pen<'a> {
     chart: &'a Chart<'a>,
     svg: String,
-    /// The vertical position reached so far.
+    /// The current vertical position.
     y: f64,
 }
 
 impl Pen<'_> {
-    /// Draws the faults, with one row for each label, in the order in which the labels first occur.
+    /// Draws the faults, one row per label, in order of first occurrence.
     fn timeline(&mut self) {
         let mut labels: Vec<&str> = Vec::new();
         for span in self.chart.spans {
@@ -150,7 +149,7 @@ impl Pen<'_> {
         }
     }
 
-    /// Draws the title and the legend of a panel. Returns the vertical position of the panel's lower edge.
+    /// Draws a panel's title and legend. Returns the vertical position of the panel's bottom edge.
     fn panel(&mut self, title: &str, height: f64, legend: &Legend) -> f64 {
         self.y += GAP;
         let base = self.y + TITLE - 8.0;
@@ -246,7 +245,7 @@ impl Pen<'_> {
             band(slice, slice.classes.ok + slice.classes.rejected, slice.classes.unknown)
         });
         for (share, text) in [(0, String::from("0")), (1, format!("{}", most / 2)), (2, format!("{most}"))] {
-            // If the maximum is odd, half of it is not an integer and gets no label.
+            // If the maximum is odd, the midpoint is not an integer and is left unlabelled.
             if share != 1 || most.is_multiple_of(2) {
                 self.rule(bottom - f64::from(share) / 2.0 * HEIGHT, text);
             }
@@ -302,7 +301,7 @@ impl Pen<'_> {
     }
 }
 
-/// Describes a time slice in words.
+/// Returns a text description of a time slice.
 fn told(slice: &Slice) -> String {
     let classes = slice.classes;
     let mut lines = vec![
@@ -322,14 +321,14 @@ fn mark(svg: &mut String, mark: core::fmt::Arguments<'_>) {
     writeln!(svg, "{mark}").expect("writing to a String never fails");
 }
 
-/// Returns the binary logarithm, interpolated linearly between powers of two. The result is at most 0.09 too small, and
-/// is the same on every machine.
+/// Returns the binary logarithm, interpolated linearly between powers of two. The result is at most 0.09 too low, and
+/// is identical on every machine.
 fn log2(value: u64) -> f64 {
     let whole = value.max(1).ilog2();
     f64::from(whole) + value.max(1) as f64 / (1u64 << whole) as f64 - 1.0
 }
 
-/// Returns the round values from `low` to `high`, or only the powers of ten if there are too many round values.
+/// Returns the round tick values from `low` to `high`, or only the powers of ten if there would be too many.
 fn scale(low: u64, high: u64) -> Vec<u64> {
     let mut values = vec![low];
     while let Some(last) = values.last().copied().filter(|last| *last < high) {
@@ -360,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_drawing_is_well_formed_and_escapes_text() {
+    fn a_chart_is_well_formed_and_escapes_text() {
         let slices = [slice(0, 10), slice(1, 0), slice(2, 5)];
         let span = Span {
             drawn: false,
@@ -376,7 +375,7 @@ mod tests {
         let of_class = |class: &str| {
             parsed.descendants().filter(|node| node.attribute("class") == Some(class)).collect::<Vec<_>>()
         };
-        // In one slice, no operation succeeded, so the path has two parts.
+        // In one slice, no operation succeeded, so the SVG path has two segments.
         let p99 =
             of_class("p99").into_iter().find_map(|node| node.attribute("d")).expect("the p99 line is drawn");
         assert_eq!(p99.matches('M').count(), 2, "{p99}");
@@ -391,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn scales_have_round_values() {
+    fn axis_ticks_are_round_numbers() {
         assert_eq!(scale(1, 10), [1, 2, 5, 10]);
         assert_eq!(scale(2, 5_000), [10, 100, 1_000]);
     }

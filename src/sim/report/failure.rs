@@ -1,5 +1,5 @@
-//! The first page of the report on a failed run. It shows which promise was broken, what happened instead, and which
-//! commands help to find the cause.
+//! The first page of a failure report. It shows which promise was broken, what happened instead, and which commands
+//! help to find the cause.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -20,26 +20,26 @@ pub const LINES_MAX: usize = 25;
 /// The maximum number of operations to show.
 const SHOWN: usize = 6;
 const FAULTS_SHOWN: usize = 3;
-/// The page of the manual whose tables state the promise that each check verifies.
+/// The manual page whose tables list the promise verified by each check.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
-/// A command line, and its effect.
+/// A command line and what it does.
 pub type Suggestion = (String, &'static str);
 
-/// What went wrong in a run. The text, the HTML page and the JSON object all show this.
+/// What went wrong in a run. The text, the HTML page and the JSON object all show this summary.
 #[derive(Default, Serialize)]
 pub struct Summary {
     pub promised: String,
     pub seen: String,
-    /// The key, the nodes and the time, as far as they are known.
+    /// The key, nodes and time involved in the failure, where known.
     pub place: String,
-    /// The operations and faults concerned, each with its time.
+    /// The operations and faults involved, with their times.
     pub context: Vec<(String, String)>,
     pub also_failed: Vec<&'static str>,
 }
 
 impl Summary {
-    /// Returns `None` if the run passed.
+    /// Summarises a failed run. Returns `None` if the run passed.
     pub fn of(ended: &Ended) -> Option<Summary> {
         let failed = ended.checks.iter().filter(|check| !check.ok);
         let also_failed = failed.skip(1).map(|check| check.name).collect();
@@ -50,7 +50,7 @@ impl Summary {
         let name = if finding.check.is_empty() { check.name } else { finding.check };
         let mut seen = format!("{name}: {}", finding.text);
         if check.count > 1 {
-            seen.push_str(&format!(" (and {} more like this)", check.count - 1));
+            seen.push_str(&format!(" (and {} similar)", check.count - 1));
         }
         let mut place = Vec::new();
         place.extend(finding.key.as_deref().map(|key| format!("key {}", key.escape_ascii())));
@@ -60,7 +60,7 @@ impl Summary {
         Some(Summary { promised: promise(name), seen, place: place.join(", "), context, also_failed })
     }
 
-    /// Formats the summary in at most `most` lines, by shortening its longest parts.
+    /// Formats the summary in at most `most` lines by shortening its longest parts.
     fn text(&self, width: usize, most: usize) -> String {
         let part = |title, body: &str| match body {
             "" => String::new(),
@@ -93,32 +93,32 @@ pub fn moment(ended: &Ended) -> Option<Instant> {
     matches!(ended.verdict, Verdict::Safety | Verdict::Liveness).then_some(at)
 }
 
-/// Returns the commands for further investigation.
+/// Returns suggested commands for investigating the failure.
 pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
     let mut commands = Vec::new();
     if let Some(at) = moment(ended) {
-        // A run without checks ended in a panic. The debugger cannot go beyond the event before it.
+        // A run without checks ended in a panic. The debugger cannot step past the event that precedes the panic.
         let at = match ended.checks.is_empty() {
             true => ended.world.events().saturating_sub(1).to_string(),
             false => format!("{}ns", at.0),
         };
-        commands.push((with("kvsim explain"), "shows what led to it"));
+        commands.push((with("kvsim explain"), "shows the cause"));
         commands.push((with("kvsim shrink"), "finds the smallest such run"));
-        commands.push((format!("{} --at {at}", with("kvsim debug")), "opens this moment"));
+        commands.push((format!("{} --at {at}", with("kvsim debug")), "debugs from here"));
     }
     commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
     commands
 }
 
-/// Renders the short report on a failed run, with a trailing newline.
+/// Renders the short failure report, with a trailing newline.
 pub fn render(ended: &Ended, setting: &Setting) -> String {
     let next = next(&suggestions(ended, setting), setting.width);
     let summary = Summary::of(ended).unwrap_or_default();
     headline(ended) + &summary.text(setting.width, LINES_MAX - 1 - next.lines().count()) + &next
 }
 
-/// Renders the verdict and the whole summary, with a trailing newline.
+/// Renders the verdict and the full summary, with a trailing newline.
 pub fn page(ended: &Ended, width: usize) -> String {
     headline(ended) + &Summary::of(ended).unwrap_or_default().text(width, usize::MAX)
 }
@@ -128,8 +128,8 @@ pub fn headline(ended: &Ended) -> String {
     format!("{verdict}: scenario {}, seed {}\n", ended.world.scenario().name, ended.seed)
 }
 
-/// Formats a list of commands, each with its effect if there is room for it. A command is never wrapped, so that it can
-/// be copied.
+/// Formats a list of commands, each with its description if there is room. Commands are never wrapped, so that they can
+/// be copied and pasted.
 pub fn next(commands: &[Suggestion], width: usize) -> String {
     let longest = commands.iter().map(|(command, _)| command.len()).max().unwrap_or_default();
     let line = |(command, what): &Suggestion| {
@@ -139,7 +139,7 @@ pub fn next(commands: &[Suggestion], width: usize) -> String {
     format!("\nnext\n{}", commands.iter().map(line).collect::<String>())
 }
 
-/// Returns the promise that a check verifies, as the manual states it.
+/// Returns the promise that a check verifies, as worded in the manual.
 fn promise(check: &str) -> String {
     let row = MANUAL.lines().find_map(|line| line.strip_prefix(&format!("| `{check}` | ")));
     let promise = row.map(|row| row.trim_end_matches(" |").replace('`', ""));
@@ -149,7 +149,7 @@ fn promise(check: &str) -> String {
     })
 }
 
-/// Lists the operations that a finding is about, and the faults that were active during these operations.
+/// Lists the operations involved in a finding and the faults that were active during them.
 fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let line = |index: usize| (world.history()[index].start, story::numbered(world, index));
     let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();
@@ -164,14 +164,14 @@ fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     lines.into_iter().map(|(at, told)| (story::exact(at), told)).collect()
 }
 
-/// Returns the end times of the faults that had an effect.
+/// Returns the end times of the faults that took effect.
 fn ends(world: &World) -> impl Iterator<Item = Instant> {
     let effective = world.effects().iter().filter(|effect| effect.effective && effect.began.is_some());
     effective.map(|effect| effect.ended.unwrap_or(world.now()))
 }
 
-/// Returns the indices of the operations that the finding names. If it names fewer than two, adds the last operations
-/// on the same key, because some of them may explain the finding.
+/// Returns the indices of the operations that the finding refers to. If there are fewer than two, adds the most recent
+/// operations on the same key, which may help to explain the finding.
 fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let history = world.history();
     let named = finding.operations.iter().filter_map(|one| {

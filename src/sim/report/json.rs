@@ -1,4 +1,4 @@
-//! The report for tools: one JSON object. Fields may be added, but never renamed or removed.
+//! The machine-readable report: a single JSON object. Fields may be added, but never renamed or removed.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -34,14 +34,13 @@ struct Object<'a, S> {
     nodes: u64,
     ops: Ops,
     latency_ns: BTreeMap<&'static str, Percentiles>,
-    /// The results of each kind of operation.
+    /// The results for each kind of operation.
     kinds: BTreeMap<&'static str, OfKind>,
-    /// The reasons why operations failed, each with the number of operations that failed for this reason. The most
-    /// frequent reason comes first.
+    /// The reasons why operations failed, with their counts, most frequent first.
     failures: Vec<Failure>,
     staleness: Option<Staleness>,
     faults: Vec<Fault>,
-    /// The adversary's faults, in the order in which they were drawn.
+    /// The adversary's faults, in the order in which they were generated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     aimed: Vec<Aimed>,
     drawn: Vec<Drawn<'a>>,
@@ -69,7 +68,7 @@ impl From<Classes> for Ops {
 struct OfKind {
     #[serde(flatten)]
     all: Ops,
-    /// The results before, during and after the first partition that the scenario specifies.
+    /// Operation outcomes before, during and after the first partition specified in the scenario.
     #[serde(skip_serializing_if = "Option::is_none")]
     phases: Option<[Ops; 3]>,
 }
@@ -94,7 +93,7 @@ struct Staleness {
     ns: Percentiles,
 }
 
-/// Percentiles by name.
+/// Percentile values, keyed by name.
 type Percentiles = BTreeMap<&'static str, u64>;
 
 #[derive(Serialize)]
@@ -115,7 +114,7 @@ struct Aimed {
     refused: bool,
 }
 
-/// A value drawn from the seed.
+/// A random value derived from the seed.
 #[derive(Serialize)]
 struct Drawn<'a> {
     name: &'a str,
@@ -134,7 +133,7 @@ struct Check<'a> {
 /// The findings of a failed check. Empty fields are omitted.
 #[derive(Serialize)]
 pub struct Found<'a> {
-    /// The total number of findings. Only the first few findings are listed.
+    /// The total number of findings, of which only the first few are listed.
     #[serde(skip_serializing_if = "is_zero")]
     count: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -192,7 +191,7 @@ impl<'a> From<&'a Finding> for Line<'a> {
     }
 }
 
-/// Returns a hash in the format that all reports use.
+/// Formats a hash as it appears in all reports.
 pub fn hash(hash: u64) -> String {
     format!("{hash:016x}")
 }

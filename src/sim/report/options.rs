@@ -1,4 +1,4 @@
-//! The options of a run as text: everything that was decided before the run began.
+//! Renders a run's options as text: everything that was decided before the run started.
 
 use std::format;
 use std::string::String;
@@ -9,8 +9,8 @@ use crate::sim::world::World;
 use crate::sim::world::network::Shape;
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
 
-/// Describes everything that the scenario, the defaults and the seed determined before the run. Each line of the text
-/// begins with a name, such as `cluster`.
+/// Describes everything that the scenario, the defaults and the seed determined before the run. Each line starts with a
+/// label, such as `cluster`.
 pub fn options(world: &World) -> String {
     let scenario = world.scenario();
     let node = &scenario.nodes[0];
@@ -71,7 +71,7 @@ fn heal(scenario: &Scenario) -> String {
     }
 }
 
-/// Returns a comma and the name of a latency distribution, or an empty string if the distribution is uniform.
+/// Returns the name of a latency distribution preceded by a comma, or an empty string for the uniform distribution.
 fn shape(shape: Shape) -> String {
     if shape == Shape::Uniform { String::new() } else { format!(", {}", shape.name()) }
 }
@@ -80,7 +80,7 @@ fn signed(nanos: i64) -> String {
     format!("{}{}", if nanos < 0 { '-' } else { '+' }, Duration(nanos.unsigned_abs()))
 }
 
-/// Returns two descriptions of a group of clients: how the clients behave, and their mix of actions.
+/// Returns two descriptions of a client group: its behaviour and its mix of actions.
 fn clients(plan: &ClientPlan) -> [String; 2] {
     let name = |choice| match choice {
         Choice::Uniform => "uniformly".into(),
@@ -90,13 +90,13 @@ fn clients(plan: &ClientPlan) -> [String; 2] {
     };
     let pace = match plan.pace {
         Pace::Closed { min, max } => format!("thinking {min} to {max}"),
-        Pace::Open { every } => format!("one due every {every} on average"),
+        Pace::Open { every } => format!("one request every {every} on average"),
     };
     let sizes = if plan.value_choice == Choice::Uniform { "" } else { " by Zipf's law" };
     let coordinators = match plan.coordinators {
         Coordinators::Any => "",
-        Coordinators::Home => ", each at one node",
-        Coordinators::Failover => ", each at one node until it fails",
+        Coordinators::Home => ", each pinned to one node",
+        Coordinators::Failover => ", each using one node until it fails",
     };
     let until = format!("{} to {}", plan.start, plan.stop);
     let sessions = if plan.sessions { ", reads with the session's context" } else { "" };

@@ -1,4 +1,4 @@
-//! The report as a single HTML page. It loads no other resources and runs no script.
+//! The report as a single, self-contained HTML page with no external resources or scripts.
 
 use std::format;
 use std::string::{String, ToString};
@@ -17,10 +17,10 @@ use crate::sim::drive::run::Ended;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 
-/// The maximum number of time slices in the drawing.
+/// The maximum number of time slices in the chart.
 const SLICES: u64 = 160;
 
-/// A name, and the text that the page shows next to it.
+/// A label and the text shown next to it.
 type Named = (String, String);
 
 /// Renders the page, with a trailing newline.
@@ -28,7 +28,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
     render_with(ended, setting, Value::from(()), &failure::suggestions(ended, setting))
 }
 
-/// Renders the page with the sections that explain a failure, and with these commands for further investigation.
+/// Renders the page with the failure explanation and the given suggested commands.
 pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &[Suggestion]) -> String {
     let world = &ended.world;
     let slices = slices(world.history(), world.now(), SLICES, |one| stats::waited_until(world, one));
@@ -74,18 +74,17 @@ pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &
     fill(context)
 }
 
-/// Fills in the template. The template is embedded in the program and never changes, so tests can find every error in
-/// it.
+/// Renders the template, which is compiled into the binary, so tests can catch any errors in it.
 fn fill(context: Value) -> String {
     let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
     let mut environment = Environment::new();
     environment.set_syntax(syntax.expect("only whitespace handling differs from the default syntax"));
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     let page = environment.render_named_str("page.html", include_str!("page.html"), context);
-    page.expect("the page gets every value that it uses") + "\n"
+    page.expect("every template variable is supplied") + "\n"
 }
 
-/// Returns the most important figures of a run, such as the number of operations.
+/// Returns a run's key figures, such as the number of operations.
 fn figures(world: &World, setting: &Setting) -> Vec<Named> {
     let classes = stats::Classes::of(world.history());
     let latency = |writes| {
@@ -122,7 +121,7 @@ fn operations(of: &OfKind) -> Vec<String> {
     [String::from(of.kind.name())].into_iter().chain(counts).chain(latency).chain(shares).collect()
 }
 
-/// Returns the options that the text report also lists, each with its name.
+/// Returns the same options as the text report, each with its label.
 fn named_options(world: &World) -> Vec<Named> {
     let lines = options::options(world);
     let named = lines.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));

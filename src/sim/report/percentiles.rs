@@ -1,8 +1,8 @@
-//! [`Percentiles`] of integers, such as latencies.
+//! Computes [`Percentiles`] of integer samples, such as latencies.
 
 use hdrhistogram::Histogram;
 
-/// Percentiles that are accurate to three significant digits. The maximum is exact.
+/// Percentiles accurate to three significant digits. The maximum is exact.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Percentiles {
     pub p50: u64,
@@ -15,7 +15,7 @@ pub struct Percentiles {
 impl Percentiles {
     /// Returns the percentiles of `values`, or `None` if there are no values.
     pub fn of(values: impl IntoIterator<Item = u64>) -> Option<Percentiles> {
-        let mut histogram = Histogram::<u64>::new(3).expect("3 significant digits are allowed");
+        let mut histogram = Histogram::<u64>::new(3).expect("3 significant digits are supported");
         let mut max = 0;
         for value in values {
             histogram.record(value).expect("the histogram grows as needed");
@@ -31,7 +31,7 @@ impl Percentiles {
         })
     }
 
-    /// Returns each percentile with the name that scenario files and reports use for it.
+    /// Returns each percentile with its name as used in scenario files and reports.
     pub fn named(&self) -> [(&'static str, u64); 5] {
         let Percentiles { p50, p90, p99, p999, max } = *self;
         [("p50", p50), ("p90", p90), ("p99", p99), ("p999", p999), ("max", max)]

@@ -1,4 +1,5 @@
-//! A run as a text chart: time from left to right, one row for each fault, and the success rate of client requests.
+//! Renders a run as a text chart, with time running from left to right, one row per fault, and the success rate of
+//! client requests.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -13,7 +14,7 @@ use crate::sim::world::World;
 
 /// The width of the labels, in columns.
 const LABEL: usize = 14;
-/// The characters that represent levels, from the lowest to the highest.
+/// The characters that represent bar heights, from lowest to highest.
 const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 struct Canvas {
@@ -28,7 +29,7 @@ impl Canvas {
         (column as usize).min(self.columns - 1)
     }
 
-    /// Returns a row in which the columns between these two times are filled.
+    /// Returns a row in which the columns between the given times are filled.
     fn bar(&self, from: Instant, to: Instant) -> String {
         let (from, to) = (self.column(from), self.column(to));
         (0..self.columns).map(|column| if (from..=to).contains(&column) { '█' } else { '·' }).collect()
@@ -50,7 +51,7 @@ fn row(label: &str, drawing: &str, note: &str) -> String {
     format!("{}\n", line.trim_end())
 }
 
-/// Draws the chart, with a line break after each row. `columns` is the length of the time axis.
+/// Draws the chart, ending each row with a newline. `columns` is the length of the time axis.
 pub fn draw(ended: &Ended, columns: usize) -> String {
     let world = &ended.world;
     let canvas = Canvas { end: world.now(), columns };
@@ -63,7 +64,7 @@ pub fn draw(ended: &Ended, columns: usize) -> String {
     picture
 }
 
-/// Returns one row for each kind of fault that was drawn from the seed.
+/// Returns one row for each kind of randomly generated fault.
 fn of_drawn(world: &World, canvas: &Canvas) -> String {
     let mut kinds: BTreeMap<&str, (Vec<char>, [u64; 3])> = BTreeMap::new();
     let faults = world.faults().iter().zip(world.effects());
@@ -87,8 +88,7 @@ fn of_drawn(world: &World, canvas: &Canvas) -> String {
     drawn.collect()
 }
 
-/// Draws two rows: the share of successful operations among those for which clients waited, and the number of
-/// operations that began.
+/// Draws two rows: the success rate of outstanding operations, and the number of operations started.
 fn clients(world: &World, canvas: &Canvas) -> String {
     let mut columns: Vec<Vec<_>> = (0..canvas.columns).map(|_| Vec::new()).collect();
     for operation in world.history() {

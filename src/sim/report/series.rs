@@ -1,4 +1,4 @@
-//! The history of a run, divided into time slices of equal length.
+//! The history of a run, divided into equal time slices.
 
 use core::ops::RangeInclusive;
 use std::vec::Vec;
@@ -8,14 +8,14 @@ use crate::base::time::{Duration, Instant};
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::world::operation::Operation;
 
-/// The operations that began within one time slice.
+/// The operations that started within one time slice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Slice {
     pub from: Instant,
-    /// The first moment after the slice.
+    /// The end of the slice (exclusive).
     pub to: Instant,
     pub classes: Classes,
-    /// The operations for which clients waited during the slice, including those that began earlier.
+    /// The operations that were outstanding during the slice, including those that started earlier.
     pub awaited: Classes,
     /// Latencies of successful gets.
     pub reads: Option<Percentiles>,
@@ -28,14 +28,14 @@ impl Slice {
         self.to.since(self.from)
     }
 
-    /// Converts a count for this slice to a rate per second.
+    /// Converts a count for this slice to a per-second rate.
     pub fn per_second(&self, count: u64) -> u64 {
         (u128::from(count) * 1_000_000_000 / u128::from(self.span().0.max(1))) as u64
     }
 }
 
 /// Divides a run that ended at `end` into at most `count` time slices whose length is a round number. The last slice
-/// may be shorter, and includes operations that began exactly at `end`. `until` returns the time at which a client
+/// may be shorter, and includes operations that started exactly at `end`. `until` returns the time at which a client
 /// stopped waiting for an operation.
 pub fn slices(
     history: &[Operation],
@@ -43,7 +43,7 @@ pub fn slices(
     count: u64,
     until: impl Fn(&Operation) -> Instant,
 ) -> Vec<Slice> {
-    assert!(count > 0, "at least one slice is needed");
+    assert!(count > 0, "at least one slice is required");
     let width = round_up(end.0.div_ceil(count));
     let slices = end.0.div_ceil(width).max(1);
     let mut held: Vec<Vec<&Operation>> = (0..slices).map(|_| Vec::new()).collect();
@@ -66,7 +66,7 @@ pub fn slices(
     (0..).zip(held).map(slice).collect()
 }
 
-/// Counts each operation in all slices during which its client waited. A waiting client sends no other requests, so a
+/// Counts each operation in every slice during which it was outstanding. A waiting client sends no other requests, so a
 /// chart that counted only new operations would have gaps exactly where the service was worst.
 pub fn awaited(
     history: &[Operation],
@@ -80,17 +80,17 @@ pub fn awaited(
     awaited
 }
 
-/// Returns the round numbers: 1, 2, 5, 10, 20, 50, ...
+/// Returns the sequence of round numbers: 1, 2, 5, 10, 20, 50, ...
 fn round() -> impl Iterator<Item = u64> {
     (0..19).flat_map(|zeros| [1, 2, 5].map(|digit: u64| digit * 10u64.pow(zeros)))
 }
 
-/// Returns the smallest round number (1, 2, 5, 10, 20, 50, ...) that is not below `number`.
+/// Returns the smallest round number (1, 2, 5, 10, 20, 50, ...) greater than or equal to `number`.
 pub fn round_up(number: u64) -> u64 {
     round().find(|step| *step >= number).unwrap_or(number)
 }
 
-/// Returns the largest round number (1, 2, 5, 10, 20, 50, ...) that is not above `number`, or 1 if `number` is 0.
+/// Returns the largest round number (1, 2, 5, 10, 20, 50, ...) less than or equal to `number`, or 1 if `number` is 0.
 pub fn round_down(number: u64) -> u64 {
     round().take_while(|step| *step <= number).last().unwrap_or(1)
 }
@@ -108,7 +108,7 @@ mod tests {
             sample.write(Kind::Put, None);
             sample.read();
         }
-        // The operations begin at 0, 10, 20, ... 190.
+        // The operations start at 0, 10, 20, ... 190.
         let slices = slices(&sample.history, Instant(190), 4, |one| one.start + Duration(25));
         let spans: Vec<(u64, u64)> = slices.iter().map(|slice| (slice.from.0, slice.to.0)).collect();
         assert_eq!(spans, [(0, 50), (50, 100), (100, 150), (150, 190)]);
@@ -121,14 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_zero_length_has_one_empty_slice() {
+    fn a_zero_length_run_has_one_empty_slice() {
         let slices = slices(&[], Instant::ZERO, 100, |one| one.start);
         assert_eq!(slices.len(), 1);
         assert_eq!((slices[0].classes.total(), slices[0].reads), (0, None));
     }
 
     #[test]
-    fn slices_have_round_lengths() {
+    fn slice_lengths_are_round_numbers() {
         for (number, round) in [(0, 1), (1, 1), (3, 5), (11, 20), (50, 50), (51, 100)] {
             assert_eq!(round_up(number), round);
         }

@@ -1,4 +1,4 @@
-//! Statistics about a run.
+//! Run statistics.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -12,7 +12,7 @@ use crate::sim::world::World;
 use crate::sim::world::fault::{Action, Fault, FaultKind};
 use crate::sim::world::operation::{Class, End, Kind, Operation};
 
-/// The number of operations, by outcome.
+/// Operation counts by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Classes {
     pub ok: u64,
@@ -39,20 +39,20 @@ impl Classes {
         self.ok + self.rejected + self.unknown
     }
 
-    /// Returns the share of operations that succeeded, in hundredths of a percent, or `None` if there were no
+    /// Returns the proportion of operations that succeeded, in hundredths of a percent, or `None` if there were no
     /// operations.
     pub fn availability(&self) -> Option<u64> {
         (self.ok * 10_000).checked_div(self.total())
     }
 }
 
-/// Returns the time at which the client received the response to an operation, or gave up waiting for it.
+/// Returns the time at which the client received an operation's response or gave up waiting for it.
 pub fn waited_until(world: &World, operation: &Operation) -> Instant {
     let group = world.clients[operation.client as usize].group;
     operation.end.unwrap_or(operation.start + world.scenario().clients[group].timeout)
 }
 
-/// The second in which the fewest successful operations began.
+/// The one-second interval in which the fewest successful operations started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowestSecond {
     pub from: Instant,
@@ -62,14 +62,14 @@ pub struct SlowestSecond {
 }
 
 impl SlowestSecond {
-    /// Returns the number of successful operations as a percentage of the usual number.
+    /// Returns the number of successful operations as a percentage of the median.
     pub fn percent(&self) -> u64 {
         (self.succeeded * 100).checked_div(self.usual).unwrap_or(0)
     }
 }
 
-/// Returns the whole second in which the fewest successful operations began, or `None` if the operations did not span a
-/// whole second.
+/// Returns the full second in which the fewest successful operations started, or `None` if the operations did not span
+/// a full second.
 pub fn slowest_second(history: &[Operation]) -> Option<SlowestSecond> {
     const SECOND: u64 = 1_000_000_000;
     let starts = || history.iter().map(|operation| operation.start.0);
@@ -86,8 +86,8 @@ pub fn slowest_second(history: &[Operation]) -> Option<SlowestSecond> {
     Some(SlowestSecond { from: Instant(second * SECOND), succeeded, usual: sorted[sorted.len() / 2] })
 }
 
-/// Returns percentiles of the latencies of successful operations, in nanoseconds. Latency is measured from the time at
-/// which an operation was due. Returns `None` if no operation succeeded.
+/// Returns latency percentiles for successful operations, in nanoseconds, or `None` if none succeeded. Latency is
+/// measured from each operation's scheduled start time.
 pub fn latency<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Option<Percentiles> {
     let succeeded = operations.into_iter().filter(|operation| operation.class() == Class::Ok);
     Percentiles::of(succeeded.filter_map(|one| Some(one.end?.since(one.due).as_nanos())))
@@ -96,7 +96,7 @@ pub fn latency<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Optio
 /// Statistics about reads that missed acknowledged writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Staleness {
-    /// The number of successful reads. `stale` is the number of these reads that missed a write.
+    /// The number of successful reads, including the `stale` reads that missed a write.
     pub reads: u64,
     pub stale: u64,
     /// The number of acknowledged writes that each read missed.
@@ -122,7 +122,7 @@ pub struct OfKind {
     pub kind: Kind,
     pub classes: Classes,
     pub latency: Option<Percentiles>,
-    /// The outcomes of the operations that began before, during and after the first partition.
+    /// The outcomes of the operations that started before, during and after the first partition.
     pub phases: Option<[Classes; 3]>,
 }
 
@@ -139,14 +139,13 @@ pub fn by_kind(world: &World) -> Vec<OfKind> {
         });
         OfKind { kind, classes: Classes::of(all()), latency: latency(all()), phases }
     };
-    // Each kind of edit to a counter or a set is listed only if clients performed such edits.
+    // Each kind of counter or set edit is listed only if clients performed it.
     let shown =
         |kind: &Kind| !kind.is_edit() || world.history().iter().any(|operation| operation.kind == *kind);
     Kind::ALL.into_iter().filter(shown).map(of_kind).collect()
 }
 
-/// Returns the reasons why operations failed, each with the number of operations that failed for this reason. The most
-/// frequent reason comes first.
+/// Returns the reasons why operations failed, each with its count, most frequent first.
 pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for operation in history {
@@ -164,7 +163,7 @@ pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
     failures
 }
 
-/// Returns the beginning and the end of the first partition that the scenario itself specifies.
+/// Returns the start and end times of the first partition explicitly specified in the scenario.
 pub fn partition(world: &World) -> Option<(Instant, Instant)> {
     let effects = world.faults().iter().zip(world.effects());
     let is_it = |fault: &Fault| !fault.drawn && matches!(fault.action, Action::Partition { .. });
@@ -172,7 +171,7 @@ pub fn partition(world: &World) -> Option<(Instant, Instant)> {
     partitions.find_map(|(_, effect)| Some((effect.began?, effect.ended?)))
 }
 
-/// The number of faults of one kind, by outcome.
+/// Outcome counts for one kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultCount {
     pub kind: FaultKind,
@@ -182,7 +181,7 @@ pub struct FaultCount {
     pub refused: u64,
 }
 
-/// Returns one entry for each kind of fault that was declared in the scenario or drawn from the seed.
+/// Returns one entry for each kind of fault that was declared in the scenario or generated from the seed.
 pub fn faults(world: &World) -> Vec<FaultCount> {
     let scenario = world.scenario();
     let mut counts: Vec<FaultCount> = Vec::new();

@@ -1,4 +1,4 @@
-//! Describes what happened in a run, with one line for each operation and each fault.
+//! Describes what happened in a run, with one line per operation or fault.
 
 use std::format;
 use std::string::{String, ToString};
@@ -9,13 +9,13 @@ use crate::sim::world::World;
 use crate::sim::world::fault::{Effect, Fault};
 use crate::sim::world::operation::{End, Kind, Operation};
 
-/// The maximum number of characters of a value to show.
+/// The maximum number of characters shown for a value.
 const SHOWN: usize = 24;
 
-/// The time at which an operation or a fault began, and its description.
+/// The start time and description of an operation or a fault.
 pub type Line = (Instant, String);
 
-/// Describes all operations, and those faults that had an effect, in the order in which they began.
+/// Describes all operations and all faults that took effect, in order of start time.
 pub fn all(world: &World) -> Vec<Line> {
     let operations = world.history().iter().map(|operation| (operation.start, told(operation)));
     let mut lines: Vec<Line> = faults(world).chain(operations).collect();
@@ -23,7 +23,7 @@ pub fn all(world: &World) -> Vec<Line> {
     lines
 }
 
-/// Describes the faults that had an effect.
+/// Describes the faults that took effect.
 pub fn faults(world: &World) -> impl Iterator<Item = Line> {
     let faults = world.faults().iter().zip(world.effects()).filter(|(_, effect)| effect.effective);
     faults.filter_map(|(fault, effect)| Some((effect.began?, of_fault(fault, effect))))
@@ -45,13 +45,13 @@ pub fn told(operation: &Operation) -> String {
     format!("c{client} {request}{comma} through n{node}: {}", result(&operation.result))
 }
 
-/// Describes the operation with this index in the history. Operations are numbered from 1, like the lines of
+/// Describes the operation at the given index in the history. Operations are numbered from 1, like the lines of
 /// `history.jsonl`.
 pub fn numbered(world: &World, index: usize) -> String {
     format!("op {}: {}", index + 1, told(&world.history()[index]))
 }
 
-/// Describes what a client asks for, such as `put k1 = 7`.
+/// Describes a client's request, such as `put k1 = 7`.
 pub fn request(operation: &Operation) -> String {
     let Operation { kind, key, value, .. } = operation;
     let value = value.as_deref().map(|value| format!(" = {}", shown(value))).unwrap_or_default();
@@ -84,7 +84,7 @@ pub fn result(end: &End) -> String {
     }
 }
 
-/// Returns the beginning of a value, without the dots that clients add as padding.
+/// Returns a value truncated for display, without the dots that clients add as padding.
 pub fn shown(value: &[u8]) -> String {
     let text = value.escape_ascii().to_string();
     let text = text.trim_end_matches('.');

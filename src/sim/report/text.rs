@@ -1,4 +1,4 @@
-//! The report for people, as text.
+//! The human-readable text report.
 
 use std::format;
 use std::string::{String, ToString};
@@ -16,7 +16,7 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::fault::Action;
 
-/// The greatest length of the time axis, and the room that the labels and notes beside it need, in columns.
+/// The maximum length of the time axis and the space needed for the labels and notes alongside it, in columns.
 const AXIS: usize = 60;
 const BESIDE_AXIS: usize = 68;
 
@@ -51,7 +51,7 @@ pub fn short(ended: &Ended, setting: &Setting) -> String {
     head + &rows.concat() + &tail
 }
 
-/// Tells the story of the first partition that the scenario specifies.
+/// Describes what happened during the first partition specified in the scenario.
 fn partition(world: &World) -> Option<String> {
     let (from, to) = stats::partition(world)?;
     let sides =
@@ -62,7 +62,7 @@ fn partition(world: &World) -> Option<String> {
     Some(format!("From {from} to {to}, the network was partitioned ({sides}). {}", service(world)?))
 }
 
-/// Summarises either the reads or the writes.
+/// Summarises the outcomes of either reads or writes.
 fn outcomes(world: &World, writes: bool) -> String {
     let all = || world.history().iter().filter(|operation| operation.is_write() == writes);
     let Classes { ok, rejected, unknown } = Classes::of(all());
@@ -73,8 +73,7 @@ fn outcomes(world: &World, writes: bool) -> String {
     format!("{ok} ok{stale}, {rejected} rejected, {unknown} unknown{}", latency.unwrap_or_default())
 }
 
-/// Renders the whole report, with a trailing newline. If the run failed, the report begins with the page that shows
-/// what went wrong.
+/// Renders the full report, with a trailing newline. If the run failed, the report starts with the failure page.
 pub fn render(ended: &Ended, setting: &Setting) -> String {
     let world = &ended.world;
     let mut text = match ended.verdict {
@@ -157,7 +156,7 @@ fn operations(world: &World) -> String {
     text
 }
 
-/// Describes the staleness of reads. The text is empty if no read was stale.
+/// Describes read staleness. Returns an empty string if no read was stale.
 fn staleness(world: &World) -> String {
     let Some(of) = stats::staleness(world).filter(|of| of.stale > 0) else { return String::new() };
     let list = |of: Percentiles, show: fn(u64) -> String| {

@@ -1,14 +1,14 @@
-//! Fits text to a number of columns.
+//! Fits text to a given column width.
 
 use std::format;
 use std::string::String;
 
-/// The width of the titles of paragraphs.
+/// The width of paragraph titles.
 const TITLE: usize = 12;
-/// Text that is narrower than this is harder to read than lines that are too long.
+/// The minimum text width. Narrower text is harder to read than overlong lines.
 const ROOM_MIN: usize = 24;
 
-/// Formats `body` to the right of `head`, with a line break after each line.
+/// Formats `body` to the right of `head`, ending each line with a newline.
 pub fn beside(head: &str, body: &str, width: usize) -> String {
     let indent = head.chars().count();
     let room = width.saturating_sub(indent).max(ROOM_MIN);
@@ -33,14 +33,14 @@ pub fn paragraph(title: &str, body: &str, width: usize) -> String {
     beside(&format!("{title:TITLE$}"), body, width)
 }
 
-/// Returns at most `most` lines of the text. An ellipsis marks the place at which lines are missing.
+/// Returns at most `most` lines of the text. An ellipsis marks where lines were omitted.
 pub fn first_lines(text: &str, most: usize) -> String {
     let Some((end, _)) = text.trim_end().match_indices('\n').nth(most.max(1) - 1) else { return text.into() };
-    // The ellipsis replaces the last word, so that the line does not grow.
+    // The ellipsis replaces the last word, so that the line does not get longer.
     format!("{} …\n", text[..end].rsplit_once(' ').map_or("", |(kept, _)| kept))
 }
 
-/// Cuts off the end of a line that is too long.
+/// Truncates a line that is too long.
 pub fn cut(line: &str, width: usize) -> String {
     match line.chars().count() > width {
         true => line.chars().take(width.saturating_sub(1)).chain(['…']).collect(),

@@ -1,4 +1,4 @@
-//! [`AdversaryPlan`]: how often the adversary strikes, and what it may aim at.
+//! [`AdversaryPlan`]: how often the adversary strikes, and what it may target.
 
 use std::vec::Vec;
 
@@ -7,10 +7,10 @@ use crate::sim::world::fault::{Aim, FaultKind};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AdversaryPlan {
-    /// The mean time from one of the adversary's faults to the next.
+    /// The mean time between the adversary's faults.
     pub every: Duration,
     pub lasts_min: Duration,
     pub lasts_max: Duration,
-    /// The adversary's aims, with the kinds of fault that it may use for each aim.
+    /// The adversary's aims, with the fault kinds that it may use for each one.
     pub aims: Vec<(Aim, Vec<FaultKind>)>,
 }

@@ -1,4 +1,4 @@
-//! Checks for individual values in a scenario file.
+//! Validation of individual values in a scenario file.
 
 use core::fmt::Display;
 use core::ops::Range;
@@ -23,7 +23,7 @@ pub(super) fn value<T: Copy>(spanned: &Spanned<As<T>>) -> T {
     spanned.get_ref().0
 }
 
-/// Returns `number`, which must be in `low..=high`, or `default` if the file does not contain the number.
+/// Returns `number`, which must be in `low..=high`, or `default` if the file omits it.
 pub(super) fn within<T>(name: &str, number: &Option<Spanned<T>>, default: T, low: T, high: T) -> Checked<T>
 where
     T: Copy + PartialOrd + Display,
@@ -31,13 +31,13 @@ where
     let Some(spanned) = number else { return Ok(default) };
     let number = *spanned.get_ref();
     if number < low || number > high {
-        let message = format!("{name} = {number} is not possible");
+        let message = format!("{name} = {number} is not valid");
         return refuse(spanned.span(), message, format!("{low} to {high}"));
     }
     Ok(number)
 }
 
-/// Returns the lower and the upper bound of a range, or `default` if the file does not contain the range.
+/// Returns the lower and upper bounds of a range, or `default` if the file omits it.
 pub(super) fn between(
     name: &str,
     spans: &Option<Spans>,
@@ -47,7 +47,7 @@ pub(super) fn between(
     let &Between { min: As(min), max: As(max) } = spanned.get_ref();
     if min > max || max > MINUTE {
         let message = format!("{name} cannot range from {min} to {max}");
-        return refuse(spanned.span(), message, "min not above max, and max at most 60s");
+        return refuse(spanned.span(), message, "min no greater than max, and max at most 60s");
     }
     Ok((min, max))
 }
@@ -60,7 +60,7 @@ pub(super) fn word(spanned: &Spanned<String>) -> Checked<Word> {
     })
 }
 
-/// Describes, for an error message, the times that lie within the run.
+/// Describes the range of valid times in a run, for use in error messages.
 pub(super) fn before_end(duration: Duration) -> String {
     format!("a time within the {duration} run")
 }

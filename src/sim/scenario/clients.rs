@@ -33,17 +33,17 @@ const KEYS_MAX: u64 = 1_000_000;
 const RATE_MAX: u32 = 1_000_000;
 const RETRY_MAX: u32 = 10;
 
-/// One or more groups of clients.
+/// One or more client groups.
 pub(super) struct Groups(Vec<Group>);
 
-/// If the file does not describe the clients, there is one group with default values.
+/// If the file does not configure any clients, a single group with default settings is used.
 impl Default for Groups {
     fn default() -> Groups {
         Groups(vec![Group::default()])
     }
 }
 
-/// Implemented by hand, because an untagged enum would lose the positions of the values in the file.
+/// Implemented by hand, because an untagged enum would lose the values' positions in the file.
 impl<'de> Deserialize<'de> for Groups {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Groups, D::Error> {
         struct Reader;
@@ -151,7 +151,7 @@ struct TypedMix {
     strong: u32,
 }
 
-/// Checks the groups and returns their plans.
+/// Validates the groups and returns their plans.
 pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> {
     let mut written = BTreeSet::new();
     let listed = |group: &Group| {
@@ -168,7 +168,7 @@ pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> 
     groups.0.iter().map(listed).collect()
 }
 
-/// Rejects settings for random operations in a group that lists its operations.
+/// Rejects random-workload settings in a group that lists its operations explicitly.
 fn refuse_random(group: &Group, span: Range<usize>) -> Checked<()> {
     let random = [
         ("count", group.count.is_some()),
@@ -187,20 +187,20 @@ fn refuse_random(group: &Group, span: Range<usize>) -> Checked<()> {
     match random.into_iter().find(|(_, is_set)| *is_set) {
         None => Ok(()),
         Some((name, _)) => {
-            let message = format!("{name} and operations cannot be combined");
+            let message = format!("{name} and operations are mutually exclusive");
             refuse(span, message, "settings for random operations, or a list of operations")
         }
     }
 }
 
-/// Returns the plan of a group whose operations are listed.
+/// Returns the plan for a group with an explicit list of operations.
 fn follow(operations: Vec<Vec<Listed>>, plan: ClientPlan, stage: &Stage) -> ClientPlan {
     let start = operations.iter().flatten().map(|listed| listed.at).min().unwrap_or_default();
     ClientPlan {
         count: operations.len() as u32,
         start,
         stop: Instant::ZERO + stage.duration,
-        // With this setting, each operation goes to the node that the list specifies.
+        // With this setting, each operation goes to the node specified in the list.
         coordinators: plan::Coordinators::Failover,
         script: Script::new(operations),
         ..plan
@@ -222,7 +222,7 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
     if let Some(spanned) = group.timeout.as_ref().filter(|_| timeout == Duration::ZERO || timeout > MINUTE) {
         return refuse(
             spanned.span(),
-            format!("timeout = {timeout} is not possible"),
+            format!("timeout = {timeout} is not valid"),
             "more than 0s, at most 60s",
         );
     }
@@ -259,7 +259,7 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
     })
 }
 
-/// An option that the group sets: its name, its value as text, and its position in the file.
+/// An option set by the group: its name, its value as text, and its position in the file.
 type Knob = (&'static str, String, Range<usize>);
 
 fn knobs(group: &Group) -> Vec<Knob> {
@@ -280,7 +280,7 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
     for (name, value, span) in &knobs {
         options
             .set(name, value)
-            .or_else(|allowed| refuse(span.clone(), format!("{name} = {value} is not possible"), allowed))?;
+            .or_else(|allowed| refuse(span.clone(), format!("{name} = {value} is not valid"), allowed))?;
     }
     if let Some(spanned) = &group.consistency {
         options = options.or(&Options::of(word(spanned)?));
@@ -293,18 +293,18 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
         },
     )?;
     if let Some(spanned) = group.dw.as_ref().filter(|dw| value(dw) == Level::Count(0)) {
-        let message = "dw = 0 is not possible: a crash may lose writes that are only in memory, \
-                       and every scenario checks that acknowledged writes are kept";
+        let message = "dw = 0 is not valid: a crash may lose writes that are only in memory, \
+                       and every scenario checks that acknowledged writes survive";
         return refuse(spanned.span(), message.into(), "1 or more");
     }
-    // The replicas of a key cannot be in more zones than the cluster has.
+    // A key's replicas cannot span more zones than the cluster has.
     let zones: BTreeSet<&Zone> = stage.nodes.iter().map(|node| &node.site.zone).collect();
     let zones_max = config.n.min(u8::try_from(zones.len()).unwrap_or(u8::MAX));
     within("zones", &group.zones, 1, 1, zones_max)?;
     Ok(options)
 }
 
-/// Returns the nodes that the group uses, numbered from 0.
+/// Returns the zero-based indices of the nodes that the group sends requests to.
 fn nodes(names: &Option<Spanned<Vec<Spanned<String>>>>, stage: &Stage) -> Checked<Vec<usize>> {
     let Some(spanned) = names else { return Ok((0..stage.nodes.len()).collect()) };
     if spanned.get_ref().is_empty() {
@@ -317,7 +317,7 @@ fn pace(group: &Group, count: u32) -> Checked<Pace> {
     let (min, max) = between("think", &group.think, (Duration::from_millis(1), Duration::from_millis(20)))?;
     let Some(spanned) = &group.rate else { return Ok(Pace::Closed { min, max }) };
     if group.think.is_some() {
-        let message = "think and rate cannot be combined".into();
+        let message = "think and rate are mutually exclusive".into();
         return refuse(spanned.span(), message, "think (a closed loop) or rate (an open loop)");
     }
     let rate = within("rate", &group.rate, 1, 1, RATE_MAX)?;
@@ -335,7 +335,7 @@ fn choice(choice: &Option<Spanned<Choice>>, keys: u64) -> Checked<plan::Choice> 
             plan::Choice::Hot { keys: hot, share }
         }
         Choice::Hot { keys: hot, .. } => {
-            let message = format!("{hot} hot keys are not possible with {keys} keys");
+            let message = format!("cannot have {hot} hot keys with only {keys} keys");
             return refuse(spanned.span(), message, "at least 1, and fewer than the number of keys");
         }
     })
@@ -345,7 +345,7 @@ fn value_bytes(bytes: &Option<Spanned<Between<u32>>>) -> Checked<(u32, u32)> {
     let Some(spanned) = bytes else { return Ok((16, 256)) };
     let &Between { min, max } = spanned.get_ref();
     if min > max || max as usize > VALUE_DEFAULT_MAX {
-        let allowed = format!("min not above max, and max at most {VALUE_DEFAULT_MAX}");
+        let allowed = format!("min no greater than max, and max at most {VALUE_DEFAULT_MAX}");
         return refuse(spanned.span(), format!("value_bytes cannot range from {min} to {max}"), allowed);
     }
     Ok((min, max))

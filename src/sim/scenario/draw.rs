@@ -1,9 +1,9 @@
-//! Uses the seed to draw the faults that rates, swarms and the adversary cause.
+//! Generates faults from the seed for rates, swarms and the adversary.
 //!
-//! These faults are drawn before the run, and are then treated like the scenario's own faults. Each kind of fault has
-//! its own random streams: one for each node or, if the fault affects links or pairs of nodes, a single stream for the
-//! whole cluster. A swarm also draws which kinds of fault occur at all, because runs without some kinds of fault reach
-//! states that runs with all kinds never reach (Groce et al., "Swarm testing", 2012).
+//! These faults are generated before the run and then treated like the scenario's explicit faults. Each fault kind has
+//! its own random streams: one per node or, if the fault affects links or pairs of nodes, one for the whole cluster. A
+//! swarm also randomises which kinds occur at all, because runs that omit some kinds reach states that runs with every
+//! kind never do (Groce et al., "Swarm testing", 2012).
 
 use std::format;
 use std::string::{String, ToString};
@@ -21,7 +21,7 @@ use crate::sim::world::impair::Impairment;
 use crate::sim::world::link_sets::{ends, links_between, links_of, sides};
 use crate::sim::world::network::{Flap, LinkFault, gap};
 
-/// A choice drawn from the seed, as reports show it.
+/// A random choice derived from the seed, as shown in reports.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Drawn {
     pub name: String,
@@ -30,12 +30,12 @@ pub struct Drawn {
 
 /// The faults of a run, and the choices that led to them.
 pub struct Plan {
-    /// The scenario's own faults, followed by the drawn faults.
+    /// The scenario's explicit faults, followed by the generated ones.
     pub faults: Vec<Fault>,
     pub drawn: Vec<Drawn>,
 }
 
-/// The range, in seconds, from which a swarm draws the mean time between two faults of one kind.
+/// The range, in seconds, from which a swarm draws the mean time between faults of the same kind.
 const SELDOM: u64 = 60;
 const OFTEN: u64 = 8;
 
@@ -54,7 +54,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
             let rate = Rate { kind, every, lasts_min, lasts_max, start: None, stop: None };
             let before = plan.faults.len();
             draw_rate(&rate, scenario, seed, &mut plan.faults);
-            format!("one every {every}, {} in all", plan.faults.len() - before)
+            format!("one every {every}, {} in total", plan.faults.len() - before)
         } else {
             "off".to_string()
         };
@@ -72,8 +72,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     plan
 }
 
-/// Draws the times and kinds of the adversary's faults with this aim. The targets of these faults are chosen during the
-/// run.
+/// Draws the times and kinds of the adversary's faults for one aim. Their targets are chosen during the run.
 fn draw_aimed(
     aim: Aim,
     kinds: &[FaultKind],
@@ -84,13 +83,13 @@ fn draw_aimed(
 ) {
     let (begin, end) = window(scenario);
     let every = plan.every.saturating_mul(plan.aims.len() as u64);
-    // If only one replica of a key lost power, the other replicas would repair its data. Therefore, an attack with the
-    // aim `Sync` consists of one fault for each replica of a key.
+    // If only one replica of a key lost power, the others would repair its data. An attack with the `Sync` aim
+    // therefore consists of one fault per replica.
     let volley = if aim == Aim::Sync { scenario.nodes[0].n } else { 1 };
     let mut stream = Stream::new(seed, &format!("adversary.{aim}"), 0);
     let mut at = begin + gap(&mut stream, every);
     while at < end {
-        let kind = *stream.pick(kinds).expect("every aim has a kind of fault");
+        let kind = *stream.pick(kinds).expect("every aim has a fault kind");
         for _ in 0..volley {
             let lasts = stream.between(plan.lasts_min, plan.lasts_max);
             if let Some(action) = draw_action(kind, 0, scenario.nodes.len(), &mut stream) {
@@ -101,8 +100,8 @@ fn draw_aimed(
     }
 }
 
-/// Returns the beginning and the end of the period for which faults may be drawn. No fault is drawn for the last tenth
-/// of the run, so that every fault has time to take effect.
+/// Returns the time window in which faults may be generated. It excludes the last tenth of the run, so that every fault
+/// has time to take effect.
 fn window(scenario: &Scenario) -> (Instant, Instant) {
     let begin = scenario.clients.iter().map(|group| group.start).min().unwrap_or(Instant::ZERO);
     (begin, Instant(scenario.duration.0 / 10 * 9))
@@ -127,8 +126,9 @@ fn draw_rate(rate: &Rate, scenario: &Scenario, seed: u64, faults: &mut Vec<Fault
     }
 }
 
-/// Draws a fault of this kind. The fault affects `node` or, if its kind concerns links or pairs of nodes, any part of
-/// the cluster. Returns `None` if the cluster is too small for the fault, or if faults of this kind are never drawn.
+/// Generates a fault of the given kind. It affects `node` or, for kinds that involve links or pairs of nodes, any part
+/// of the cluster. Returns `None` if the cluster is too small for the fault, or if this kind is never generated
+/// randomly.
 fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) -> Option<Action> {
     let mut number = |low: u64, high: u64| low + stream.below(high - low + 1);
     let span = |millis: u64| Duration::from_millis(millis);
@@ -202,7 +202,7 @@ fn draw_clock(node: usize, stream: &mut Stream) -> Action {
     Action::Clock { node, which, what }
 }
 
-/// Draws one of five kinds of partition: one node isolated, all nodes isolated from each other, two nodes cut off only
+/// Picks one of five kinds of partition: one node isolated, all nodes isolated from each other, two nodes cut off only
 /// from each other, a one-way cut, or a split into two sides.
 fn draw_partition(nodes: usize, stream: &mut Stream) -> Option<Action> {
     let (kind, flaps, period) = (stream.below(5), stream.below(3) == 0, stream.below(400));

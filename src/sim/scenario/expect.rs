@@ -120,7 +120,7 @@ pub(super) fn kind(name: &Spanned<String>) -> Checked<Kind> {
     named("operation", name, Kind::ALL.into_iter(), Kind::name)
 }
 
-/// Returns the element of `all` that has the given name.
+/// Returns the element of `all` with the given name.
 fn named<T: Copy>(
     what: &str,
     name: &Spanned<String>,
@@ -129,5 +129,5 @@ fn named<T: Copy>(
 ) -> Checked<T> {
     let found = all.clone().find(|one| name_of(*one) == name.get_ref());
     let allowed = || all.map(name_of).collect::<Vec<&str>>().join(", ");
-    found.map_or_else(|| refuse(name.span(), format!("there is no {what} {}", name.get_ref()), allowed()), Ok)
+    found.map_or_else(|| refuse(name.span(), format!("unknown {what} {}", name.get_ref()), allowed()), Ok)
 }

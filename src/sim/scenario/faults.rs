@@ -26,11 +26,11 @@ use crate::sim::world::network::{Flap, LinkFault};
 
 const FACTOR_MAX: u32 = 1_000_000;
 const COUNT_MAX: u32 = 1_000_000;
-/// The largest drift that a fault may cause, in parts per million. With this drift, a clock runs at twice its normal
+/// The maximum drift that a fault may cause, in parts per million. At this drift, a clock runs at twice its normal
 /// speed.
 const DRIFT_MAX: i32 = 1_000_000;
 
-/// The nodes and the duration of a run. The faults and clients in a scenario file must be consistent with them.
+/// A run's nodes and duration, against which the faults and clients in a scenario file are validated.
 pub(super) struct Stage<'a> {
     pub nodes: &'a [Config],
     pub duration: Duration,
@@ -171,7 +171,7 @@ impl Stage<'_> {
         self.timed(&at, &lasts, action)
     }
 
-    /// Returns the faults that a `rolling` entry describes: crashes or stops of several nodes, one after another.
+    /// Expands a `rolling` entry into faults that crash or stop several nodes in turn.
     fn rolling(&self, it: &Rolling) -> Checked<Vec<Fault>> {
         let nodes = self.names(&it.nodes)?;
         let (every, lasts) = (value(&it.every), Some(value(&it.lasts)));
@@ -189,7 +189,7 @@ impl Stage<'_> {
             if at.0 >= self.duration.0 {
                 let kind = action(node).kind();
                 let message =
-                    format!("the {kind} of n{} would begin at {at}, when the run is already over", node + 1);
+                    format!("the {kind} of n{} would start at {at}, after the run has ended", node + 1);
                 return refuse(it.every.span(), message, before_end(self.duration));
             }
             faults.push(Fault { at, lasts, action: action(node), drawn: false, aim: None });
@@ -220,27 +220,27 @@ impl Stage<'_> {
         if links.is_empty() {
             return refuse(
                 at.span(),
-                "this fault affects no link".into(),
+                "this fault does not affect any links".into(),
                 "at least two different nodes in from and to",
             );
         }
         self.timed(at, lasts, Action::Link { ends: ends(&from, &to, self.nodes.len()), links, what })
     }
 
-    /// Returns a fault with this start time and this duration. The fault must begin and end within the run.
+    /// Returns a fault with the given start time and duration. The fault must start and end within the run.
     fn timed(&self, at: &Time, lasts: &Option<Time>, action: Action) -> Checked<Fault> {
         let begins = value(at);
         if begins >= self.duration {
             return refuse(
                 at.span(),
-                format!("this fault begins at {begins}, when the run is already over"),
+                format!("this fault starts at {begins}, after the run has ended"),
                 before_end(self.duration),
             );
         }
         if let Some(spanned) = lasts {
             let lasts = value(spanned);
             if lasts == Duration::ZERO || begins.0.saturating_add(lasts.0) > self.duration.0 {
-                let message = format!("this {} would begin at {begins} and last {lasts}", action.kind());
+                let message = format!("this {} would start at {begins} and last {lasts}", action.kind());
                 let allowed = format!("more than 0s, ending within the {} run", self.duration);
                 return refuse(spanned.span(), message, allowed);
             }
@@ -254,23 +254,23 @@ impl Stage<'_> {
         let chosen = [it.offset.is_some(), it.jump.is_some(), it.drift_ppm.is_some(), it.freeze];
         if chosen.into_iter().filter(|chosen| *chosen).count() != 1 {
             let allowed = "one of offset = \"+2s\", jump = \"-2s\", drift_ppm = 5000, freeze = true";
-            return refuse(it.node.span(), "a clock fault needs exactly one kind".into(), allowed);
+            return refuse(it.node.span(), "a clock fault must be of exactly one kind".into(), allowed);
         }
         let what = if let Some(spanned) = &it.offset {
             if which == clock::Which::Mono {
-                let allowed = "clock = \"wall\", or a jump: a monotonic clock never goes back";
+                let allowed = "clock = \"wall\", or a jump: a monotonic clock never goes backwards";
                 return refuse(spanned.span(), "a monotonic clock cannot have an offset".into(), allowed);
             }
             ClockFault::Offset(signed(spanned)?)
         } else if let Some(spanned) = &it.jump {
             let by = signed(spanned)?;
             if which == clock::Which::Mono && by < 0 {
-                let allowed = "a jump forward: a monotonic clock never goes back";
-                return refuse(spanned.span(), "a monotonic clock cannot jump back".into(), allowed);
+                let allowed = "a jump forward: a monotonic clock never goes backwards";
+                return refuse(spanned.span(), "a monotonic clock cannot jump backwards".into(), allowed);
             }
             if let Some(lasts) = &it.lasts {
                 let allowed = "a jump without a duration, or an offset with one";
-                return refuse(lasts.span(), "a jump has no duration".into(), allowed);
+                return refuse(lasts.span(), "a jump cannot have a duration".into(), allowed);
             }
             ClockFault::Jump(by)
         } else if it.drift_ppm.is_some() {
@@ -292,7 +292,7 @@ impl Stage<'_> {
                 let span = groups.as_ref().map_or(it.at.span(), Spanned::span);
                 return refuse(
                     span,
-                    "a partition needs either groups or zones".into(),
+                    "a partition requires either groups or zones".into(),
                     "groups = [[\"n1\"]] or zones = [[\"a\"]]",
                 );
             }
@@ -303,7 +303,7 @@ impl Stage<'_> {
                 true => "at least two groups, because a partial partition affects no other node",
                 false => "at least two sides; all nodes outside the groups form another side",
             };
-            return refuse(span, "this partition separates nothing".into(), allowed);
+            return refuse(span, "this partition does not separate any nodes".into(), allowed);
         }
         let flap = match &it.flap {
             None => None,
@@ -323,7 +323,7 @@ impl Stage<'_> {
         Ok(Action::Partition { links, sides, flap })
     }
 
-    /// Interprets groups of nodes. `meaning` returns the nodes that a name refers to. No node may appear more than
+    /// Resolves groups of nodes. `meaning` maps a name to the nodes that it refers to. No node may appear more than
     /// once.
     fn groups(
         &self,
@@ -354,7 +354,7 @@ impl Stage<'_> {
         if nodes.is_empty() {
             let zones: BTreeSet<&str> = self.nodes.iter().map(|config| &*config.site.zone.0).collect();
             let allowed = zones.into_iter().collect::<Vec<&str>>().join(", ");
-            return refuse(name.span(), format!("there is no zone {}", name.get_ref()), allowed);
+            return refuse(name.span(), format!("unknown zone {}", name.get_ref()), allowed);
         }
         Ok(nodes)
     }
@@ -370,7 +370,7 @@ impl Stage<'_> {
     fn pair(&self, names: &Spanned<Names>) -> Checked<(usize, usize)> {
         match names.get_ref().as_slice() {
             [one, other] if one.get_ref() != other.get_ref() => Ok((self.node(one)?, self.node(other)?)),
-            _ => refuse(names.span(), "a swap needs two nodes".into(), "two different nodes"),
+            _ => refuse(names.span(), "a swap requires two nodes".into(), "two different nodes"),
         }
     }
 
@@ -381,7 +381,7 @@ impl Stage<'_> {
         match number.filter(is_it) {
             Some(number) => Ok(number - 1),
             None => {
-                refuse(name.span(), format!("there is no node {}", name.get_ref()), format!("n1 to n{nodes}"))
+                refuse(name.span(), format!("unknown node {}", name.get_ref()), format!("n1 to n{nodes}"))
             }
         }
     }
@@ -407,7 +407,7 @@ fn rate(kind: FaultKind, every: &Time, lasts: &Option<Spans>) -> Checked<Rate> {
     Ok(Rate { kind, every: often, lasts_min, lasts_max, start: None, stop: None })
 }
 
-/// Returns the kinds of fault that the `[swarm]` table selects.
+/// Returns the fault kinds selected by the `[swarm]` table.
 pub(super) fn swarm(typed: &Option<typed::Swarm>) -> Checked<Vec<FaultKind>> {
     let Some(swarm) = typed else { return Ok(Vec::new()) };
     let kinds = match &swarm.kinds {
@@ -417,9 +417,7 @@ pub(super) fn swarm(typed: &Option<typed::Swarm>) -> Checked<Vec<FaultKind>> {
     let without = swarm.without.iter().map(kind).collect::<Checked<Vec<_>>>()?;
     let left: Vec<FaultKind> = kinds.into_iter().filter(|kind| !without.contains(kind)).collect();
     match swarm.without.last() {
-        Some(last) if left.is_empty() => {
-            refuse(last.span(), "no kind of fault is left".into(), "fewer kinds")
-        }
+        Some(last) if left.is_empty() => refuse(last.span(), "no fault kinds remain".into(), "fewer kinds"),
         _ => Ok(left),
     }
 }
@@ -441,22 +439,22 @@ pub(super) fn adversary(typed: &typed::Adversary) -> Checked<AdversaryPlan> {
     };
     let aims: Vec<_> = aims.into_iter().map(of_aim).filter(|(_, kinds)| !kinds.is_empty()).collect();
     if aims.is_empty() {
-        let allowed = "at least one aim, and a kind that fits it, such as crash";
-        return refuse(typed.every.span(), "this adversary can do nothing".into(), allowed);
+        let allowed = "at least one aim, and a compatible fault kind, such as crash";
+        return refuse(typed.every.span(), "this adversary cannot inject any faults".into(), allowed);
     }
     Ok(AdversaryPlan { every, lasts_min, lasts_max, aims })
 }
 
 fn aim(name: &Spanned<String>) -> Checked<Aim> {
     let found = Aim::ALL.into_iter().find(|aim| aim.name() == name.get_ref());
-    let unknown = || format!("there is no aim {}", name.get_ref());
+    let unknown = || format!("unknown aim {}", name.get_ref());
     let allowed = || Aim::ALL.map(Aim::name).join(", ");
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
 }
 
 fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
     let found = FaultKind::DRAWN.into_iter().find(|kind| kind.name() == name.get_ref());
-    let unknown = || format!("there is no random fault {}", name.get_ref());
+    let unknown = || format!("unknown random fault {}", name.get_ref());
     let allowed = || FaultKind::DRAWN.map(FaultKind::name).join(", ");
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
 }

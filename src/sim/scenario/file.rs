@@ -1,8 +1,8 @@
-//! The structure of a scenario file. The scenario reference in the manual explains each key, and the JSON Schema for
+//! The structure of a scenario file. The scenario reference in the manual documents each key, and the JSON Schema for
 //! editors (`schema.rs`) is generated from these types.
 //!
 //! A value that must be consistent with other values carries its position in the file (`Spanned`), so that an error
-//! message can point to the value.
+//! message can point to it.
 
 use std::collections::BTreeMap;
 use std::string::String;
@@ -23,7 +23,7 @@ use crate::quorum::tally::Level;
 #[serde(deny_unknown_fields)]
 pub(super) struct File {
     pub name: Option<String>,
-    /// True only before [`swarm`](super::swarm) has drawn the values that the file leaves out.
+    /// True only until [`swarm`](super::swarm) has generated the values that the file omits.
     #[serde(default)]
     pub draw: bool,
     pub cluster: Cluster,
@@ -105,7 +105,7 @@ pub(super) struct Network {
     pub bytes_per_second: Option<Spanned<u64>>,
 }
 
-/// The given share of all frames arrives up to `by` later than usual.
+/// The given fraction of frames is delayed by up to `by`.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reordering {

@@ -1,8 +1,8 @@
 //! [`Guarantee`]: a property that a history of client operations may or may not have.
 //!
-//! Every run must pass the checks, but whether a guarantee holds depends on the quorums and on what clients do. A
-//! scenario specifies which guarantees it expects to hold, and which guarantees it expects to be broken. `kvsim check`
-//! judges all guarantees.
+//! Every run must pass the checks, but whether a guarantee holds depends on the quorums and on client behaviour. A
+//! scenario specifies which guarantees it expects to hold and which it expects to be broken. `kvsim check` judges all
+//! guarantees.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {

@@ -4,14 +4,14 @@ use core::hash::{Hash, Hasher};
 
 use crate::base::time::Duration;
 
-/// The maximum interval between two copies of a running simulation. If it is zero, no copies are made.
+/// The maximum interval between successive copies of a running simulation. If it is zero, no copies are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealPlan {
     pub every: Duration,
 }
 
-/// Adds nothing to the hash: copies do not affect the original world, so worlds that differ only in this setting must
-/// have equal hashes.
+/// Contributes nothing to the hash: copies do not affect the original world, so worlds that differ only in this setting
+/// must have equal hashes.
 impl Hash for HealPlan {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

@@ -1,4 +1,4 @@
-//! The `[limits]` and `[storage]` tables, which set limits by name. All nodes of a simulated cluster have the same
+//! The `[limits]` and `[storage]` tables, which set limits by name. All nodes in a simulated cluster share the same
 //! limits, whereas each real node can have its own.
 
 use std::collections::BTreeMap;
@@ -15,15 +15,15 @@ use crate::node::config::Config;
 use crate::node::limits;
 use crate::storage;
 
-/// Limits, by name.
+/// The limit values set in a scenario file, keyed by name.
 pub(super) type Chosen = BTreeMap<Spanned<String>, Spanned<u64>>;
 
-/// Sets the limits of `config` from both tables. `[storage]` may contain only limits of the storage engine.
+/// Applies the limits from both tables to `config`. `[storage]` may contain only storage engine limits.
 pub(super) fn set(config: &mut Config, limits: &Chosen, storage: &Chosen) -> Checked<()> {
     let of_storage = |name: &str| storage::Config::ALL.iter().any(|limit| limit.name == name);
     if let Some((name, _)) = storage.iter().find(|(name, _)| !of_storage(name.get_ref())) {
         let allowed = storage::Config::ALL.iter().map(|limit| limit.name).collect::<std::vec::Vec<_>>();
-        return refuse(name.span(), format!("there is no setting {}", name.get_ref()), allowed.join(", "));
+        return refuse(name.span(), format!("unknown setting {}", name.get_ref()), allowed.join(", "));
     }
     let names = || storage.keys().map(Spanned::get_ref);
     if let Some(name) = limits.keys().find(|name| names().any(|other| other == name.get_ref())) {
@@ -34,10 +34,10 @@ pub(super) fn set(config: &mut Config, limits: &Chosen, storage: &Chosen) -> Che
         if let Err(allowed) = config.set_limit(name.get_ref(), *value.get_ref()) {
             let is_known = config.limit(name.get_ref()).is_some();
             return if is_known {
-                let message = format!("{} = {} is not possible", name.get_ref(), value.get_ref());
+                let message = format!("{} = {} is not valid", name.get_ref(), value.get_ref());
                 refuse(value.span(), message, allowed)
             } else {
-                refuse(name.span(), format!("there is no limit {}", name.get_ref()), allowed)
+                refuse(name.span(), format!("unknown limit {}", name.get_ref()), allowed)
             };
         }
     }
@@ -71,7 +71,7 @@ mod tests {
     use std::string::ToString;
     use std::vec::Vec;
 
-    /// The scenario reference must describe each limit in the same words as the code.
+    /// The scenario reference must describe each limit with the same wording as the code.
     #[test]
     fn the_scenario_reference_lists_every_limit_with_its_range() {
         let number = |value: u64| {

@@ -1,4 +1,4 @@
-//! Interprets a scenario file: applies defaults, and checks that its parts are consistent.
+//! Interprets a scenario file: applies defaults and validates it.
 
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -43,7 +43,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
         return Err(Problem {
             message,
             span: None,
-            allowed: Some("draw the scenario for one seed first".into()),
+            allowed: Some("generate the scenario for a specific seed first".into()),
         });
     }
     let (nodes, founders) = nodes(&file)?;
@@ -137,7 +137,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     Ok((nodes, founders.into()))
 }
 
-/// Returns the error for a setting that the core rejects, with the position of the setting in the file.
+/// Returns the error for a setting that the core rejects, pointing to the setting's position in the file.
 fn misfit(cluster: &file::Cluster, error: ConfigError) -> Problem {
     let span = |name| match name {
         "r" => cluster.r.as_ref().map(Spanned::span),
@@ -145,7 +145,7 @@ fn misfit(cluster: &file::Cluster, error: ConfigError) -> Problem {
         "strong" => cluster.strong.as_ref().map(Spanned::span),
         "timeout" => cluster.request_timeout.as_ref().map(Spanned::span),
         "gossip_every" => cluster.gossip_every.as_ref().map(Spanned::span),
-        // If the file does not set `suspect_after`, the value of `gossip_every` causes the error.
+        // If the file does not set `suspect_after`, the error is attributed to `gossip_every`.
         "suspect_after" => {
             cluster.suspect_after.as_ref().or(cluster.gossip_every.as_ref()).map(Spanned::span)
         }
@@ -164,8 +164,8 @@ fn list<T: Clone>(name: &str, list: &Option<Spanned<Vec<T>>>, count: u16) -> Che
     let Some(spanned) = list else { return Ok(None) };
     let len = spanned.get_ref().len();
     if len != usize::from(count) {
-        let message = format!("the number of entries in {name} is {len}, not {count}");
-        return refuse(spanned.span(), message, "one entry for each node");
+        let message = format!("wrong number of entries in {name}: expected {count}, found {len}");
+        return refuse(spanned.span(), message, "one entry per node");
     }
     Ok(Some(spanned.get_ref().clone()))
 }
@@ -183,8 +183,8 @@ fn network(network: &file::Network) -> Checked<NetworkPlan> {
     })
 }
 
-/// Returns the faults that cause the corruption, the reordering and the limited bandwidth set in `[network]`. These
-/// faults affect all links for the whole run.
+/// Returns the faults that implement the corruption, reordering and bandwidth limit configured in `[network]`. They
+/// affect all links for the whole run.
 fn link_faults(network: &file::Network, nodes: usize) -> Checked<Vec<Fault>> {
     let all: Vec<usize> = (0..nodes).collect();
     let mut faults = Vec::new();
@@ -209,7 +209,7 @@ fn link_faults(network: &file::Network, nodes: usize) -> Checked<Vec<Fault>> {
 fn shape(shape: &Option<Spanned<String>>) -> Checked<Shape> {
     let Some(spanned) = shape else { return Ok(Shape::default()) };
     let found = Shape::ALL.into_iter().find(|shape| shape.name() == spanned.get_ref());
-    let wrong = || format!("there is no shape {}", spanned.get_ref());
+    let wrong = || format!("unknown shape {}", spanned.get_ref());
     let allowed = || Shape::ALL.map(Shape::name).join(", ");
     found.map_or_else(|| refuse(spanned.span(), wrong(), allowed()), Ok)
 }
@@ -217,11 +217,7 @@ fn shape(shape: &Option<Spanned<String>>) -> Checked<Shape> {
 fn step(spanned: &Spanned<As<Duration>>) -> Checked<Duration> {
     let step = value(spanned);
     if step == Duration::ZERO || step > Duration::from_millis(100) {
-        return refuse(
-            spanned.span(),
-            format!("step = {step} is not possible"),
-            "more than 0s, at most 100ms",
-        );
+        return refuse(spanned.span(), format!("step = {step} is not valid"), "more than 0s, at most 100ms");
     }
     Ok(step)
 }
@@ -235,7 +231,7 @@ fn disk(disk: &file::Disk) -> Checked<DiskPlan> {
 fn clocks(clocks: &file::Clocks) -> Checked<ClockPlan> {
     let offset = clocks.offset.as_ref().map_or(Duration::from_millis(250), value);
     if let Some(spanned) = clocks.offset.as_ref().filter(|_| offset > OFFSET_MAX) {
-        return refuse(spanned.span(), format!("offset = {offset} is not possible"), "at most 365d");
+        return refuse(spanned.span(), format!("offset = {offset} is not valid"), "at most 365d");
     }
     Ok(ClockPlan { offset, drift: within("drift_ppm", &clocks.drift_ppm, 100, 0, DRIFT_MAX)? })
 }
@@ -243,11 +239,7 @@ fn clocks(clocks: &file::Clocks) -> Checked<ClockPlan> {
 fn regression(table: file::Regression) -> Checked<Regression> {
     let Some(verdict) = Verdict::parse(table.verdict.get_ref()) else {
         let allowed = Verdict::ALL.map(|verdict| verdict.name().to_string()).join(", ");
-        return refuse(
-            table.verdict.span(),
-            format!("there is no verdict {}", table.verdict.get_ref()),
-            allowed,
-        );
+        return refuse(table.verdict.span(), format!("unknown verdict {}", table.verdict.get_ref()), allowed);
     };
     Ok(Regression {
         seed: table.seed,

@@ -1,4 +1,4 @@
-//! The `operations` key of a group of clients, which lists the group's operations one by one.
+//! A client group's `operations` key, which lists the group's operations explicitly.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -21,7 +21,7 @@ use crate::sim::world::workload::script::{Carried, Listed};
 
 const CLIENTS_MAX: u32 = 10_000;
 
-/// One listed operation. Its fields have the same names as in a history.
+/// One listed operation. Its fields have the same names as in a history file.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Operation {
@@ -45,8 +45,8 @@ enum Context {
     Write,
 }
 
-/// Checks the operations of one group, and returns a list of operations for each client. `written` contains the values
-/// of all puts that have been checked so far.
+/// Validates one group's operations and returns a list for each client. `written` contains the values of all puts
+/// validated so far.
 pub(super) fn check(
     typed: &[Operation],
     stage: &Stage,
@@ -58,8 +58,8 @@ pub(super) fn check(
         if let (Kind::Put, Some(value), Some(spanned)) = (listed.kind, &listed.value, &operation.value)
             && !written.insert(value.clone())
         {
-            let message = format!("two puts write {}", spanned.get_ref());
-            let allowed = "a different value for each put, because checks recognise a write by its value";
+            let message = format!("two puts write the same value, {}", spanned.get_ref());
+            let allowed = "a different value for each put, because checks identify writes by value";
             return refuse(spanned.span(), message, allowed);
         }
         let client = within("client", &Some(operation.client.clone()), 0, 0, CLIENTS_MAX - 1)? as usize;
@@ -73,7 +73,7 @@ pub(super) fn check(
 fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
     let at = value(&operation.at);
     if at >= stage.duration {
-        let message = format!("this operation begins at {at}, when the run is already over");
+        let message = format!("this operation starts at {at}, after the run has ended");
         return refuse(operation.at.span(), message, before_end(stage.duration));
     }
     let kind = kind(&operation.op)?;
@@ -85,8 +85,8 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
     if let Some(spanned) = operation.expires.as_ref().filter(|_| kind != Kind::Put || !key.starts_with('e')) {
         return refuse(
             spanned.span(),
-            "this value never expires".into(),
-            "a put to a key that begins with e",
+            "this operation cannot set an expiry time".into(),
+            "a put to a key that starts with e",
         );
     }
     Ok(Listed {
@@ -105,13 +105,13 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
     })
 }
 
-/// Returns the value that an operation writes, padded with dots to the size that the file sets.
+/// Returns the value that an operation writes, padded with dots to the size specified in the file.
 fn written(operation: &Operation, kind: Kind) -> Checked<Option<Bytes>> {
     let name = kind.name();
     let Some(spanned) = &operation.value else {
         return match kind {
             Kind::Incr | Kind::Sadd | Kind::Srem => {
-                refuse(operation.op.span(), format!("this {name} has no value"), "a value")
+                refuse(operation.op.span(), format!("this {name} needs a value"), "a value")
             }
             _ => Ok(None),
         };
@@ -119,10 +119,10 @@ fn written(operation: &Operation, kind: Kind) -> Checked<Option<Bytes>> {
     let text = spanned.get_ref();
     match kind {
         Kind::Get | Kind::Delete => {
-            return refuse(spanned.span(), format!("a {name} writes no value"), "no value");
+            return refuse(spanned.span(), format!("a {name} does not take a value"), "no value");
         }
         Kind::Incr if text.parse::<i64>().is_err() => {
-            return refuse(spanned.span(), format!("a counter cannot grow by {text}"), "a whole number");
+            return refuse(spanned.span(), format!("invalid counter increment {text}"), "an integer");
         }
         _ => {}
     }

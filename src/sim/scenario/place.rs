@@ -1,4 +1,4 @@
-//! [`Spanned`]: a value with its position in the file. An error message can point to this position.
+//! [`Spanned`]: a value and its position in the file, for use in error messages.
 
 use core::ops::Range;
 use std::borrow::Cow;

@@ -1,6 +1,6 @@
 //! The JSON Schema for scenario files, for use in editors. It is generated from the types that the parser produces, so
 //! the schema and the parser always agree. The schema does not express rules that involve several keys, such as the
-//! rule that a fault must begin before the end of the run.
+//! rule that a fault must start before the end of the run.
 
 use std::format;
 use std::string::String;
@@ -17,7 +17,7 @@ pub fn schema() -> String {
     let settings = SchemaSettings::draft2020_12().for_deserialize().with_transform(WithoutNull);
     let mut schema = settings.into_generator().into_root_schema_for::<File>();
     schema.insert("title".into(), "kvsim scenario".into());
-    // A file with `draw = true` may leave out any key, because missing values are drawn from the seed.
+    // A file with `draw = true` may omit any key, because missing values are generated from the seed.
     schema.remove("required");
     for table in ["Cluster", "Run"] {
         let table = schema.pointer_mut(&format!("/$defs/{table}")).and_then(Value::as_object_mut);

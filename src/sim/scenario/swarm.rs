@@ -1,17 +1,16 @@
-//! Swarm testing: draws a whole scenario from the seed.
+//! Swarm testing: generates an entire scenario from the seed.
 //!
-//! Many replication bugs appear only when two or three conditions coincide, and the author of a scenario thinks of only
-//! some of the combinations. Therefore, in a file with `draw = true`, the seed determines the cluster, the limits, the
-//! workload and the faults. Values that the file sets are kept, and all other values are drawn. The result is the text
-//! of an ordinary scenario file, which can be read, run and changed like any other.
+//! Many replication bugs appear only when two or three conditions coincide, and a scenario's author anticipates only
+//! some of the combinations. In a file with `draw = true`, the seed therefore determines the cluster, the limits, the
+//! workload and the faults. Values set in the file are kept, and the rest are generated randomly. The result is the
+//! text of an ordinary scenario file, which can be read, run and edited like any other.
 //!
 //! Sizes are drawn log-uniformly, because runs with 3 keys and runs with 3,000 keys reveal different bugs, whereas runs
-//! with 2,000 keys and runs with 3,000 keys reveal the same bugs. Most kinds of fault are absent from any single run,
-//! because runs without some kinds of fault reach states that runs with all kinds never reach (Groce et al., "Swarm
-//! testing", 2012).
+//! with 2,000 and 3,000 keys reveal the same ones. Most kinds of fault are absent from any single run, because runs
+//! that omit some kinds reach states that runs with every kind never do (Groce et al., "Swarm testing", 2012).
 //!
-//! Each value has its own random stream, named after its place in the file. Therefore, adding a new kind of value does
-//! not change the other values that a seed produces.
+//! Each value has its own random stream, named after its position in the file, so adding a new kind of value does not
+//! change the other values that a seed produces.
 
 mod clients;
 mod cluster;
@@ -20,6 +19,7 @@ pub mod draws;
 mod faults;
 mod members;
 mod spares;
+mod storm;
 
 use std::string::String;
 
@@ -28,23 +28,34 @@ use toml::{Table, Value};
 use self::draft::Draft;
 use crate::file::{self, Problem};
 
-/// Returns whether the scenario file contains `draw = true`, which means that missing values are drawn from the seed.
+/// Returns whether the scenario file contains `draw = true`, meaning that missing values are generated from the seed.
 pub fn is_drawn(text: &str) -> bool {
     text.parse::<Table>().is_ok_and(|table| table.get("draw") == Some(&Value::Boolean(true)))
 }
 
-/// Returns the text of the scenario that a file with `draw = true` describes for `seed`.
+/// Generates the scenario text for `seed` from a file with `draw = true`.
 pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     let mut given: Table = file::read(text)?;
     given.remove("draw");
-    let has_clients = given.contains_key("clients");
+    let (has_clients, has_faults) = (given.contains_key("clients"), given.contains_key("fault"));
     let mut draft = Draft::new(seed, given);
+    let is_storm = storm::is_storm(&draft);
+    if is_storm {
+        storm::draw_settings(&mut draft);
+    }
     let duration = cluster::draw_run(&mut draft);
     let size = cluster::draw_cluster(&mut draft);
     cluster::draw_machines(&mut draft, &size);
     clients::draw(&mut draft, duration, &size);
     members::draw(&mut draft, duration, &size);
-    spares::draw(&mut draft, duration, &size, has_clients);
+    if is_storm && !has_clients {
+        storm::focus_clients(&mut draft, duration, &size);
+    }
+    if is_storm && !has_faults {
+        storm::faults::draw(&mut draft, duration, &size);
+    }
+    // A load spike costs many times as much as a storm.
+    spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
     faults::draw(&mut draft, duration);
     Ok(draft.text())
 }
@@ -61,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_draws_a_valid_scenario() {
+    fn every_seed_generates_a_valid_scenario() {
         for seed in 0..2_000 {
             let text = drawn("draw = true", seed);
             if let Err(problem) = Scenario::read(&text, "drawn") {
@@ -83,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_a_value_changes_no_other_value() {
+    fn setting_one_value_does_not_change_the_others() {
         for seed in 0..20 {
             let free = drawn("draw = true", seed);
             let fixed = drawn("draw = true\n[disk]\nslow = \"3%\"", seed);
@@ -101,9 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn spares_only_add_to_a_world() {
+    fn adding_spares_leaves_the_rest_of_the_scenario_unchanged() {
         let mut with_spares = 0;
-        for seed in 0..50 {
+        for seed in 0..100 {
             let [mut free, mut fixed]: [Table; 2] = ["", "[cluster]\nspares = 0"]
                 .map(|more| drawn(&format!("draw = true\n{more}"), seed).parse().expect("a valid file"));
             if free["cluster"].get("spares").is_some() {
@@ -120,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_with_draw_true_are_drawn() {
+    fn only_files_with_draw_true_are_randomised() {
         assert!(is_drawn("draw = true"));
         assert!(!is_drawn("draw = false") && !is_drawn("[run]\ndraw = true") && !is_drawn("draw = "));
     }

@@ -16,10 +16,10 @@ use crate::quorum::tally::Level;
 
 /// A value that has its own text format in scenario files.
 pub(super) trait Text: Sized {
-    /// The allowed values, as error messages describe them.
+    /// The allowed values, as described in error messages.
     const ALLOWED: &str;
 
-    /// A regular expression that editors can use to check the format, or `None` if there is no such expression.
+    /// A regular expression that editors can use to validate the format, or `None` if there is none.
     const PATTERN: Option<&str> = None;
 
     fn parse(text: &str) -> Option<Self>;
@@ -112,7 +112,7 @@ impl Text for Level {
     const ALLOWED: &str = r#"a number of replicas, "one", "quorum", "all", "local-quorum" or "each-quorum""#;
     const PATTERN: Option<&str> = Some("^(one|quorum|all|local-quorum|each-quorum)$");
 
-    /// Returns `None` for a number in quotes, because numbers of replicas are written without quotes.
+    /// Returns `None` for a quoted number, because replica counts are written without quotes.
     fn parse(text: &str) -> Option<Level> {
         text.parse().ok().filter(|level| !matches!(level, Level::Count(_)))
     }
@@ -132,7 +132,7 @@ pub(super) struct Between<T> {
 
 pub(super) type Spans = Spanned<Between<As<Duration>>>;
 
-/// A hash as reports print it: 16 hexadecimal digits.
+/// A hash as printed in reports: 16 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hash64(pub u64);
 
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_exact_to_one_in_a_million() {
+    fn shares_have_a_precision_of_one_part_per_million() {
         assert_eq!(Ppm::parse("0.5%"), Some(Ppm(5_000)));
         assert_eq!(Ppm::parse("100%"), Some(Ppm::ALWAYS));
         assert_eq!(Ppm::parse("0.0001%"), Some(Ppm(1)));

@@ -1,4 +1,5 @@
-//! `run.timing`, which lists the frames, syncs, requests and responses that are not calm.
+//! The `run.timing` key, which lists the frames, syncs, requests and responses that deviate from the default (calm)
+//! timing.
 
 use std::format;
 use std::string::String;
@@ -22,7 +23,7 @@ pub(super) struct ListedChoice {
     what: Spanned<String>,
     node: Spanned<String>,
     to: Option<Spanned<String>>,
-    /// A frame without this key is lost.
+    /// If this key is omitted, the frame is lost.
     takes: Option<As<Duration>>,
     again: Option<As<Duration>>,
 }
@@ -35,7 +36,7 @@ pub(super) fn check(typed: Option<&[ListedChoice]>, stage: &Stage) -> Checked<Ti
 fn choice(typed: &ListedChoice, stage: &Stage) -> Checked<Choice> {
     let ListedChoice { at, what, node, to, takes, again } = typed;
     let Some(kind) = KINDS.into_iter().find(|kind| kind == what.get_ref()) else {
-        return refuse(what.span(), format!("there is nothing called {}", what.get_ref()), KINDS.join(", "));
+        return refuse(what.span(), format!("unknown kind {}", what.get_ref()), KINDS.join(", "));
     };
     if timing::is_local(kind) && (to.is_some() || takes.is_none() || again.is_some()) {
         return refuse(

@@ -9,11 +9,11 @@ pub enum Verdict {
     Safety,
     /// The cluster did not recover in time.
     Liveness,
-    /// Two runs with the same seed differed.
+    /// Two runs with the same seed diverged.
     Nondeterminism,
     /// The run proved nothing: for example, a declared fault had no effect, or no operation succeeded.
     Vacuous,
-    /// The run reached its maximum number of events.
+    /// The run reached its event limit.
     Budget,
 }
 
@@ -42,7 +42,7 @@ impl Verdict {
         Verdict::ALL.into_iter().find(|verdict| verdict.name() == name)
     }
 
-    /// Returns the exit code of `kvsim` for this verdict. (Exit code 2 means a usage error or an invalid scenario
+    /// Returns the `kvsim` exit code for this verdict. (Exit code 2 indicates a usage error or an invalid scenario
     /// file.)
     pub fn exit_code(self) -> u8 {
         match self {
@@ -54,8 +54,8 @@ impl Verdict {
         }
     }
 
-    /// Returns the rank of the verdict. The worst of several verdicts is the one with the highest rank.
-    /// `Nondeterminism` ranks highest, because it casts doubt on every other verdict.
+    /// Returns the verdict's severity rank; higher is worse. `Nondeterminism` ranks highest, because it casts doubt on
+    /// every other verdict.
     pub fn severity(self) -> u8 {
         match self {
             Verdict::Pass => 0,

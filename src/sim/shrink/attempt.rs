@@ -1,4 +1,4 @@
-//! An attempt: runs one plan with several timings, until a run has the failure that is being shrunk.
+//! An attempt runs one plan with different timings until it reproduces the failure being shrunk.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,12 +14,12 @@ use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::timing::{Choice, Timing};
 
-/// The cost of starting and judging a run, expressed as a number of events.
+/// The overhead of starting and judging a run, expressed in events.
 pub const EVENTS_OF_START: u64 = 300;
-/// The maximum number of further seeds for one plan.
+/// The maximum number of additional seeds to try per plan.
 const SEEDS_MAX: u64 = 24;
 
-/// What is known about a run that has the failure.
+/// The details of a run that reproduces the failure.
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub finding: Option<Finding>,
@@ -28,8 +28,8 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Returns what is known about a run with this `failure`. Returns `None` if the run does not have this failure, or
-    /// if another check failed first.
+    /// Returns the details of a run that exhibits `failure`, or `None` if it does not or if a different check failed
+    /// first.
     pub fn of(ended: &Ended, failure: &Failure) -> Option<Seen> {
         let all = Failure::all(ended);
         let is_main = all.first().is_some_and(|(first, _)| first.check == failure.check);
@@ -50,16 +50,16 @@ pub struct Miss {
 #[derive(Default)]
 pub struct Tried {
     pub misses: Vec<Miss>,
-    /// The plan with the timing and the seed that lead to the failure.
+    /// The plan with the timing and seed that reproduce the failure.
     pub found: Option<(Plan, Seen)>,
 }
 
-/// Runs a plan as it is, then with calm timing, and then with timing that is drawn from one seed after another. Begins
-/// no further run once the runs have had `budget` events. `missed` contains the numbers of events of earlier misses,
-/// which are not repeated.
+/// Runs a plan unchanged, then with calm timing, and then with timing drawn from successive seeds. Stops starting new
+/// runs once `budget` events have been spent. `missed` contains the event counts of earlier misses, which are not
+/// rerun.
 pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
-    // A rewritten plan may be invalid: for example, one side of a partition may have no nodes left.
+    // A rewritten plan may be invalid: for example, one side of a partition may be empty.
     let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
     let run = |seed, timing: Option<&[Choice]>| {
         let timing = timing.map_or_else(Timing::recorded, |choices| Timing::listed(choices.into()));
@@ -86,7 +86,8 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
             spent += events;
             continue;
         };
-        // The choices of healed copies are not listed. If the failure needs them, the plan keeps its drawn timing.
+        // Timing choices made in healed copies are not listed. If the failure depends on them, the plan keeps its
+        // random timing.
         let made = ended.world.timing().made();
         let is_enough = ended.heals.effort().0 == 0 || Seen::of(&run(seed, Some(&made)), failure).is_some();
         let timing = if is_enough { Some(made.into()) } else { timing.map(Arc::from) };

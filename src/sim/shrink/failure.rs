@@ -13,12 +13,12 @@ pub struct Failure {
     pub verdict: Verdict,
     /// The name of the check that failed, or `panic`.
     pub check: String,
-    /// The kind of the finding or, for a panic, the panic message without digits.
+    /// The kind of finding or, for a panic, the panic message with digits removed.
     pub kind: String,
 }
 
 impl Failure {
-    /// Returns all failures of a run, each with the first finding that shows it. The first element is the main failure.
+    /// Returns all failures of a run, each with the first finding that exhibits it. The primary failure comes first.
     /// The list is empty unless the verdict is `safety` or `liveness`.
     pub fn all(ended: &Ended) -> Vec<(Failure, Option<Finding>)> {
         let verdict = ended.verdict;
@@ -28,8 +28,8 @@ impl Failure {
         let mut all: Vec<(Failure, Option<Finding>)> = Vec::new();
         for check in ended.checks.iter().filter(|check| !check.ok) {
             for finding in &check.findings {
-                // If a copy of the world did not recover, a single check contains the findings of several checks.
-                // Each of these findings names its own check.
+                // If a copy of the world did not recover, a single check contains the findings of several checks, and
+                // each finding names the check that produced it.
                 let check = if finding.check.is_empty() { check.name } else { finding.check };
                 let failure = Failure { verdict, check: check.into(), kind: finding.kind.into() };
                 if !all.iter().any(|(known, _)| *known == failure) {
@@ -47,7 +47,7 @@ impl Failure {
     }
 }
 
-/// Formats a failure like this: `safety, recency: stale-read`.
+/// Formats a failure as, for example, `safety, recency: stale-read`.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Failure { verdict, check, kind } = self;

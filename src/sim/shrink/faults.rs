@@ -1,4 +1,4 @@
-//! Converts the faults of a run into entries of a scenario file.
+//! Converts a run's faults into scenario file entries.
 
 use std::format;
 use std::string::{String, ToString};
@@ -17,8 +17,8 @@ use crate::sim::world::network::LinkFault;
 
 type Entry = (&'static str, Value);
 
-/// Returns the entry of a scenario file for a fault that began at `at`. `duration` is the time after which the clients
-/// of the run stopped. Returns `None` if the fault did not begin before this time.
+/// Returns the scenario file entry for a fault that started at `at`. `duration` is when the run's clients stopped.
+/// Returns `None` if the fault had not started by then.
 pub fn entry(fault: &Fault, at: Instant, duration: Duration, nodes: usize) -> Option<Value> {
     let left = (Instant::ZERO + duration).since(at);
     let lasts = fault.lasts.map(|lasts| lasts.min(left)).filter(|lasts| *lasts > Duration::ZERO);
@@ -120,7 +120,7 @@ fn partition(sides: &str, nodes: usize) -> Vec<Entry> {
     [("groups", Value::Array(groups))].into_iter().chain(flags).collect()
 }
 
-/// Parses the notation for the ends of links, such as `n1 > all`.
+/// Parses the notation for link endpoints, such as `n1 > all`.
 fn link_ends(ends: &str) -> Vec<Entry> {
     let sides = ["from", "to"].into_iter().zip(ends.split('>').map(str::trim));
     sides.filter(|(_, side)| *side != "all").map(|(key, side)| (key, names(side))).collect()
@@ -177,16 +177,15 @@ mod tests {
     use super::*;
     use crate::sim::scenario::{Scenario, draw};
 
-    /// Draws faults of all kinds for many seeds, converts them into the text of a scenario file, and reads them back
-    /// from this text.
+    /// Generates faults of every kind for many seeds, writes them out as a scenario file, and parses them back.
     #[test]
-    fn every_drawn_fault_survives_a_round_trip() {
+    fn every_generated_fault_survives_a_round_trip() {
         let head = "[cluster]\nnodes = 4\n[run]\nduration = \"100s\"\n";
         let swarm = Scenario::read(&format!("{head}[swarm]\n"), "drawn").expect("a scenario");
         let mut count = 0;
         for seed in 0..50 {
             for fault in draw::plan(&swarm, seed).faults {
-                let entry = entry(&fault, fault.at, swarm.duration, 4).expect("the fault begins in time");
+                let entry = entry(&fault, fault.at, swarm.duration, 4).expect("the fault is within the run");
                 let text = Table::from_iter([(String::from("fault"), Value::Array([entry].into()))]);
                 let text = format!("{head}{}", toml::to_string(&text).expect("a table"));
                 let read = Scenario::read(&text, "written")

@@ -1,7 +1,7 @@
-//! [`Focus`]: proposes plans that keep only a few operations of a large plan.
+//! [`Focus`]: proposes plans that keep only a few of a large plan's operations.
 //!
-//! Most failures need only a few operations, and the finding usually suggests which ones. A good guess saves much time,
-//! because removing operations chunk by chunk begins with many long runs.
+//! Most failures can be reproduced with only a few operations, and the finding usually suggests which ones. A good
+//! guess saves a lot of time, because removing operations chunk by chunk requires many long runs at first.
 
 use std::collections::BTreeSet;
 use std::vec::Vec;
@@ -14,13 +14,14 @@ use super::rewrite;
 use crate::base::time::Duration;
 use crate::sim::judge::check::finding::Finding;
 
-/// The largest number of operations that is also tried with [crowded](rewrite::crowded) memtables.
+/// The maximum number of operations for which a variant with [crowded](rewrite::crowded) memtables is also tried.
 const CROWDED_MAX: usize = 64;
-/// For how long the timing of the failed run is kept after the end of a shorter run.
+/// How long the failed run's timing is kept beyond the end of a shorter run.
 const TIMED_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Focus {
-    /// The plan without healed copies, cut short at the time of the finding and at the end of the failed run.
+    /// Variants of the plan with healed copies disabled: one truncated at the finding, and one at the end of the failed
+    /// run.
     bases: Vec<Plan>,
     /// The proposals, smallest first.
     proposals: Vec<Proposal>,
@@ -35,7 +36,7 @@ struct Proposal {
 /// An operation in a plan.
 struct Timed<'a> {
     at: u64,
-    /// The index of the client, counted across all groups.
+    /// The client's index across all groups.
     client: u32,
     key: &'a str,
     part: Part,
@@ -68,7 +69,7 @@ impl Focus {
         self.proposals.len()
     }
 
-    /// Returns the proposal with this number, or `None` if it does not apply to the plan.
+    /// Returns the proposal at the given index, or `None` if it does not apply to the plan.
     pub fn plan(&self, number: usize) -> Option<Plan> {
         let Proposal { base, operations, is_crowded } = &self.proposals[number];
         let plan = self.bases[*base]
@@ -77,8 +78,8 @@ impl Focus {
     }
 }
 
-/// Returns sets of operations: those that the finding names, the last operations on the finding's key, the last
-/// operations on any key, and all operations on the keys that were used last.
+/// Returns candidate sets of operations: those that the finding refers to, the most recent operations on the finding's
+/// key, the most recent operations on any key, and all operations on the most recently used keys.
 fn few(operations: &[Timed], finding: Option<&Finding>) -> BTreeSet<BTreeSet<Part>> {
     let set =
         |some: &[&Timed]| some.iter().map(|operation| operation.part.clone()).collect::<BTreeSet<Part>>();
@@ -101,7 +102,7 @@ fn few(operations: &[Timed], finding: Option<&Finding>) -> BTreeSet<BTreeSet<Par
     few
 }
 
-/// Returns 1, 4, 16 and so on, and finally `all`.
+/// Returns the sizes to try: 1, 4, 16 and so on, ending with `all`.
 fn sizes(all: usize) -> impl Iterator<Item = usize> {
     (0..).map(|power| 4usize.pow(power)).take_while(move |size| size * 2 <= all).chain([all])
 }

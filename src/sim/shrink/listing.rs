@@ -1,8 +1,8 @@
-//! Converts a run into a [`Plan`], which lists all operations and faults of the run.
+//! Converts a run into a [`Plan`], which lists all of its operations and faults.
 //!
-//! The plan also lists the timing of the run. It therefore reproduces the run, with three exceptions: the order of the
-//! adversary's faults and other events at the same time may differ, retries may go to other nodes, and healed copies
-//! have other latencies.
+//! The plan also lists the run's timing, so it reproduces the run, with three exceptions: the adversary's faults may be
+//! ordered differently relative to simultaneous events, retries may go to different nodes, and healed copies have
+//! different latencies.
 
 use std::collections::BTreeMap;
 use std::string::{String, ToString};
@@ -24,25 +24,25 @@ use crate::sim::world::World;
 use crate::sim::world::operation::{End, Kind, Operation};
 use crate::sim::world::timing::Timing;
 
-/// The settings of a client group that also apply to listed operations.
+/// The client group settings that also apply to listed operations.
 const KEPT: [&str; 11] =
     ["timeout", "consistency", "r", "w", "pr", "pw", "dw", "zones", "sloppy", "sessions", "retry"];
 
-/// Returns the scenario, changed so that its runs remember their timing. This does not affect the runs.
+/// Returns the scenario, modified so that its runs record their timing. Recording does not affect the runs.
 pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
     let timing = if scenario.timing.is_known() { scenario.timing.clone() } else { Timing::recorded() };
     Arc::new(Scenario { timing, ..scenario.clone() })
 }
 
-/// Returns the plan of a run of `scenario`. `text` is the text of the scenario file, and `failure` is what was wrong
-/// with the run. The run is repeated unless it was [`recording`].
+/// Returns the plan for a run of `scenario`. `text` is the contents of the scenario file, and `failure` is the run's
+/// failure. The run is repeated unless it was [`recording`].
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
     if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
         return plan(text, ended.seed, &ended.world, failure);
     }
-    // In a history, the expiry time of a value is a range whose width depends on the assumed clock error. With an
-    // assumed error of zero, each range contains only the exact expiry time.
+    // In a history, a value's expiry time is a range whose width depends on the assumed clock error. With an assumed
+    // error of zero, each range collapses to the exact expiry time.
     let mut scenario = Scenario::clone(&recording(scenario));
     scenario.clients.iter_mut().for_each(|plan| plan.clock_error = Some(Duration::ZERO));
     let again = run::run(Arc::new(scenario), ended.seed, false, &mut |_| {});
@@ -60,7 +60,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     }
     table.get_mut("run").and_then(Value::as_table_mut).and_then(|run| run.remove("timing"));
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
-        // These settings are removed, because the world's list of faults already contains their effects.
+        // These settings are removed, because the world's list of faults already covers their effects.
         for fault in ["corruption", "reordering", "bytes_per_second"] {
             network.remove(fault);
         }
@@ -68,7 +68,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     let scenario = world.scenario();
     table.insert("name".into(), scenario.name.0.clone().into());
     let faults = world.faults().iter().zip(world.effects()).filter_map(|(fault, effect)| {
-        // The adversary's faults began once the adversary had found a target, not at their planned times.
+        // The adversary's faults started when a target was found, not at their scheduled times.
         let at = if fault.aim.is_some() { effect.began? } else { fault.at };
         faults::entry(fault, at, scenario.duration, scenario.nodes.len())
     });
@@ -86,8 +86,8 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     plan
 }
 
-/// Drops all expectations that have nothing to do with the failure. Also permits runs in which faults have no effect or
-/// all operations fail, because the smallest run may be such a run.
+/// Drops all expectations that are unrelated to the failure. Also permits runs in which faults have no effect or all
+/// operations fail, because the smallest run may be one of them.
 fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
@@ -99,7 +99,7 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
     expect.retain(|_, value| value.as_array().is_none_or(|list| !list.is_empty()));
 }
 
-/// Returns the operations of each group of clients.
+/// Returns each client group's operations.
 fn operations(world: &World) -> Vec<Vec<Value>> {
     let groups = &world.scenario().clients;
     let mut listed = std::vec![Vec::new(); groups.len()];
@@ -168,9 +168,9 @@ mod tests {
     use crate::sim::scenario::verdict::Verdict;
     use crate::sim::shrink::plan::Part;
 
-    /// The run contains faults, and all kinds of operations and contexts.
+    /// The run includes faults and every kind of operation and context.
     #[test]
-    fn a_listed_run_has_the_same_history() {
+    fn a_listed_run_reproduces_the_same_history() {
         let mix = "mix = { get = 5, update = 5, put = 5, add = 2, delete = 2, recreate = 2, stale = 2, incr = 2, \
                    sadd = 4, srem = 3, clash = 2, expire = 3, strong = 4 }";
         let text = include_str!("../../../tests/sim/small.toml")

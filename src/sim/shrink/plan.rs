@@ -1,7 +1,7 @@
 //! [`Plan`]: the contents of a scenario file that lists every operation and every fault of a run.
 //!
-//! Each attempt converts the plan into the text of a scenario file, and runs the scenario that this text describes.
-//! Only the timing bypasses the text, because a long run makes hundreds of thousands of choices.
+//! Each attempt serialises the plan as a scenario file and runs it. Only the timing is passed directly, because a long
+//! run makes hundreds of thousands of choices.
 
 use std::format;
 use std::string::{String, ToString};
@@ -20,34 +20,35 @@ const ORDER: [&str; 23] = [
     "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes", "again",
 ];
 
-/// The tables whose settings can be removed. The settings of the cluster and of the clients' requests are kept, because
-/// they determine what the cluster promises.
+/// The tables whose settings can be removed. Cluster and client request settings are kept, because they determine what
+/// the cluster promises.
 const REMOVABLE: [&str; 6] = ["limits", "storage", "network", "disk", "clocks", "expect"];
 
-/// A part of a plan that can be removed.
+/// A removable part of a plan.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     /// A setting, identified by its table and its key.
     Setting(String, String),
     /// A fault, identified by its index.
     Fault(usize),
-    /// An operation, identified by the index of its group and by its index in this group.
+    /// An operation, identified by its group's index and its index within the group.
     Operation(usize, usize),
-    /// A choice in the timing, identified by its index.
+    /// A timing choice, identified by its index.
     Choice(usize),
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
     pub table: Table,
-    /// The choices that are not calm, or `None` if all choices are drawn from the seed.
+    /// The timing choices that deviate from the default (calm) timing, or `None` if all choices are drawn from the
+    /// seed.
     pub timing: Option<Arc<[Choice]>>,
-    /// The seed for everything that the plan does not list, such as the random numbers of the nodes.
+    /// The seed for everything that the plan does not list, such as the nodes' random numbers.
     pub seed: u64,
 }
 
 impl Plan {
-    /// Returns the settings that can be removed.
+    /// Returns the removable settings.
     pub fn setting_parts(&self) -> Vec<Part> {
         let mut parts = Vec::new();
         for name in REMOVABLE {
@@ -74,8 +75,8 @@ impl Plan {
         (0..self.choices().len()).map(Part::Choice).collect()
     }
 
-    /// Returns the plan with only the parts for which `is_kept` returns true. Operations that are not kept are never
-    /// copied, because there may be tens of thousands of them.
+    /// Returns the plan with only the parts for which `is_kept` returns true. Discarded operations are never copied,
+    /// because there may be tens of thousands of them.
     pub fn keeping(&self, is_kept: &dyn Fn(&Part) -> bool) -> Plan {
         let others = |table: &Table, but: &str| -> Table {
             let others = table.iter().filter(|(key, _)| *key != but);
@@ -122,7 +123,7 @@ impl Plan {
         list(&mut self.table, "fault")
     }
 
-    /// Returns the operations of each group of clients.
+    /// Returns each client group's operations.
     pub fn groups(&self) -> impl Iterator<Item = &[Value]> {
         let groups = self.table.get("clients").and_then(Value::as_array).into_iter().flatten();
         groups.map(|group| group.get("operations").and_then(Value::as_array).map_or(&[][..], Vec::as_slice))
@@ -142,7 +143,7 @@ impl Plan {
         self.table.get("run").and_then(|run| span(run.as_table()?, "duration")).unwrap_or_default()
     }
 
-    /// Sets a value in one of the tables, and creates the table if it is missing.
+    /// Sets a value in one of the tables, creating the table if necessary.
     pub fn set(&mut self, table: &str, key: &str, value: Value) {
         let entry = self.table.entry(table).or_insert_with(|| Table::new().into());
         if let Some(entry) = entry.as_table_mut() {
@@ -150,7 +151,7 @@ impl Plan {
         }
     }
 
-    /// Returns the plan as the text of a scenario file, with one line for each operation, fault and choice.
+    /// Serialises the plan as a scenario file, with one line per operation, fault and choice.
     pub fn text(&self) -> String {
         let mut plan = self.clone();
         if let Some(choices) = &self.timing {
@@ -187,7 +188,7 @@ fn kept<T: Clone>(all: &[T], is_kept: impl Fn(usize) -> bool) -> Vec<T> {
     all.iter().enumerate().filter(|(index, _)| is_kept(*index)).map(|(_, one)| one.clone()).collect()
 }
 
-/// Converts a choice into an entry of `run.timing`.
+/// Converts a timing choice into a `run.timing` entry.
 fn entry(Choice { subject, at, course }: &Choice) -> Value {
     let name = |node: usize| Value::from(format!("n{}", node + 1));
     let entries = [
@@ -201,7 +202,7 @@ fn entry(Choice { subject, at, course }: &Choice) -> Value {
     Value::Table(entries.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect())
 }
 
-/// Returns the time span stored under this key.
+/// Returns the duration stored under this key.
 pub fn span(table: &Table, key: &str) -> Option<Duration> {
     Duration::parse(table.get(key)?.as_str()?)
 }
@@ -210,13 +211,13 @@ pub fn set_span(table: &mut Table, key: &str, span: Duration) {
     table.insert(key.into(), draws::span(span));
 }
 
-/// Returns the array stored under this key. Creates the array if it is missing.
+/// Returns the array stored under this key, creating it if necessary.
 fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
     let entry = table.entry(key).or_insert_with(|| Value::Array(Vec::new()));
     if !entry.is_array() {
         *entry = Value::Array(Vec::new());
     }
-    entry.as_array_mut().expect("it has just become an array")
+    entry.as_array_mut().expect("the entry was just set to an array")
 }
 
 fn section(title: &str, table: &Table) -> String {

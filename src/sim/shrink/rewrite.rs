@@ -1,4 +1,4 @@
-//! Functions that return a simplified copy of a plan. Operations and faults that no longer fit, such as the faults of a
+//! Functions that return a simplified copy of a plan. Operations and faults that no longer apply, such as faults on a
 //! removed node, are dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use crate::base::time::{Duration, Instant};
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{Choice, NEAR};
 
-/// Ends the run at `end`, and drops everything that would begin later.
+/// Ends the run at `end` and drops everything that would start later.
 pub fn until(plan: &Plan, end: Duration) -> Plan {
     let is_before = |entry: &Table| span(entry, "at").is_some_and(|at| at < end);
     let groups: Vec<&[Value]> = plan.groups().collect();
@@ -33,8 +33,8 @@ pub fn until(plan: &Plan, end: Duration) -> Plan {
     plan
 }
 
-/// Shortens pauses (periods in which nothing begins or ends) to at most `longest`. If `only` is set, shortens only the
-/// pause with this number. If it is not set, shortens all pauses except the one before the first operation or fault.
+/// Shortens pauses (periods in which nothing starts or ends) to at most `longest`. If `only` is set, shortens only the
+/// pause with that index. Otherwise, shortens all pauses except the one before the first operation or fault.
 pub fn with_pauses(plan: &Plan, longest: Duration, only: Option<usize>) -> Plan {
     let moments = moments(plan);
     let (mut before, mut shown) = (0, 0);
@@ -54,14 +54,14 @@ pub fn pauses(plan: &Plan) -> usize {
     moments(plan).len()
 }
 
-/// Rounds all times down to a multiple of `unit`, and the end of the run up.
+/// Rounds all times down to a multiple of `unit`, except the end of the run, which is rounded up.
 pub fn rounded(plan: &Plan, unit: Duration) -> Plan {
     let mut rounded = moved(plan, &|at| Duration(at.0 / unit.0 * unit.0));
     set_end(&mut rounded, Duration(plan.duration().0.div_ceil(unit.0) * unit.0));
     rounded
 }
 
-/// Keeps only the first `nodes` nodes. Operations that went to a removed node now go to one of the remaining nodes.
+/// Keeps only the first `nodes` nodes. Operations sent to a removed node are redirected to one of the remaining nodes.
 pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     let mut plan = plan.clone();
     let number = |name: &Value| name.as_str()?.strip_prefix('n')?.parse::<usize>().ok();
@@ -96,14 +96,14 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     plan
 }
 
-/// Drops client groups that have no operations. Renumbers the clients and the values of puts, so that there are no
-/// gaps. If `keys` is true, also renumbers the keys.
+/// Drops client groups that have no operations. Renumbers clients and put values consecutively. If `keys` is true, also
+/// renumbers the keys.
 pub fn renamed(plan: &Plan, keys: bool) -> Plan {
     let mut plan = plan.clone();
     if let Some(groups) = plan.table.get_mut("clients").and_then(Value::as_array_mut) {
         let is_idle =
             |group: &Value| group.get("operations").and_then(Value::as_array).is_none_or(Vec::is_empty);
-        // One group is always kept, because a scenario without any group would have random clients.
+        // One group is always kept, because a scenario with no groups would get random clients.
         let last = groups.iter().rposition(|group| !is_idle(group)).unwrap_or_default();
         let mut index = 0..;
         groups.retain(|group| index.next() == Some(last) || !is_idle(group));
@@ -133,7 +133,7 @@ pub fn renamed(plan: &Plan, keys: bool) -> Plan {
     plan
 }
 
-/// Pads the value of every put to this size, or removes all padding.
+/// Pads the value of every put to the given size, or removes all padding.
 pub fn padded(plan: &Plan, bytes: Option<u32>) -> Plan {
     let mut plan = plan.clone();
     for operation in plan.groups_mut().flatten().filter_map(Value::as_table_mut) {
@@ -145,8 +145,8 @@ pub fn padded(plan: &Plan, bytes: Option<u32>) -> Plan {
     plan
 }
 
-/// Makes every put fill a memtable, so that a few operations cause flushes and compactions. Returns `None` if the plan
-/// does not set the size of memtables. Such a run is too short to flush anything.
+/// Makes every put fill a memtable, so that a few operations trigger flushes and compactions. Returns `None` if the
+/// plan does not set the memtable size, because the run is then too short to flush anything.
 pub fn crowded(plan: &Plan) -> Option<Plan> {
     const SMALLEST: u32 = 4_096;
     let sets = |name: &&str| plan.table.get(*name).is_some_and(|table| table.get("memtable_bytes").is_some());
@@ -156,7 +156,7 @@ pub fn crowded(plan: &Plan) -> Option<Plan> {
     Some(plan)
 }
 
-/// Returns the table with the details of a fault.
+/// Returns the table containing a fault's parameters.
 fn body(fault: &mut Value) -> Option<&mut Table> {
     fault.as_table_mut()?.iter_mut().next()?.1.as_table_mut()
 }
@@ -165,7 +165,7 @@ fn set_end(plan: &mut Plan, end: Duration) {
     plan.set("run", "duration", draws::span(end));
 }
 
-/// Returns the times at which something begins or ends, and the end of the run.
+/// Returns the times at which something starts or ends, and the end of the run.
 fn moments(plan: &Plan) -> BTreeSet<u64> {
     let mut moments = BTreeSet::from([0, plan.duration().0]);
     let operations = plan.groups().flatten().filter_map(Value::as_table);
@@ -179,11 +179,11 @@ fn moments(plan: &Plan) -> BTreeSet<u64> {
     moments
 }
 
-/// Moves everything in a plan to the times that `to` returns.
+/// Remaps every time in a plan using `to`.
 fn moved(plan: &Plan, to: &dyn Fn(Duration) -> Duration) -> Plan {
     let mut plan = plan.clone();
     let end = to(plan.duration());
-    // A choice keeps its distance from the moment before it, unless it lies in the part of a pause that is cut out.
+    // A timing choice keeps its offset from the preceding moment, unless it falls in the removed part of a pause.
     let moments = moments(&plan);
     plan.change_choices(|choice| {
         let before = *moments.range(..=choice.at.0).next_back()?;

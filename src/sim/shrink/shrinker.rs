@@ -1,12 +1,12 @@
 //! [`Shrinker`]: tries smaller plans, and continues with each plan that still fails in the same way.
 //!
-//! The search begins with a few operations on the affected key, because small runs take little time. Then it proceeds
-//! in rounds. Each round ends the run earlier, removes faults and operations, shortens pauses, removes nodes and
-//! settings, and makes the plan easier to read. Parts are removed in chunks, which become smaller until they consist of
-//! a single part (Zeller, Hildebrandt: "Simplifying and Isolating Failure-Inducing Input", 2002). The search ends when
-//! the plan is 1-minimal: removing any single part makes the failure disappear.
+//! The search starts with a few operations on the affected key, because small runs are fast. It then proceeds in
+//! rounds. Each round ends the run earlier, removes faults and operations, shortens pauses, removes nodes and settings,
+//! and makes the plan easier to read. Parts are removed in progressively smaller chunks, down to a single part (Zeller,
+//! Hildebrandt: "Simplifying and Isolating Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal:
+//! removing any single part makes the failure disappear.
 //!
-//! The shrinker neither starts threads nor reads a clock. The caller performs the attempts ([`Search`]).
+//! The shrinker neither spawns threads nor reads a clock. The caller runs the attempts ([`Search`]).
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -20,20 +20,20 @@ use super::plan::{Part, Plan};
 use super::rewrite;
 use crate::base::time::Duration;
 
-/// The numbers of events that the candidates of one step may share for further runs with other timings: in the search
-/// for a few operations, when parts are removed, and when only times and names change.
+/// The event budgets that a step's candidates share for reruns with different timings. There is one each for focusing
+/// on a few operations, for removing parts, and for changing only times and names.
 const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
-/// The maximum number of pauses that are shortened one by one.
+/// The maximum number of pauses that are shortened individually.
 const PAUSES_MAX: usize = 40;
 
-/// A function that performs attempts until one of them succeeds. Its first argument is the maximum number of attempts.
-/// Its second argument performs the attempt with a given number, counted from 0. The function returns the results of
-/// all attempts up to and including the first success, in order, or `None` if there is no time left.
+/// A function that runs attempts until one succeeds. The first argument is the maximum number of attempts, and the
+/// second runs the attempt with a given zero-based index. Returns the results of all attempts up to and including the
+/// first success, in order, or `None` if time has run out.
 pub type Search<'a> = dyn Fn(usize, &(dyn Fn(usize) -> Tried + Sync)) -> Option<Vec<Tried>> + 'a;
 
-/// The error for a search that has run out of time.
+/// The error returned when a search runs out of time.
 pub struct TimeUp;
 
 type Progress<T> = Result<T, TimeUp>;
@@ -42,19 +42,19 @@ pub struct Shrinker<'a> {
     pub failure: Failure,
     pub best: Plan,
     seen: Seen,
-    /// The identities of the runs that did not fail in the same way, each with its number of events.
+    /// The identities of the runs that did not fail in the same way, each with its event count.
     missed: BTreeMap<u64, u64>,
     /// The number of runs so far.
     pub runs: u64,
-    /// The other failures that occurred during the search, and how often each of them occurred.
+    /// The other failures encountered during the search, with their counts.
     pub met: BTreeMap<Failure, u64>,
     search: &'a Search<'a>,
     tell: &'a dyn Fn(&Plan, u64),
 }
 
 impl<'a> Shrinker<'a> {
-    /// Creates a shrinker for a run with this `failure`. `tell` receives each smaller plan, and the number of runs so
-    /// far.
+    /// Creates a shrinker for a run with the given `failure`. `tell` is called with each smaller plan and the number of
+    /// runs so far.
     pub fn new(
         (failure, seen): (Failure, Seen),
         search: &'a Search<'a>,
@@ -65,8 +65,8 @@ impl<'a> Shrinker<'a> {
         Shrinker { failure, best, seen, missed, runs: 0, met, search, tell }
     }
 
-    /// Finds the first plan: a part of the listed run or, failing that, the whole run. Returns false if not even the
-    /// whole run fails in the same way.
+    /// Finds the initial plan: part of the listed run or, failing that, the whole run. Returns false if even the whole
+    /// run does not fail in the same way.
     pub fn begin(&mut self, listed: &Plan) -> Progress<bool> {
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
@@ -102,8 +102,8 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Tries the candidates with the numbers 0 to `count - 1`, each with a `budget` of events, and adopts the first
-    /// that fails in the same way. Returns the number of this candidate.
+    /// Tries candidates 0 to `count - 1`, each with a `budget` of events, and adopts the first that fails in the same
+    /// way. Returns that candidate's index.
     fn adopt(
         &mut self,
         count: usize,
@@ -113,7 +113,8 @@ impl<'a> Shrinker<'a> {
         let Shrinker { failure, best, missed, .. } = &*self;
         let results = (self.search)(count, &|number| match candidate(number) {
             Some(plan) if plan.table != best.table => attempt(plan, budget, failure, missed),
-            // The plan only lists fewer choices. Drawing them again would undo this.
+            // The only difference is that the plan lists fewer timing choices. Redrawing them would undo that
+            // reduction.
             Some(plan) if plan.choices().len() < best.choices().len() => attempt(plan, 0, failure, missed),
             _ => Tried::default(),
         });
@@ -139,15 +140,15 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Tries the plan with only a few of its operations. Returns whether any such plan fails in the same way.
+    /// Tries variants of the plan that keep only a few operations. Returns whether any variant fails in the same way.
     fn focus(&mut self, plan: &Plan) -> Progress<bool> {
         let focus = Focus::new(plan, &self.seen);
         let budget = (EVENTS_TO_FOCUS / focus.count().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
         Ok(self.adopt(focus.count(), budget, &|number| focus.plan(number))?.is_some())
     }
 
-    /// Tries runs that end soon after the failure, and runs without healed copies of the world. If the failure was
-    /// found in such a copy, the end of the run may show it as well.
+    /// Tries ending the run shortly after the failure, and running without healed copies of the world. A failure found
+    /// in such a copy may also show up at the end of the run.
     fn end_earlier(&mut self) -> Progress<()> {
         let duration = self.best.duration().0;
         let found = self.seen.finding.as_ref().and_then(|finding| finding.at);
@@ -181,7 +182,8 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Removes chunks of the parts that `parts_of` lists, starting with the last parts. The first chunk contains all.
+    /// Removes chunks of the parts that `parts_of` lists, working backwards from the end. The first chunk contains
+    /// every part.
     fn remove(&mut self, parts_of: fn(&Plan) -> Vec<Part>) -> Progress<()> {
         let mut size = parts_of(&self.best).len().max(1);
         loop {
@@ -194,8 +196,7 @@ impl<'a> Shrinker<'a> {
                     let chunk = &parts[end.saturating_sub(size)..end];
                     Some(best.keeping(&|part| chunk.binary_search(part).is_err()))
                 };
-                // Removing a chunk does not change the numbers of the parts before it, so the search continues with
-                // those parts.
+                // Removing a chunk does not renumber the parts before it, so the search continues with those parts.
                 let budget = EVENTS_TO_REMOVE / parts.len().div_ceil(size).max(4) as u64;
                 match self.adopt(end.div_ceil(size), budget, &without)? {
                     Some(number) => end = end.saturating_sub((number + 1) * size),

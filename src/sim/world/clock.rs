@@ -1,8 +1,8 @@
-//! The two clocks of a node. Each clock deviates from virtual time and from the other clock.
+//! A node's two clocks, which deviate from virtual time and from each other.
 //!
 //! Both clocks have an offset and a drift drawn from the seed. The monotonic clock starts at an arbitrary value and
-//! runs slightly fast or slow; the wall clock is off by at most the limit that the scenario sets. These differences
-//! expose code that compares readings from two nodes, or from both clocks of one node.
+//! runs slightly fast or slow; the wall clock is off by at most the scenario's limit. These differences expose code
+//! that compares readings from two nodes, or from both clocks of one node.
 //!
 //! A clock fault is an offset, a jump, a drift or a freeze, and affects one of the two clocks. A monotonic clock never
 //! goes backwards.
@@ -15,22 +15,21 @@ use crate::base::time::{Duration, Instant, Now, WallTime};
 const MILLION: u128 = 1_000_000;
 /// The start of virtual time: 2026-01-01 00:00 UTC.
 const EPOCH: u64 = 1_767_225_600_000_000_000;
-/// The largest offset of a monotonic clock, which counts the time since an imaginary boot of the machine.
+/// The maximum offset of a monotonic clock, which counts from a notional machine boot.
 const MONO_OFFSET_MAX: Duration = Duration::from_secs(1_000_000);
 
-/// The limits on the clock errors that are drawn for a scenario's nodes.
+/// Bounds on the random clock errors of a scenario's nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClockPlan {
-    /// The largest offset of a wall clock, in either direction.
+    /// The maximum offset of a wall clock, in either direction.
     pub offset: Duration,
-    /// The largest drift of either clock, whether fast or slow, in parts per million. The value is at most
-    /// [`DRIFT_MAX`].
+    /// The maximum drift of either clock, whether fast or slow, in parts per million. Must not exceed [`DRIFT_MAX`].
     pub drift: u32,
 }
 
 impl ClockPlan {
-    /// Returns the largest possible error of a wall clock during a run that lasts for `span` and has the given
-    /// `faults`. Returns `None` if the error has no useful bound.
+    /// Returns the worst-case wall clock error in a run of length `span` with the given `faults`, or `None` if there is
+    /// no useful bound.
     pub fn error(
         &self,
         span: Duration,
@@ -51,7 +50,7 @@ impl ClockPlan {
     }
 }
 
-/// The largest drift that a scenario may set: ten percent. (A bad quartz oscillator is off by 100 ppm.)
+/// The maximum drift that a scenario may set: ten percent. (A bad quartz oscillator is off by 100 ppm.)
 pub const DRIFT_MAX: u32 = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -67,20 +66,19 @@ pub enum ClockFault {
     Offset(i64),
     /// The clock is permanently set forward or back by this many nanoseconds.
     Jump(i64),
-    /// The clock runs fast by this many parts per million. When the fault ends, the clock keeps the time that it has
-    /// gained.
+    /// The clock runs fast by this many parts per million. When the fault ends, the clock keeps the time it has gained.
     Drift(i32),
-    /// The clock stops, and continues from the same reading when the fault ends.
+    /// The clock stops, and resumes from the same reading when the fault ends.
     Freeze,
 }
 
-/// The reading of a clock that runs at a constant rate, as a function of virtual time.
+/// A linear function that maps virtual time to the reading of a constant-rate clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Line {
     since: Instant,
     /// The reading at `since`.
     shown: u64,
-    /// The number of nanoseconds that this clock advances per million nanoseconds of virtual time.
+    /// The number of nanoseconds this clock advances per million nanoseconds of virtual time.
     rate: u64,
 }
 
@@ -94,7 +92,7 @@ impl Line {
     }
 }
 
-/// Returns the time that a wall clock without any error shows at virtual time `at`.
+/// Returns the reading of a perfectly accurate wall clock at virtual time `at`.
 pub fn true_time(at: Instant) -> WallTime {
     WallTime(EPOCH + at.0)
 }
@@ -111,7 +109,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Draws the clocks of `node` from the seed.
+    /// Generates the clocks for `node` from the seed.
     pub fn draw(plan: &ClockPlan, seed: u64, node: u64) -> Clock {
         assert!(plan.drift <= DRIFT_MAX);
         let mut rates = Stream::new(seed, "clock.drift", node);
@@ -133,14 +131,14 @@ impl Clock {
         }
     }
 
-    /// Returns the readings of both clocks at virtual time `at`, which must not be before the last change to either
+    /// Returns the readings of both clocks at virtual time `at`, which must not precede the last change to either
     /// clock.
     pub fn read(&self, at: Instant) -> Now {
         Now { mono: Instant(self.mono.read(at)), wall: WallTime(self.wall.read(at)) }
     }
 
-    /// Returns the first virtual time at which the monotonic clock shows `mono` or a later time, or `None` if the clock
-    /// is frozen at an earlier reading.
+    /// Returns the earliest virtual time at which the monotonic clock reads `mono` or later, or `None` if the clock is
+    /// frozen at an earlier reading.
     pub fn when(&self, mono: Instant) -> Option<Instant> {
         let Line { since, shown, rate } = self.mono;
         let span = u128::from(mono.0.saturating_sub(shown));
@@ -168,7 +166,7 @@ impl Clock {
         self.change(which, by, now);
     }
 
-    /// Ends a fault. An offset is undone, but the effects of a drift or a freeze on the reading remain.
+    /// Ends a fault. An offset is undone, but any error accumulated through a drift or a freeze remains.
     pub fn heal(&mut self, fault: usize, now: Instant) {
         let Some(at) = self.faults.iter().position(|(by, _, _)| *by == fault) else { return };
         let (_, which, what) = self.faults.remove(at);
@@ -180,7 +178,7 @@ impl Clock {
         self.faults.iter().map(|(fault, _, _)| *fault)
     }
 
-    /// Adds `by` nanoseconds to the reading of a clock, and adjusts its rate to the active faults.
+    /// Adds `by` nanoseconds to a clock's reading and recomputes its rate from the active faults.
     fn change(&mut self, which: Which, by: i64, now: Instant) {
         let own = self.faults.iter().filter(|(_, clock, _)| *clock == which).map(|(_, _, what)| *what);
         let (mut ppm, mut frozen) = (0, false);
@@ -204,7 +202,7 @@ impl Clock {
         self.wall_offset
     }
 
-    /// Returns the monotonic clock's own drift, in parts per million. The drift is positive if the clock runs fast.
+    /// Returns the monotonic clock's inherent drift, in parts per million. A positive value means that it runs fast.
     pub fn mono_drift(&self) -> i64 {
         self.mono_rate as i64 - 1_000_000
     }
@@ -219,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_comes_exactly_when_the_clock_shows_it() {
+    fn a_deadline_fires_exactly_when_the_clock_reaches_it() {
         let plan = ClockPlan { offset: Duration::from_millis(50), drift: 200 };
         for node in 0..20 {
             let clock = Clock::draw(&plan, 42, node);
@@ -233,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn drawn_clocks_respect_the_plan_and_differ() {
+    fn generated_clocks_stay_within_the_plan_and_differ_between_nodes() {
         let plan = ClockPlan { offset: Duration::from_millis(50), drift: 200 };
         let clocks: std::vec::Vec<Clock> = (0..100).map(|node| Clock::draw(&plan, 42, node)).collect();
         assert!(clocks.iter().all(|clock| clock.wall_offset().abs() <= 50_000_000));
@@ -243,7 +241,7 @@ mod tests {
 
     const DRAWN: ClockPlan = ClockPlan { offset: Duration::from_millis(50), drift: 200 };
 
-    /// Returns the errors that faults have caused in the wall clock and in the monotonic clock, in nanoseconds.
+    /// Returns the fault-induced errors of the wall clock and the monotonic clock, in nanoseconds.
     fn error(clock: &Clock, at: u64) -> (i64, i64) {
         let (at, clean) = (Instant(at * 1_000_000_000), Clock::draw(&DRAWN, 42, 1));
         let (now, clean) = (clock.read(at), clean.read(at));
@@ -252,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn each_fault_affects_one_clock_only() {
+    fn each_fault_affects_only_one_clock() {
         let second = 1_000_000_000;
         let second_at = |at: u64| Instant(at * 1_000_000_000);
         for (what, while_it_lasts, afterwards) in [
@@ -281,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn no_deadline_comes_while_the_monotonic_clock_is_frozen() {
+    fn no_deadline_fires_while_the_monotonic_clock_is_frozen() {
         let mut clock = Clock::draw(&DRAWN, 42, 1);
         let (noon, later) = (Instant(12_000_000_000), Instant(13_000_000_000));
         let deadline = Instant(clock.read(noon).mono.0 + 5);

@@ -1,8 +1,7 @@
 //! [`Coverage`]: a record of which facts occurred together with which kinds of fault.
 //!
 //! Many bugs appear only when two rare conditions coincide. A fact and a fault in the same run may be far apart in
-//! time, so the coverage counts them as a pair only if the fact occurred while the fault was active, or shortly
-//! afterwards.
+//! time, so they count as a pair only if the fact occurred while the fault was active, or shortly afterwards.
 
 use std::vec::Vec;
 
@@ -10,15 +9,15 @@ use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::world::fault::{Effect, Fault, FaultKind};
 
-/// The time after a fault during which facts still count as its consequences.
+/// The period after a fault during which facts are still attributed to it.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
-/// A set of kinds of fault, with one bit for each kind.
+/// A set of fault kinds, with one bit per kind.
 type Kinds = u32;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Coverage {
-    /// The kinds of fault with which each fact has occurred, indexed by [`Fact`].
+    /// The fault kinds that each fact has coincided with, indexed by [`Fact`].
     met: Vec<Kinds>,
     /// The kinds of the active and recently ended faults, and the time until which this set is valid.
     now: Kinds,
@@ -40,7 +39,7 @@ impl Coverage {
         self.met[fact as usize] |= self.now;
     }
 
-    /// Marks the stored set of kinds as outdated. This method must be called whenever a fault begins or ends.
+    /// Invalidates the cached set of kinds. Must be called whenever a fault starts or ends.
     pub fn expire(&mut self) {
         self.until = Instant::ZERO;
     }
@@ -49,7 +48,7 @@ impl Coverage {
         (self.now, self.until) = (0, Instant(u64::MAX));
         for (fault, effect) in faults.iter().zip(effects) {
             let Some(began) = effect.began.filter(|_| !effect.refused) else { continue };
-            // A crash itself has no duration, but the downtime after the crash may have one.
+            // A crash is instantaneous, but the downtime that follows may have a duration.
             let lasts =
                 fault.action.ends() || fault.action.kind() == FaultKind::Crash && fault.lasts.is_some();
             let over = effect.ended.or((!lasts).then_some(began)).map(|ended| ended + AFTERMATH);
@@ -60,7 +59,7 @@ impl Coverage {
         }
     }
 
-    /// Returns all pairs of a fact and a kind of fault that occurred together.
+    /// Returns all (fact, fault kind) pairs that occurred together.
     pub fn pairs(&self) -> impl Iterator<Item = (Fact, FaultKind)> {
         Fact::ALL.iter().flat_map(|&fact| {
             let met = self.met[fact as usize];

@@ -1,9 +1,8 @@
 //! The simulated disk: what a node wrote, and how much of it survives a power failure.
 //!
 //! Each file has two versions: the one that readers see, and the one that the last successful sync made durable. A
-//! power failure replaces the version that readers see with the durable version. The directory is stored as its durable
-//! entries plus a list of later changes that are not durable yet. Clones of a disk share the chunks of its files, so
-//! cloning copies no data.
+//! power failure reverts the file to its durable version. The directory is stored as its durable entries plus a list of
+//! later changes that are not yet durable. Clones of a disk share the chunks of its files, so cloning copies no data.
 
 mod content;
 pub mod durable;
@@ -20,20 +19,20 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use self::faulty::Faulty;
 pub use self::faulty::{Asked, Damage, DiskFault, Files, stream};
 
-/// The fate of unsynced bytes and directory changes in a crash.
+/// What happens to unsynced bytes and directory changes in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Unsynced {
     /// All unsynced data is lost.
     Lost,
-    /// Each unsynced sector and each unsynced directory change survives with a probability of one half. A lost sector
-    /// that precedes a surviving sector reads as zeros.
+    /// Each unsynced sector and each unsynced directory change survives with 50% probability. A lost sector that
+    /// precedes a surviving sector reads as zeros.
     Torn,
     /// All data survives, because only the process was killed and the operating system keeps running. Unsynced data may
     /// still be lost in a later power failure.
     Kept,
 }
 
-/// The work that a disk has done. This work takes virtual time.
+/// The work that a disk has performed, which is charged as virtual time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Cost {
     pub reads: u64,
@@ -43,11 +42,11 @@ pub struct Cost {
     pub syncs: u64,
 }
 
-/// A sync in progress. It covers everything that was written to its target before the sync began, and nothing that is
-/// written later.
+/// A sync in progress. It covers everything written to its target before the sync started, and nothing written
+/// afterwards.
 #[derive(Clone, Debug, Hash)]
 pub struct SyncMark {
-    /// The disk's epoch when the sync began. Each power failure and each replacement of the disk begins a new epoch.
+    /// The disk's epoch when the sync began. Each power failure and each disk replacement starts a new epoch.
     epoch: u64,
     ordinal: u64,
     covers: Covers,
@@ -59,8 +58,8 @@ enum Covers {
         inode: u64,
         content: Content,
     },
-    /// The directory, with the number of its changes that are durable after the sync. Changes are counted from the
-    /// creation of the disk.
+    /// A directory sync, with the number of directory changes (counted from the disk's creation) that are durable once
+    /// it completes.
     Names(u64),
 }
 
@@ -68,10 +67,10 @@ enum Covers {
 struct Inode {
     content: Content,
     durable: Content,
-    /// The ordinal of the sync that produced `durable`.
+    /// The sequence number of the sync that produced `durable`.
     durable_ordinal: u64,
     /// Whether a sync of this file has failed. As on Linux, the unwritten pages are then marked clean, so later syncs
-    /// report success without writing these pages (Rebello et al. 2020).
+    /// report success without writing those pages (Rebello et al. 2020).
     sync_failed: bool,
 }
 
@@ -83,7 +82,7 @@ pub struct SimDisk {
     inodes: BTreeMap<u64, Inode>,
     names: BTreeMap<FileName, u64>,
     durable_names: BTreeMap<FileName, u64>,
-    /// Directory changes that are not durable yet.
+    /// Directory changes that are not yet durable.
     name_changes: Vec<NameChange>,
     /// The number of directory changes that are already durable.
     durable_changes: u64,
@@ -91,7 +90,7 @@ pub struct SimDisk {
     next_ordinal: u64,
     epoch: u64,
     cost: Cost,
-    /// The number of further mutating operations that will succeed, or `None` if there is no limit.
+    /// How many more mutating operations will succeed, or `None` if there is no limit.
     operations_left: Option<u64>,
     /// Whether the limit on mutating operations was exceeded. If so, every operation fails.
     failing: bool,
@@ -107,9 +106,9 @@ pub struct SimDisk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct FailingRead {
     file: FileName,
-    /// The position of a byte. Reads that include this byte fail.
+    /// A byte offset. Any read that covers it fails.
     offset: u64,
-    /// The number of further reads that will fail, or `None` if all further reads will fail.
+    /// How many more reads will fail, or `None` if all subsequent reads will fail.
     times: Option<u32>,
 }
 
@@ -118,14 +117,14 @@ impl SimDisk {
         SimDisk::default()
     }
 
-    /// Returns the work done since this method was last called.
+    /// Returns the work done since the last call.
     pub fn take_cost(&mut self) -> Cost {
         std::mem::take(&mut self.cost)
     }
 
-    /// Lets this many more mutating operations (appends, truncations, publications, removals, syncs) succeed. After
-    /// that, every operation fails until the next crash or the next call to this method. If the first operation to fail
-    /// is an append, it still writes half of its data. `None` removes the limit.
+    /// Allows this many more mutating operations (appends, truncations, publications, removals, syncs) to succeed.
+    /// After that, every operation fails until the next crash or the next call to this method. If the first operation
+    /// to fail is an append, it still writes half of its data. `None` removes the limit.
     pub fn fail_after(&mut self, operations: Option<u64>) {
         self.operations_left = operations;
         self.failing = false;
@@ -136,7 +135,7 @@ impl SimDisk {
         self.failing
     }
 
-    /// Makes the next sync of `target` fail. The data that this sync covers never becomes durable, even if later syncs
+    /// Makes the next sync of `target` fail. The data covered by that sync never becomes durable, even if later syncs
     /// report success.
     pub fn fail_next_sync(&mut self, target: SyncTarget) {
         self.failing_sync = Some(target);
@@ -153,14 +152,13 @@ impl SimDisk {
         self.names.values().map(|inode| self.inodes[inode].content.len()).sum()
     }
 
-    /// Injects an error into the next `times` reads that include byte `offset` of `file`, or into all such reads if
-    /// `times` is `None`. Each call replaces the setting of the previous call.
+    /// Injects an error into the next `times` reads that cover byte `offset` of `file`, or into all such reads if
+    /// `times` is `None`. Each call overrides the previous one.
     pub fn fail_reads(&mut self, file: FileName, offset: u64, times: Option<u32>) {
         self.failing_read = Some(FailingRead { file, offset, times });
     }
 
-    /// Returns the list of faults that have taken effect since the list was last emptied. The list can contain a fault
-    /// more than once.
+    /// Returns the list of faults that have taken effect since it was last cleared. It may contain duplicates.
     pub fn met(&mut self) -> &mut Vec<usize> {
         &mut self.faulty.met
     }
@@ -191,8 +189,8 @@ impl SimDisk {
         usize::try_from(free).unwrap_or(usize::MAX).min(wanted)
     }
 
-    /// Writes `bytes` at `offset` into both versions of `file`, as a misdirected write does. Bytes beyond the end of
-    /// the file are dropped.
+    /// Writes `bytes` at `offset` into both the visible and durable versions of `file`, like a misdirected write. Bytes
+    /// beyond the end of the file are dropped.
     pub fn misdirect(&mut self, file: FileName, offset: u64, bytes: &[u8]) {
         for (at, byte) in (offset..).zip(bytes) {
             let mut there = [0u8];
@@ -204,8 +202,7 @@ impl SimDisk {
         }
     }
 
-    /// Inverts one bit of the file, both in the version that readers see and in the durable version. Returns false if
-    /// the file has no such bit.
+    /// Flips one bit in both the visible and the durable version of the file. Returns false if the bit does not exist.
     pub fn flip_bit(&mut self, file: FileName, bit: u64) -> bool {
         let Some(inode) = self.names.get(&file).and_then(|inode| self.inodes.get_mut(inode)) else {
             return false;
@@ -215,7 +212,7 @@ impl SimDisk {
         flipped
     }
 
-    /// Replaces this disk with an empty one. Syncs in progress no longer have any effect.
+    /// Replaces this disk with an empty one. Syncs in progress become no-ops.
     pub fn wipe(&mut self) {
         *self = SimDisk { epoch: self.epoch + 1, ..SimDisk::default() };
     }
@@ -226,7 +223,7 @@ impl SimDisk {
         SimDisk { epoch: self.epoch.max(copy.epoch) + 1, faulty: Faulty::default(), ..copy }
     }
 
-    /// Starts a sync of everything that has been written to `target` so far.
+    /// Starts a sync of everything written to `target` so far.
     pub fn begin_sync(&mut self, target: SyncTarget) -> Result<SyncMark, DiskError> {
         let inode = match target {
             SyncTarget::File(file) => Some(self.inode(file)?),
@@ -249,7 +246,7 @@ impl SimDisk {
         Ok(SyncMark { epoch: self.epoch, ordinal: self.next_ordinal, covers })
     }
 
-    /// Completes a sync and makes the data it covers durable. A sync that began before a power failure has no effect.
+    /// Completes a sync and makes the data it covers durable. A sync started before a power failure has no effect.
     pub fn finish_sync(&mut self, mark: SyncMark) {
         if mark.epoch != self.epoch {
             return;
@@ -306,7 +303,7 @@ impl SimDisk {
         self.failing_sync = None;
     }
 
-    /// Appends zeros to the commit logs, as if the driver had preallocated space for later writes.
+    /// Pads the commit logs with zeros, as if the driver had preallocated space for later writes.
     fn lay_out_logs(&mut self, rng: &mut Stream) {
         for (_, number) in self.names.iter().filter(|(file, _)| file.kind == FileKind::Wal) {
             let zeros = std::vec![0; rng.below(4) as usize * 1_000];
@@ -343,7 +340,7 @@ impl SimDisk {
         self.alive()
     }
 
-    /// Appends `len` bytes, or fewer if a fault strikes. `write` receives the number of bytes to append.
+    /// Appends `len` bytes, or fewer if a fault occurs. `write` receives the number of bytes to append.
     fn extend(
         &mut self,
         file: FileName,
@@ -414,7 +411,7 @@ impl Disk for SimDisk {
         self.extend(file, data.len(), |content, len| content.append(&data[..len]))
     }
 
-    /// Appends zeros, which need almost no memory. A simulated disk does not compress anything.
+    /// Appends zeros, which use almost no memory. A simulated disk does not compress anything.
     fn pad(&mut self, file: FileName, len: usize, _seed: u64) -> Result<u64, DiskError> {
         self.extend(file, len, Content::append_zeros)
     }
@@ -422,7 +419,7 @@ impl Disk for SimDisk {
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
         self.mutate()?;
         let content = self.content_mut(file)?;
-        assert!(len <= content.len(), "truncation must not lengthen a file");
+        assert!(len <= content.len(), "truncation must not extend a file");
         content.truncate(len);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The events that change a world.
+//! The events that change the state of a world.
 
 use std::boxed::Box;
 use std::sync::Arc;
@@ -16,12 +16,11 @@ pub enum Event {
     Start { node: u32 },
     /// A frame arrives. `sum` is the frame's checksum.
     Deliver { from: u32, to: u32, sum: u64, frame: Arc<[u8]> },
-    /// A node learns that the process of a peer has ended, because the peer's operating system has closed the
-    /// connection.
+    /// A node learns that a peer's process has exited, because the peer's operating system closed the connection.
     Closed { from: u32, to: u32 },
     /// A corrupt frame arrives.
     Garbled { from: u32, to: u32, sum: u64, frame: Arc<[u8]> },
-    /// A host's processor is free for the next input in its queue.
+    /// A host's processor is ready for the next input in its queue.
     Ready { node: u32, boot: u32 },
     /// A node's deadline may have been reached.
     Wake { node: u32, boot: u32 },
@@ -38,27 +37,26 @@ pub enum Event {
     Answer { client: u32, ordinal: u32, outcome: Option<Box<Outcome>> },
     /// A client checks whether its operation has timed out.
     Impatience { client: u32 },
-    /// A fault begins.
+    /// A fault starts.
     Fault { index: usize },
     /// One of the adversary's faults starts waiting for a target.
     Aim { index: usize },
-    /// A doomed node crashes if it has not crashed yet, or the world tries again to close a node that could not be
-    /// closed before.
+    /// A node marked to crash does so if it has not already, or the world retries a node's clean shutdown.
     Strike { index: usize },
     /// A fault ends.
     Heal { index: usize },
-    /// An operator repeats an order that no node has accepted.
+    /// An operator reissues an order that no node has accepted.
     Order { index: usize },
-    /// The world saves a copy of a disk, which a later fault will restore.
+    /// The world saves a copy of a disk for a later fault to restore.
     Copy { index: usize },
-    /// The supervisor restarts a node that stopped because of a problem with its disk.
+    /// The supervisor restarts a node that stopped because of a disk problem.
     Supervise { node: u32, boot: u32 },
     /// Clients stop, all faults end, and all nodes start.
     Calm,
 }
 
 impl Event {
-    /// Returns the kind of the event, and the number of the node, client or fault concerned.
+    /// Returns the event kind and the index of the node, client or fault involved.
     pub fn label(&self) -> (&'static str, u64) {
         match *self {
             Event::Start { node } => ("start", node.into()),

@@ -1,7 +1,7 @@
 //! The only file in the simulator that refers to the concrete types of a node and its store.
 //!
 //! The world drives a node through [`Core::open`], [`Core::step`], [`Core::next_wake`] and [`Core::close`]. The other
-//! methods are read-only. Judges and reports call them to compare what nodes believe with what is true.
+//! methods are read-only. Judges and reports call them to compare each node's view with the actual state.
 
 use std::vec::Vec;
 
@@ -48,7 +48,7 @@ impl Core {
         self.0.next_wake()
     }
 
-    /// Closes the node, as the real runtime does before the process ends.
+    /// Shuts down the node, as the real runtime does before the process exits.
     pub fn close(&mut self, env: &mut Env) {
         self.0.close(env);
     }
@@ -65,7 +65,7 @@ impl Core {
         self.0.sender().node
     }
 
-    /// Returns the sender information that the node puts into its frames.
+    /// Returns the sender information that the node includes in its frames.
     pub fn sender(&self) -> Sender {
         self.0.sender()
     }
@@ -75,12 +75,12 @@ impl Core {
         self.0.look().placement()
     }
 
-    /// Returns the replicas of a key, in ring order. The slice is empty while the cluster is forming.
+    /// Returns a key's replicas, in ring order. The slice is empty while the cluster is forming.
     pub fn replicas(&self, key: &[u8]) -> &[NodeId] {
         self.0.look().replicas(key)
     }
 
-    /// Returns the replicas of a slot, in ring order. The slice is empty while the cluster is forming.
+    /// Returns a slot's replicas, in ring order. The slice is empty while the cluster is forming.
     pub fn replicas_of(&self, slot: Slot) -> &[NodeId] {
         self.0.look().replicas_of(slot)
     }
@@ -100,12 +100,12 @@ impl Core {
         self.0.look().hints()
     }
 
-    /// Returns whether this node may have writes that it still has to hand over to the cluster that it has joined.
+    /// Returns whether this node may still have writes to hand over to the cluster that it has joined.
     pub fn hands_over(&self) -> bool {
         self.0.look().hands_over()
     }
 
-    /// Returns whether this node keeps a hint for a key.
+    /// Returns whether this node holds a hint for a key.
     pub fn keeps_hint(&self, key: &[u8]) -> bool {
         self.0.look().keeps_hint(key)
     }
@@ -115,12 +115,12 @@ impl Core {
         self.0.look().is_durable(key)
     }
 
-    /// Returns whether this node has ever learned of `other`.
+    /// Returns whether this node has ever heard of `other`.
     pub fn knows(&self, other: NodeId) -> bool {
         self.0.look().knows(other)
     }
 
-    /// Returns the members that this node believes to be down.
+    /// Returns the members that this node considers down.
     pub fn down(&self) -> impl Iterator<Item = NodeId> {
         self.0.look().down()
     }
@@ -135,12 +135,12 @@ impl Core {
         self.0.look().is_counting()
     }
 
-    /// Returns the orders that undo the layout change in progress, if there is one.
+    /// Returns the orders that roll back the layout change in progress, if there is one.
     pub fn abort(&self) -> Option<Orders> {
         self.0.look().abort()
     }
 
-    /// Returns the orders that give up the missing members, if too few members are left to decide on a layout.
+    /// Returns the orders to continue without the missing members, if too few members remain to agree on a layout.
     pub fn force(&self) -> Option<Orders> {
         let gone = self.0.look().missing_majority();
         (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
@@ -151,7 +151,7 @@ impl Core {
         self.0.look().floor()
     }
 
-    /// Returns the number of tables with damage that has not been repaired yet.
+    /// Returns the number of tables with unrepaired damage.
     pub fn damaged_tables(&self) -> u64 {
         self.0.look().damaged_tables()
     }
@@ -166,7 +166,7 @@ impl Core {
         self.0.look().appended()
     }
 
-    /// Returns what this node believes about the cluster, and what it is waiting for.
+    /// Returns this node's view of the cluster, and what it is waiting for.
     pub fn outlook(&self) -> Outlook {
         self.0.look().outlook()
     }
@@ -177,8 +177,8 @@ impl Core {
     }
 }
 
-/// A reader for the data of one node. Reading would change the node's caches, so the reader uses copies of the node and
-/// its disk.
+/// A reader for one node's data. Reading would modify the node's caches, so the reader uses copies of the node and its
+/// disk.
 #[derive(Clone, Debug)]
 pub struct Reader {
     node: Node,
@@ -190,13 +190,13 @@ impl Reader {
         self.node.store().load(key, &mut self.disk).map_err(|_| Rejection::Damaged)
     }
 
-    /// Returns the number of hints in the store, including those that the node does not know of.
+    /// Returns the number of hints in the store, including those that the node is unaware of.
     pub fn hints(&mut self) -> u64 {
         hint_store::count(self.node.store(), &mut self.disk) as u64
     }
 }
 
-/// Returns the node to which a disk belongs, according to the identity stored on the disk.
+/// Returns the node that owns a disk, according to the identity stored on it.
 pub fn owner(mut disk: SimDisk) -> Option<NodeId> {
     identity::read(&mut disk).ok().flatten().map(|identity| identity.node)
 }
@@ -215,8 +215,8 @@ impl Remains {
         Some(Remains { store, disk })
     }
 
-    /// Returns whether the store on this disk was closed cleanly. If it was, the node has nothing to repair when it
-    /// next starts.
+    /// Returns whether the store on this disk was closed cleanly. If so, the node has nothing to repair when it next
+    /// starts.
     pub fn is_closed(config: storage::Config, mut disk: SimDisk) -> bool {
         Engine::open(config, &mut disk).is_ok_and(|(_, recovery)| recovery.clean)
     }
@@ -226,12 +226,12 @@ impl Remains {
         self.store.appended()
     }
 
-    /// Returns the floor on the disk. At its next start, the node applies this floor to all its slots.
+    /// Returns the floor on the disk. When it next starts, the node applies this floor to all its complete slots.
     pub fn floor(&self) -> u32 {
         self.store.floor_series()
     }
 
-    /// Returns the newest layout on the disk, if the disk contains a layout.
+    /// Returns the newest layout stored on disk, if any.
     pub fn layout(&mut self) -> Option<Layout> {
         notes::layout(&mut self.disk)
     }
@@ -241,12 +241,12 @@ impl Remains {
         self.store.load(key, &mut self.disk).ok()
     }
 
-    /// Merges all readable hints that are stored for `key` and any of `targets`, and returns the result.
+    /// Merges all readable hints for `key` that are addressed to any of `targets`, and returns the result.
     pub fn load_hints(&mut self, key: &[u8], targets: &[NodeId]) -> Siblings {
         hint_store::load_readable(&mut self.store, key, targets, &mut self.disk)
     }
 
-    /// Returns the target, the key and the clock of each hint.
+    /// Returns the target, key and clock of each hint.
     pub fn hints(&mut self) -> Vec<(NodeId, Bytes, Clock)> {
         let mut hints = Vec::new();
         let scanned = hint_store::each(&mut self.store, &mut self.disk, |target, key, clock| {
@@ -256,7 +256,7 @@ impl Remains {
     }
 }
 
-/// A reader that follows the durable part of a node's log without asking the node.
+/// A reader that tails the durable part of a node's log without querying the node.
 #[derive(Clone, Debug, Hash)]
 pub struct DurableLog(LogTail);
 
@@ -265,31 +265,31 @@ pub struct DurableLog(LogTail);
 pub struct Logged<'a> {
     pub position: Position,
     pub key: &'a [u8],
-    /// The target of the hint that was written or deleted, or `None` if the write concerns the node's own data.
+    /// The target of the hint that was written or deleted, or `None` if the write is to the node's own data.
     pub hint_for: Option<NodeId>,
     /// The clock of the stored siblings, or `None` if the key or the hint was deleted.
     pub clock: Option<Clock>,
 }
 
 impl DurableLog {
-    /// Starts following the newest log of a node that has just started.
+    /// Starts tailing the newest log of a node that has just started.
     pub fn begin(disk: &SimDisk) -> Option<DurableLog> {
         LogTail::begin(&mut disk.clone()).map(DurableLog)
     }
 
-    /// Returns the last position that has been read.
+    /// Returns the last position read.
     pub fn last(&self) -> Position {
         self.0.last()
     }
 
-    /// Returns whether a log was removed before all of it had been read.
+    /// Returns whether a log was removed before it had been fully read.
     pub fn has_gap(&self) -> bool {
         self.0.has_gap()
     }
 
-    /// Calls `each` for every write that has become durable since this method was last called.
+    /// Calls `each` for every write that has become durable since the last call.
     pub fn read(&mut self, disk: &SimDisk, mut each: impl FnMut(Logged)) {
-        // An error means that the log is damaged. The caller learns nothing more from such a log.
+        // An error means that the log is damaged, so nothing more can be read from it.
         let _ = self.0.read(&mut Durable::of(disk), |position, engine_key, value| {
             if let Some((_, key)) = keyspace::parse_data_key(engine_key) {
                 let clock =

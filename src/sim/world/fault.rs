@@ -1,4 +1,4 @@
-//! Faults and their effects. The [`handlers`](crate::sim::world::handlers) inject the faults and end them.
+//! Faults and their effects. The [`handlers`](crate::sim::world::handlers) inject and heal them.
 //!
 //! A fault is *effective* if it changed something: a partition dropped a frame, a crash hit a running node, a pause
 //! delayed an input. A run in which a declared fault had no effect did not test what it was meant to test, so its
@@ -24,28 +24,26 @@ use crate::sim::world::network::{Flap, LinkFault};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Fault {
     pub at: Instant,
-    /// The duration of the fault, or of the downtime that it causes. If there is no duration, the fault or the downtime
-    /// lasts until the clients stop.
+    /// The duration of the fault, or of the downtime that it causes. If unset, the fault lasts until the clients stop.
     pub lasts: Option<Duration>,
     pub action: Action,
     /// Whether this fault was drawn from the seed because of a rate, a swarm or the adversary. All other faults are
     /// declared in the scenario.
     pub drawn: bool,
-    /// The kind of target that the adversary seeks, or `None` if the fault does not come from the adversary. Until an
-    /// aimed fault begins, the target in `action` is meaningless.
+    /// The kind of target that the adversary is looking for, or `None` if the fault does not come from the adversary.
+    /// Until an aimed fault starts, the target in `action` is meaningless.
     pub aim: Option<Aim>,
 }
 
-/// The moment at which a crash strikes.
+/// The point in a node's execution at which a crash occurs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Moment {
-    /// Just before the end of a sync that has data to write. A crash at this moment exposes promises that the node made
-    /// too early.
+    /// Just before a sync with pending data completes. A crash at this moment exposes promises the node made too early.
     #[default]
     Sync,
     /// Between two steps of the node.
     Event,
-    /// Within a step or a slice of a job, between two operations on the disk.
+    /// Within a step or a job slice, between two disk operations.
     Disk,
     /// Between two slices of a job.
     Job,
@@ -56,21 +54,21 @@ pub enum Moment {
 /// What a fault does. Nodes are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// Cuts links. Each link is given as (from, to).
+    /// Cuts links, each given as (from, to).
     Partition { links: Vec<(usize, usize)>, sides: String, flap: Option<Flap> },
     /// Degrades links.
     Link { links: Vec<(usize, usize)>, ends: String, what: LinkFault },
-    /// A node crashes. `lose` determines the fate of its unsynced data.
+    /// A node crashes. `lose` determines what happens to its unsynced data.
     Crash { node: usize, lose: Unsynced, on: Moment },
     /// A crashed or stopped node restarts from its own disk.
     Restart { node: usize },
-    /// Degrades a host.
+    /// Degrades a host with the given impairment.
     Host { node: usize, what: Impairment },
-    /// Disturbs a clock.
+    /// Injects a clock fault.
     Clock { node: usize, which: Which, what: ClockFault },
-    /// Makes operations on a disk fail temporarily. The data is unaffected.
+    /// Makes disk operations fail temporarily. The data is unaffected.
     Disk { node: usize, what: DiskFault },
-    /// Damages data on a disk.
+    /// Corrupts data on disk.
     Damage { node: usize, what: Damage, files: Files },
     /// Two nodes crash and restart with each other's disks.
     Swap { nodes: (usize, usize) },
@@ -78,15 +76,15 @@ pub enum Action {
     Wipe { node: usize },
     /// A node crashes and restarts with a copy of its disk that is `age` old.
     Restore { node: usize, age: Duration },
-    /// A node is closed cleanly, as the real runtime would close it, and its process ends.
+    /// A node shuts down cleanly, as in the real runtime, and its process exits.
     Stop { node: usize },
     /// An operator removes a node from the cluster. The node's process keeps running.
     Leave { node: usize },
-    /// An operator changes the number of replicas of each key.
+    /// An operator changes the replication factor.
     Replicas { n: u8 },
-    /// An operator tells a node to undo the layout change in progress.
+    /// An operator tells a node to roll back the layout change in progress.
     Abort { node: usize },
-    /// An operator tells a node to continue without the missing members, although they are the majority.
+    /// An operator tells a node to continue without the missing members, even though they are the majority.
     Force { node: usize },
 }
 
@@ -112,7 +110,7 @@ impl Action {
         }
     }
 
-    /// Returns the hosts that this action concerns. A link fault or a change to the whole cluster concerns no host.
+    /// Returns the hosts that this action targets. Link faults and cluster-wide changes target none.
     pub fn hosts(&self) -> [Option<usize>; 2] {
         match self {
             Action::Partition { .. } | Action::Link { .. } | Action::Replicas { .. } => [None; 2],
@@ -160,7 +158,7 @@ impl Action {
         }
     }
 
-    /// Returns the nodes or links concerned, for the timeline.
+    /// Returns the nodes or links involved, for the timeline.
     pub fn whom(&self) -> String {
         match (self, self.hosts()) {
             (Action::Partition { sides: ends, .. } | Action::Link { ends, .. }, _) => ends.clone(),
@@ -171,15 +169,15 @@ impl Action {
     }
 
     /// Returns whether `node` may look unhealthy to other nodes because of this fault. A link fault may affect every
-    /// node, because information that should have passed through the link may reach any node late.
+    /// node, because any node may be late to receive information that should have crossed the link.
     fn disturbs(&self, node: usize) -> bool {
         matches!(self, Action::Partition { .. } | Action::Link { .. }) || self.hosts().contains(&Some(node))
     }
 
-    /// Returns whether the judge audits earlier promises before this fault begins. The result is true at least for
-    /// every fault that may change data on disks. Read errors count as such faults, because a node replaces data that
-    /// it cannot read, and no replica has a copy of an unreadable hint. The result is also true for a stop, because a
-    /// stop makes everything durable and would hide a promise that was made too early.
+    /// Returns whether the judge audits earlier promises before this fault starts. Always true for a fault that may
+    /// change data on disk. That includes read errors, because a node replaces data that it cannot read, and no replica
+    /// has a copy of an unreadable hint. Also true for a stop, which makes everything durable and would mask a
+    /// premature promise.
     pub fn changes_disks(&self) -> bool {
         !matches!(
             self,
@@ -194,8 +192,8 @@ impl Action {
         )
     }
 
-    /// Returns whether the end of the fault undoes something. The result is false for a crash or a stop: the node's
-    /// restart is scheduled separately, once the node is down.
+    /// Returns whether anything is undone when the fault ends. False for a crash or a stop: the node's restart is
+    /// scheduled separately, once the node is down.
     pub fn ends(&self) -> bool {
         match self {
             Action::Crash { .. }
@@ -218,21 +216,18 @@ pub struct Effect {
     pub began: Option<Instant>,
     pub ended: Option<Instant>,
     pub effective: bool,
-    /// Whether the fault was refused, usually because the judge found that the fault would destroy too much data.
+    /// Whether the fault was refused, usually because the judge found that it would destroy too much data.
     pub refused: bool,
-    /// The size of the effect in a unit that depends on the fault: for example, the number of dropped frames or lost
-    /// bytes.
+    /// The size of the effect in a fault-specific unit, such as frames dropped or bytes lost.
     pub amount: u64,
 }
 
-/// Returns the start and end times of each fault that has begun. A fault that is still active counts as ending at
-/// `now`.
+/// Returns the start and end times of each fault that has started. An active fault is treated as ending at `now`.
 pub fn spans(faults: &[Fault], effects: &[Effect], now: Instant) -> impl Iterator<Item = (Instant, Instant)> {
     faults.iter().zip(effects).filter_map(move |(fault, effect)| span(fault, effect, now))
 }
 
-/// Returns the last time at which a fault disturbed `node`. The result is `now` if such a fault is still active, and
-/// zero if no fault has disturbed the node.
+/// Returns the last time a fault disturbed `node`: `now` if one is still active, or zero if there has been none.
 pub fn disturbed(faults: &[Fault], effects: &[Effect], node: usize, now: Instant) -> Instant {
     let disturbing = faults.iter().zip(effects).filter(|(fault, _)| fault.action.disturbs(node));
     let spans = disturbing.filter_map(|(fault, effect)| span(fault, effect, now));
@@ -260,7 +255,7 @@ pub fn ill_since(
     )
 }
 
-/// Returns the start and end times of a fault. An active fault counts as ending at `now`.
+/// Returns the start and end times of a fault. An active fault is treated as ending at `now`.
 fn span(fault: &Fault, effect: &Effect, now: Instant) -> Option<(Instant, Instant)> {
     let began = effect.began?;
     Some((began, effect.ended.unwrap_or(if fault.action.ends() { now } else { began })))
@@ -309,7 +304,7 @@ mod tests {
         assert_eq!(
             ill(spans, 65),
             40,
-            "the last two are close together, the first is far from both, and the second belongs to another node"
+            "the last two faults are close together, the first is far earlier, and the second hit another node"
         );
         assert_eq!(ill(spans, 66), 66, "the node had time to catch up");
         assert_eq!(

@@ -1,14 +1,14 @@
-//! The effects of each event on the world. The handlers are grouped by subject:
+//! The event handlers, grouped by topic:
 //!
 //! | file | handles |
 //! |---|---|
-//! | `clients` | operations: how they begin, reach a node and end |
+//! | `clients` | operations: how they start, reach a node and complete |
 //! | `frames` | messages between nodes: sending, network faults, delivery |
-//! | `hosts` | nodes: starts, inputs, the effects of a step, syncs and jobs, deadlines |
+//! | `hosts` | nodes: startup, inputs, step effects, syncs and jobs, deadlines |
 //! | `processes` | crashes, stops, restarts |
 //! | `disks` | faults that change, replace or swap the contents of disks |
-//! | `faults` | the beginning and end of every fault, and the calm phase |
-//! | `stale` | frames from replaced processes, which must change nothing |
+//! | `faults` | the start and end of every fault, and the calm phase |
+//! | `stale` | frames from superseded processes, which must have no effect |
 
 mod clients;
 mod disks;
@@ -58,7 +58,7 @@ impl World {
                 self.answer(client, ordinal, end);
             }
             Event::Impatience { client } => self.impatience(client),
-            // If the calm phase begins early, the queue still contains later faults. These faults are skipped.
+            // Skip any faults that are still queued because the calm phase started early.
             Event::Fault { .. }
             | Event::Aim { .. }
             | Event::Strike { .. }

@@ -1,7 +1,7 @@
 //! A host: one machine with a disk, two clocks and a processor. A node may be running on it.
 //!
-//! Each step of the node keeps the host busy for a few microseconds of computation, plus the time for disk operations.
-//! Inputs that arrive in the meantime wait in a queue. Messages are sent once the step is done.
+//! Each step of the node keeps the host busy for a few microseconds of CPU time, plus any disk I/O time. Inputs that
+//! arrive in the meantime wait in a queue. Messages are sent once the step completes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::vec::Vec;
@@ -26,20 +26,20 @@ use crate::storage::{self, Job, JobId, Progress, SyncRequest, SyncTicket};
 /// The maximum number of queued inputs that a node handles before it starts a sync.
 const BATCH: u8 = 4;
 
-/// The limits on the CPU time per step. Each host's CPU time per step is drawn once, so the same node is the slowest
-/// throughout a run.
+/// Bounds on the CPU time per step. The time is drawn once per host, so the same node stays the slowest throughout a
+/// run.
 const CPU_MIN: Duration = Duration::from_micros(2);
 const CPU_MAX: Duration = Duration::from_micros(6);
-/// The fixed cost of a read or an append. The cost is low because most calls hit the page cache.
+/// The fixed cost of a read or an append. It is low because most calls hit the page cache.
 const DISK_CALL: Duration = Duration::from_nanos(500);
-/// The time to read or append one byte, in nanoseconds. This corresponds to 1 GB/s.
+/// The time to read or append one byte, in nanoseconds (1 GB/s).
 const DISK_BYTE: u64 = 1;
-/// A slow sync takes this many times as long as a normal sync.
+/// The ratio of a slow sync's latency to a normal sync's.
 const SLOW_SYNC_FACTOR: u64 = 20;
 /// The approximate number of bytes that a job reads and writes in one time slice.
 const SLICE: u32 = 64 << 10;
 
-/// The time that syncs take on the disks in a scenario.
+/// The sync latency of the disks in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DiskPlan {
     pub sync_min: Duration,
@@ -62,27 +62,27 @@ enum By {
     Job(JobId),
 }
 
-/// The next action on a host.
+/// A host's next action.
 #[derive(Clone, Debug)]
 pub enum Then {
     /// The node processes this input.
     Input(Input),
-    /// The job continues after this delay.
+    /// The job resumes after this delay.
     Slice(JobId, Duration),
-    /// A sync begins after the time `after`. On a healthy disk, it then completes in the time `takes`.
+    /// A sync starts after the delay `after`. On a healthy disk, its duration is `takes`.
     Sync { sync: u64, after: Duration, takes: Duration },
 }
 
-/// A crash that is waiting for the moment at which it will strike.
+/// A pending crash that is waiting for its trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Doom {
     pub fault: usize,
     pub moment: Moment,
-    /// The number of steps, or slices of jobs, until the crash strikes.
+    /// The number of steps, or job slices, until the crash strikes.
     pub left: u64,
 }
 
-/// The start of a step, and the time that the step takes on a healthy host.
+/// A step's start time, and its duration on a healthy host.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Step {
     began: Instant,
@@ -95,20 +95,20 @@ pub struct Host {
     pub node: Option<Core>,
     pub disk: SimDisk,
     pub clock: Clock,
-    /// The number of times that the node has started. Events that belong to an earlier start have no effect.
+    /// The number of times the node has started. Events from an earlier boot have no effect.
     pub boot: u32,
     pub busy_until: Instant,
-    /// The inputs that are waiting for the processor.
+    /// The inputs waiting for the processor.
     pub inbox: VecDeque<Input>,
-    /// The number of steps in a row that were told that another step would follow.
+    /// The number of consecutive steps in the current batch. In each, the node was told that another step would follow.
     batched: u8,
-    /// The time of the scheduled wake-up, if there is one.
+    /// The time of the scheduled wake-up, if any.
     pub wake_at: Option<Instant>,
-    /// The time at which the next input will be taken from the queue. A `Ready` event at any other time has no effect.
+    /// The time at which the next input will be dequeued. A `Ready` event at any other time has no effect.
     pub turn: Option<Instant>,
-    /// The step that keeps the processor busy.
+    /// The step currently occupying the processor.
     step: Step,
-    /// The total time that the steps of the node have taken.
+    /// The total time spent in the node's steps.
     worked: Duration,
     pub doomed: Option<Doom>,
     pub impairments: Impairments,
@@ -117,12 +117,12 @@ pub struct Host {
     pub hurt: bool,
     /// Whether a fault has changed the data on the disk. Such a change explains missing data.
     pub harmed: bool,
-    /// Whether the disk was replaced with an empty disk or an old copy, and the node has not started since then.
+    /// Whether the disk was replaced with an empty disk or an old copy, and the node has not started since.
     pub has_new_disk: bool,
-    /// The time at which the node last started from a disk that had just been replaced.
+    /// The time at which the node last started from a newly replaced disk.
     pub replaced: Option<Instant>,
     config: Config,
-    /// The newest placement that any node has computed. This node shares it instead of computing its own copy.
+    /// The newest placement computed by any node. This node reuses it instead of computing its own.
     pub placement: Option<Placement>,
     plan: DiskPlan,
     cpu: Duration,
@@ -181,7 +181,7 @@ impl Host {
         }
     }
 
-    /// Replaces the random streams of the disk, and the seeds of the node's later starts.
+    /// Replaces the disk's random streams and the seeds for the node's future restarts.
     pub fn reseed(&mut self, seed: u64, number: u64) {
         let stream = |purpose| Stream::new(seed, purpose, number);
         [self.boots, self.sync_latency, self.slow_syncs, self.torn] =
@@ -207,7 +207,7 @@ impl Host {
         self.impairments.pauses() || self.busy_until > now || !self.inbox.is_empty()
     }
 
-    /// Appends to `into` the faults that have taken effect since the last call. A fault can appear more than once.
+    /// Appends the faults that have taken effect since the last call to `into`, possibly with duplicates.
     pub fn take_met(&mut self, into: &mut Vec<usize>) {
         self.hurt |= !self.disk.met().is_empty();
         into.append(self.disk.met());
@@ -220,7 +220,7 @@ impl Host {
         self.hurt
     }
 
-    /// Returns whether the host's node is doomed and has reached the disk operation at which it must crash.
+    /// Returns whether the host's node has reached the disk operation that triggers its pending crash.
     pub fn is_struck(&self) -> bool {
         self.doomed.is_some() && self.disk.is_failing()
     }
@@ -258,29 +258,29 @@ impl Host {
         self.node.as_ref()?.next_wake().and_then(|mono| self.clock.when(mono))
     }
 
-    /// Returns whether a sync of the node's manifest is in progress. When this sync completes, a flush or a compaction
-    /// becomes durable.
+    /// Returns whether a sync of the node's manifest is in progress. Its completion makes a flush or compaction
+    /// durable.
     pub fn syncs_manifest(&self) -> bool {
         let of_manifest =
             |target| matches!(target, SyncTarget::File(FileName { kind: FileKind::Manifest, .. }));
         self.syncs.values().any(|sync| of_manifest(sync.target))
     }
 
-    /// Returns whether the node could close now: it is not paused, its processor is idle, no input is waiting, and
+    /// Returns whether the node could shut down now: it is not paused, its processor is idle, its queue is empty, and
     /// syncs can complete.
     pub fn is_idle(&self, now: Instant) -> bool {
         let blocked = self.impairments.is_paused() || self.impairments.stalls_now();
         !blocked && self.busy_until <= now && self.inbox.is_empty()
     }
 
-    /// Closes the node.
+    /// Shuts down the node.
     pub fn close(&mut self, now: Instant, out: &mut Outbox) {
         let Some(node) = &mut self.node else { return };
         node.close(&mut Env::new(self.clock.read(now), &mut self.disk, out));
         self.charge(now);
     }
 
-    /// Crashes the node and cuts the power to the disk.
+    /// Crashes the node and cuts power to the disk.
     pub fn crash(&mut self, unsynced: Unsynced) {
         self.stop();
         self.disk.crash(unsynced, &mut self.torn);
@@ -303,7 +303,7 @@ impl Host {
         self.remains_of(self.disk.clone())
     }
 
-    /// Returns the node to which this host's disk belongs, according to the identity stored on the disk.
+    /// Returns the node that owns this host's disk, according to the identity stored on it.
     pub fn owner(&self) -> Option<NodeId> {
         face::owner(self.without_power(self.disk.clone()).1)
     }
@@ -314,10 +314,17 @@ impl Host {
         Remains::is_closed(config, disk)
     }
 
-    /// Returns the store that would remain on `disk` after a power failure of this host. Temporary errors are ignored.
+    /// Returns the store that would remain on `disk` if this host lost power. Transient errors are ignored.
     pub fn remains_of(&self, disk: SimDisk) -> Option<Remains> {
         let (config, disk) = self.without_power(disk);
         Remains::open(config, disk)
+    }
+
+    /// Returns the store that would remain on `disk` if only the process died, so that unsynced data survived.
+    pub fn store_on(&self, mut disk: SimDisk) -> Option<Remains> {
+        disk.end_faults();
+        disk.fail_after(None);
+        Remains::open(storage::Config { reserve_bytes: 0, ..self.config.storage.clone() }, disk)
     }
 
     fn without_power(&self, mut disk: SimDisk) -> (storage::Config, SimDisk) {
@@ -327,7 +334,7 @@ impl Host {
         (storage::Config { reserve_bytes: 0, ..self.config.storage.clone() }, disk)
     }
 
-    /// Stops the node without cutting the power to the disk.
+    /// Stops the node without cutting power to the disk.
     pub fn stop(&mut self) {
         self.node = None;
         self.inbox.clear();
@@ -336,7 +343,7 @@ impl Host {
         self.impairments.forget();
         self.turn = None;
         self.wake_at = None;
-        // The limit on disk operations applied only to the doomed process.
+        // Clear the disk operation limit, which applied only to the process that was due to crash.
         self.doomed = None;
         self.disk.fail_after(None);
     }
@@ -351,7 +358,7 @@ impl Host {
 
     /// Completes a sync.
     pub fn synced(&mut self, sync: u64) -> Then {
-        let Sync { mark, by, .. } = self.syncs.remove(&sync).expect("a sync ends only once");
+        let Sync { mark, by, .. } = self.syncs.remove(&sync).expect("a sync completes only once");
         self.disk.finish_sync(mark);
         match by {
             By::Node(ticket) => Then::Input(Input::Synced { ticket, result: Ok(()) }),
@@ -365,7 +372,7 @@ impl Host {
     /// Starts a job, which runs alongside the node.
     pub fn begin_job(&mut self, id: JobId, job: Job) {
         let earlier = self.jobs.insert(id, job);
-        assert!(earlier.is_none(), "a node must not reuse a job number");
+        assert!(earlier.is_none(), "a node must not reuse a job ID");
     }
 
     /// Runs one slice of a job. The node's processor stays free, because a real node runs its jobs on other threads.
@@ -383,7 +390,7 @@ impl Host {
             Progress::Sync(target) => match self.begin_sync(target, By::Job(id)) {
                 Ok((sync, takes)) => Then::Sync { sync, after: Duration(cost), takes },
                 Err(error) => {
-                    self.jobs.get_mut(&id).expect("the job is not done").synced(Err(error));
+                    self.jobs.get_mut(&id).expect("the job is still running").synced(Err(error));
                     Then::Slice(id, Duration(cost))
                 }
             },
@@ -403,7 +410,7 @@ impl Host {
         Ok((sync, after.saturating_mul(factor)))
     }
 
-    /// Keeps the processor busy for as long as the last step takes.
+    /// Keeps the processor busy for the duration of the last step.
     fn charge(&mut self, now: Instant) {
         let cost = self.disk.take_cost();
         let waiting = self.plan.sync_min.saturating_mul(cost.syncs);
@@ -412,13 +419,13 @@ impl Host {
         self.worked.0 += self.busy_until.since(now).0;
     }
 
-    /// Returns the time that the current step takes under the active impairments.
+    /// Returns the duration of the current step under the active impairments.
     fn takes(&mut self) -> Duration {
         let Step { computing, disk, .. } = self.step;
         Duration(self.impairments.computing(computing).0 + self.impairments.disk(disk).0)
     }
 
-    /// Adjusts the end of the current step to the host's current speed.
+    /// Adjusts the current step's end time to match the host's current speed.
     pub fn change_speed(&mut self, now: Instant) {
         if self.busy_until <= now {
             return;

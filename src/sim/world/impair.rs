@@ -1,4 +1,4 @@
-//! Impairments of a host: a pause, a slow processor, a short input queue, stalled syncs or a slow disk.
+//! Host impairments: a pause, a slow processor, a short input queue, stalled syncs or a slow disk.
 
 use std::vec::Vec;
 
@@ -8,15 +8,15 @@ use crate::storage::JobId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Impairment {
-    /// The process is suspended, as a virtual machine is during live migration. The disk keeps working.
+    /// The process is suspended, like a virtual machine during live migration. The disk keeps working.
     Pause,
-    /// Computation takes this many times as long as on a healthy host.
+    /// Computation is slowed down by this factor.
     Slow(u32),
-    /// At most this many inputs may be queued. Further frames are dropped, and further client requests are refused.
+    /// At most this many inputs may be queued. Excess frames are dropped, and excess client requests are refused.
     Queue(u32),
-    /// No sync completes.
+    /// All syncs hang.
     Stall,
-    /// Every operation on the disk takes this many times as long as on a healthy host.
+    /// Every disk operation is slowed down by this factor.
     Lag(u32),
 }
 
@@ -32,15 +32,15 @@ impl Impairment {
     }
 }
 
-/// The active impairments of one host, and the work suspended until they end.
+/// A host's active impairments, and the work suspended until they end.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Impairments {
     active: Vec<(usize, Impairment)>,
     /// The jobs whose next slices are suspended until the pause ends.
     pub slices: Vec<JobId>,
-    /// The syncs that are suspended until the stall ends.
+    /// The syncs suspended until the stall ends.
     pub syncs: Vec<u64>,
-    /// The faults that have taken effect since this list was last emptied. The list can contain a fault more than once.
+    /// The faults that have taken effect since this list was last cleared. May contain duplicates.
     met: Vec<usize>,
 }
 
@@ -53,30 +53,30 @@ impl Impairments {
         self.active.retain(|(active, _)| *active != fault);
     }
 
-    /// Discards the suspended work, which belongs to a process that has ended.
+    /// Discards the suspended work of a process that has exited.
     pub fn forget(&mut self) {
         self.slices.clear();
         self.syncs.clear();
     }
 
-    /// Returns whether the process is paused. Call this only for work that a pause delays, because the call counts the
+    /// Returns whether the process is paused. Call this only for work that a pause would delay, because it marks the
     /// fault as effective.
     pub fn pauses(&mut self) -> bool {
         self.meet(|what| matches!(what, Impairment::Pause))
     }
 
-    /// Returns whether the process is paused, without counting the fault as effective.
+    /// Returns whether the process is paused, without marking the fault as effective.
     pub fn is_paused(&self) -> bool {
         self.active.iter().any(|(_, what)| *what == Impairment::Pause)
     }
 
-    /// Returns whether syncs are stalled. Call this only for a sync that a stall delays, because the call counts the
+    /// Returns whether syncs are stalled. Call this only for a sync that a stall would delay, because it marks the
     /// fault as effective.
     pub fn stalls(&mut self) -> bool {
         self.meet(|what| matches!(what, Impairment::Stall))
     }
 
-    /// Returns whether syncs are stalled, without counting the fault as effective.
+    /// Returns whether syncs are stalled, without marking the fault as effective.
     pub fn stalls_now(&self) -> bool {
         self.active.iter().any(|(_, what)| *what == Impairment::Stall)
     }
@@ -86,16 +86,16 @@ impl Impairments {
         self.meet(|what| matches!(what, Impairment::Queue(limit) if waiting >= *limit as usize))
     }
 
-    /// Returns the time that a computation takes on this host if it takes `span` on a healthy host. If several
-    /// impairments slow the host down, only the worst impairment counts. If their factors were multiplied, three
-    /// factors of a thousand would stop the host for hours.
+    /// Returns how long a computation takes on this host if it takes `span` on a healthy one. If several impairments
+    /// slow the host down, only the worst applies: compounding three factors of a thousand would stall the host for
+    /// hours.
     pub fn computing(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         self.meet(|what| matches!(what, Impairment::Slow(by) if { factor = factor.max(*by); true }));
         span.saturating_mul(factor.into())
     }
 
-    /// Returns the time that a disk operation takes on this host if it takes `span` on a healthy host.
+    /// Returns how long a disk operation takes on this host if it takes `span` on a healthy one.
     pub fn disk(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         let any = span > Duration::ZERO;
@@ -107,7 +107,7 @@ impl Impairments {
         &mut self.met
     }
 
-    /// Returns whether any impairment matches. Each match counts as an effect of its fault.
+    /// Returns whether any active impairment satisfies `is_it`. Each match marks its fault as effective.
     fn meet(&mut self, mut is_it: impl FnMut(&Impairment) -> bool) -> bool {
         let before = self.met.len();
         self.met.extend(self.active.iter().filter(|(_, what)| is_it(what)).map(|(fault, _)| *fault));

@@ -4,8 +4,8 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-/// Returns the links to cut in order to separate the groups from each other and, unless the cut is `partial`, from all
-/// other nodes. A `one_way` cut stops only frames from a group to the groups listed after it and to nodes outside the
+/// Returns the links to cut to separate the groups from each other and, unless the cut is `partial`, from all other
+/// nodes. A `one_way` cut blocks only frames from a group to the groups listed after it and to nodes outside the
 /// groups.
 pub fn links_between(
     groups: &[Vec<usize>],
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_one_way_partition_cuts_only_what_leaves_the_group() {
+    fn a_one_way_partition_blocks_only_outbound_frames() {
         let links = links_between(&[std::vec![2]], 3, true, false);
         assert_eq!(links, [(2, 0), (2, 1)]);
     }

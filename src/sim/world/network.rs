@@ -1,8 +1,8 @@
 //! The network between nodes: latency, loss, duplication, reordering and cuts.
 //!
 //! Each directed link has a separate random stream for each purpose. For every frame, one number is drawn from each
-//! stream, whatever happens to the frame. Therefore, changing a rate does not change any other draw: if more frames are
-//! lost, the surviving frames keep their latencies. Frames can overtake each other because each frame has its own
+//! stream, regardless of what happens to it. Changing one rate therefore does not change any other draw: if more frames
+//! are lost, the surviving frames keep their latencies. Frames can overtake each other because each frame has its own
 //! latency.
 
 mod disturb;
@@ -21,7 +21,7 @@ pub use disturb::LinkFault;
 use disturb::{Disturbance, Passage};
 pub use shape::{Shape, gap};
 
-/// The factor by which the latencies in the tail of the distribution exceed the usual latencies.
+/// The ratio of tail latency to normal latency.
 const TAIL_FACTOR: u64 = 10;
 
 /// The network as configured by the scenario, without faults.
@@ -36,14 +36,14 @@ pub struct NetworkPlan {
     pub duplication: Ppm,
 }
 
-/// The fate of a frame.
+/// The outcome of sending a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Fate {
-    /// A cut drops the frame.
+    /// The frame is dropped because its link is cut.
     Cut,
     Lost,
-    /// The frame arrives. `after` is its latency, and `again` is the latency of its duplicate, if there is one.
-    /// `garbled` is a random number that selects the corrupt bits of a corrupt frame.
+    /// The frame arrives. `after` is its latency, and `again` is the latency of its duplicate, if any. For a corrupt
+    /// frame, `garbled` is a random number that selects the bits to flip.
     Arrives {
         after: Duration,
         again: Option<Duration>,
@@ -80,11 +80,11 @@ impl Link {
     }
 }
 
-/// The links that one fault cuts.
+/// The links cut by one fault.
 #[derive(Clone, Debug, Hash)]
 struct Cut {
     fault: usize,
-    /// One entry for each link, indexed by [`Network::link`]. The entry is true if the fault cuts the link.
+    /// Whether the fault cuts each link, indexed by [`Network::link`].
     links: Vec<bool>,
     since: Instant,
     flap: Option<Flap>,
@@ -97,13 +97,14 @@ impl Cut {
     }
 }
 
-/// Counts of frames. Only `cut` includes the effects of faults.
+/// Frame counters. Only the `cut` counter includes the effects of faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Counts {
     pub offered: u64,
     pub lost: u64,
     pub duplicated: u64,
-    /// The number of frames that a cut dropped, either when they were sent or while they were in flight.
+    /// The number of frames dropped because their link was cut, either when they were sent or while they were in
+    /// flight.
     pub cut: u64,
 }
 
@@ -112,12 +113,12 @@ pub struct Network {
     plan: NetworkPlan,
     seed: u64,
     nodes: usize,
-    /// The links that have carried a frame. A thousand nodes have a million links, but use few of them.
+    /// The links that have carried a frame. A thousand-node cluster has a million links, but uses only a few of them.
     links: BTreeMap<u64, Box<Link>>,
     cuts: Vec<Cut>,
     disturbances: Vec<Disturbance>,
     counts: Counts,
-    /// The faults that have affected a frame since this list was last emptied.
+    /// The faults that have affected a frame since this list was last cleared.
     effective: Vec<usize>,
 }
 
@@ -140,7 +141,7 @@ impl Network {
         self.send_as((from, to), now, len, |drawn| drawn)
     }
 
-    /// Like [`Network::send`], but `choose` may replace the course that was drawn for the frame. Faults still apply.
+    /// Like [`Network::send`], but `choose` may override the frame's randomly chosen course. Faults still apply.
     pub fn send_as(
         &mut self,
         (from, to): (usize, usize),
@@ -190,13 +191,13 @@ impl Network {
         }
     }
 
-    /// Returns whether a cut would stop a frame on this link now.
+    /// Returns whether a cut would currently block a frame on this link.
     pub fn would_stop(&self, from: usize, to: usize, now: Instant) -> bool {
         let index = self.link(from, to);
         self.cuts.iter().any(|cut| cut.stops(index, now))
     }
 
-    /// Returns whether a cut stops a frame on this link now. If so, counts the frame as dropped.
+    /// Returns whether a cut currently blocks a frame on this link. If so, counts the frame as dropped.
     pub fn is_cut(&mut self, from: usize, to: usize, now: Instant) -> bool {
         if self.cuts.is_empty() {
             return false;
@@ -216,8 +217,8 @@ impl Network {
         self.cuts.push(Cut { fault, links, since, flap });
     }
 
-    /// Disturbs the links in `pairs`, each given as (from, to), until `fault` is healed at time `until`. `ordinal` is
-    /// the fault's index among the faults of its kind.
+    /// Degrades the links in `pairs`, each given as (from, to), until `fault` is healed at time `until`. `ordinal` is
+    /// the fault's index among faults of the same kind.
     pub fn disturb(
         &mut self,
         fault: usize,
@@ -238,13 +239,13 @@ impl Network {
         links
     }
 
-    /// Ends the effects of `fault`. If another fault also cuts a link, the link remains cut.
+    /// Heals `fault`. Links that are also cut by another fault stay down.
     pub fn heal(&mut self, fault: usize) {
         self.cuts.retain(|cut| cut.fault != fault);
         self.disturbances.retain(|disturbance| disturbance.fault != fault);
     }
 
-    /// Ends all link faults, and all loss and duplication.
+    /// Heals all link faults and disables loss and duplication.
     pub fn calm(&mut self) {
         self.cuts.clear();
         self.disturbances.clear();
@@ -263,7 +264,7 @@ impl Network {
     }
 
     /// Replaces the contents of `into` with the faults that have affected frames since the last call. A fault appears
-    /// once for each frame that it affected.
+    /// once per affected frame.
     pub fn take_effective(&mut self, into: &mut Vec<usize>) {
         mem::swap(&mut self.effective, into);
         self.effective.clear();
@@ -279,8 +280,8 @@ impl Network {
     }
 }
 
-/// Returns the number that identifies a link when its random streams are created. This number does not depend on how
-/// many nodes there are, so adding a node does not change the draws for existing links.
+/// Returns the ID used to seed a link's random streams. It is independent of the node count, so adding a node does not
+/// change the draws for existing links.
 fn entity(from: usize, to: usize) -> u64 {
     ((from as u64) << 32) | to as u64
 }
@@ -307,7 +308,7 @@ mod tests {
         for frame in 0..1000 {
             let (from, to) = (frame % 3, (frame + 1) % 3);
             let Fate::Arrives { after: expected, again: None, .. } = clean.send(from, to, NOW, 100) else {
-                panic!("a clean network lost a frame");
+                panic!("a healthy network lost a frame");
             };
             if let Fate::Arrives { after, .. } = lossy.send(from, to, NOW, 100) {
                 assert_eq!(after, expected, "frame {frame}");
@@ -325,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_stops_one_direction_until_its_own_fault_heals() {
+    fn a_cut_blocks_one_direction_until_its_own_fault_heals() {
         let mut network = Network::new(PLAN, 2, 1);
         network.cut(7, &[(0, 1)], NOW, None);
         network.cut(8, &[(0, 1)], NOW, None);
@@ -342,12 +343,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_tail_exceeds_the_latency_bounds() {
+    fn only_tail_latencies_exceed_the_bounds() {
         let mut network = Network::new(PLAN, 2, 1);
         let mut tail = 0;
         for _ in 0..10_000 {
             let Fate::Arrives { after, .. } = network.send(0, 1, NOW, 9) else {
-                panic!("a clean network lost a frame")
+                panic!("a healthy network lost a frame")
             };
             assert!(after >= PLAN.latency_min && after <= PLAN.latency_max.saturating_mul(TAIL_FACTOR));
             tail += u32::from(after > PLAN.latency_max);
@@ -366,7 +367,7 @@ mod tests {
         effective.len()
     }
 
-    /// Compares a disturbed network with an undisturbed network, for each kind of disturbance.
+    /// Compares a disturbed network with an undisturbed one for each kind of disturbance.
     #[test]
     fn each_disturbance_has_only_its_own_effect() {
         let (ten, share) = (Duration::from_millis(10), Ppm(300_000));
@@ -388,7 +389,7 @@ mod tests {
             for (frame, (&expected, &found)) in expected.iter().zip(&found).enumerate() {
                 changed += usize::from(expected != found);
                 let Fate::Arrives { after: soon, again: None, garbled: None } = expected else {
-                    panic!("a clean network affected a frame");
+                    panic!("a healthy network altered a frame");
                 };
                 match (what, found) {
                     (LinkFault::Loss(_), Fate::Lost) => {}
@@ -399,7 +400,7 @@ mod tests {
                         assert!(after >= soon && after.0 <= soon.0 + ten.0);
                     }
                     // Transmitting a frame takes two milliseconds, and a new frame is sent every millisecond. Each
-                    // frame therefore waits one millisecond longer than the frame before it.
+                    // frame therefore waits one millisecond longer than the previous one.
                     (LinkFault::Bandwidth(_), Fate::Arrives { after, .. }) => {
                         assert_eq!(after.0, soon.0 + (frame as u64 + 2) * 1_000_000);
                     }
@@ -411,7 +412,7 @@ mod tests {
                     (what, fate) => panic!("{what:?}: {fate:?}"),
                 }
             }
-            // The first frame finds the link free. The limited bandwidth also slows this frame, but the delay does not
+            // The first frame finds the link idle. The bandwidth limit also slows this frame, but the delay does not
             // count as an effect.
             let slack = usize::from(matches!(what, LinkFault::Bandwidth(_)));
             assert_eq!(effective(&mut network) + slack, changed, "{what:?}");
@@ -423,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flapping_cut_comes_and_goes() {
+    fn a_flapping_link_alternates_between_down_and_up() {
         let mut network = Network::new(PLAN, 2, 42);
         let flap = Flap { cut: Duration::from_millis(3), whole: Duration::from_millis(7) };
         network.cut(5, &[(0, 1)], NOW, Some(flap));

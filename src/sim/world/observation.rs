@@ -1,4 +1,4 @@
-//! [`Observation`]: a detail of an event that cannot be read from the state of the world afterwards.
+//! [`Observation`]: a detail of an event that cannot be recovered from the world's state afterwards.
 
 use std::collections::BTreeSet;
 use std::string::String;
@@ -18,7 +18,7 @@ pub enum Observation {
     Started { host: usize },
     /// A node crashed or was stopped. It may already have been down.
     Stopped { host: usize },
-    /// A node closed cleanly. `appended` is the position of the last write in its log.
+    /// A node shut down cleanly. `appended` is the position of the last write in its log.
     Closed { host: usize, appended: Position },
     /// A node changed its view of which members are down.
     Believes { host: usize, down: BTreeSet<usize> },
@@ -29,27 +29,33 @@ pub enum Observation {
         dot: Dot,
         /// The number of replicas that have the write on disk, according to the coordinator.
         durable: u8,
-        /// The number of stand-ins that have the write on disk as a hint, and whose acknowledgements count.
+        /// The number of stand-ins that have the write on disk as a hint and whose acknowledgements count.
         hints: u8,
-        /// The replicas of the key, according to the coordinator's placement.
+        /// The key's replicas, according to the coordinator's placement.
         replicas: Vec<NodeId>,
     },
-    /// A node reported that it had dropped hints during a step. `hints` is the number of dropped hints. The log
-    /// positions of the writes in the same step are greater than `after` and at most `upto`.
+    /// A node reported dropping hints during a step. `hints` is the number dropped. The step's writes have log
+    /// positions greater than `after` and at most `upto`.
     HintsDropped { host: usize, hints: u64, after: Position, upto: Position },
     /// A coordinator answered a read while the client was still waiting for the response.
     Answered {
         /// The operation's index in the history.
         operation: usize,
     },
-    /// A proposer sent a replica a request that concerns the register `key`.
+    /// A proposer sent a replica a request for the register `key`.
     RegisterAsked { proposer: usize, op: OpId, key: Bytes, ask: RegisterAsk },
     /// A replica replied to a proposer's request. `op` identifies the request.
     RegisterAnswered { replica: usize, proposer: usize, op: OpId, answer: RegisterAnswer },
-    /// The network lost a frame.
+    /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was too damaged for its node to start, and was replaced with an empty disk.
     Replaced { host: usize },
-    /// Something happened that no fault explains.
+    /// A node switched to new actors because it is repairing a table.
+    ActorsRenewed { host: usize },
+    /// A replica acknowledged a write but could not report what the write replaces, because its data is incomplete.
+    BlindAck,
+    /// A node founded a cluster.
+    Founded,
+    /// An anomaly occurred that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
 }

@@ -1,4 +1,4 @@
-//! [`Operation`]: what a client requested, and what the client learned about the outcome.
+//! [`Operation`]: what a client requested and what it learned about the outcome.
 
 use std::string::ToString;
 use std::vec::Vec;
@@ -66,14 +66,14 @@ pub enum End {
         hints: u8,
         /// The number of acknowledging replicas that have the write on disk.
         durable: u8,
-        /// The number of rounds that the write took. There is a second round if the node had to write the value again
-        /// under a new dot.
+        /// The number of rounds that the write took. A second round is needed if the coordinator has to rewrite the
+        /// value under a new dot.
         rounds: u8,
         context: Bytes,
         /// The result of an edit: the counter's value, or the number of members added or removed.
         result: i64,
     },
-    /// The write succeeded. The history contains no further details.
+    /// The write succeeded. The history records no further details.
     Done,
     /// Nothing was applied. The reason is `None` if the node refused the connection.
     Rejected(Option<Rejection>),
@@ -137,19 +137,19 @@ pub enum Class {
     Unknown,
 }
 
-/// The range of virtual times in which a value expires. The exact time depends on the clocks of the nodes, which are
+/// The window of virtual time in which a value expires. The exact time depends on the nodes' clocks, which are
 /// inaccurate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lifetime {
-    /// Until this time, every node still returns the value.
+    /// The time until which every node is guaranteed to return the value.
     pub sure_until_ns: u64,
-    /// From this time on, no node returns the value.
+    /// The time from which no node returns the value.
     pub over_from_ns: u64,
 }
 
 impl Lifetime {
     /// Returns the lifetime of a value that expires at `until`, if clocks are off by up to `error`. An `error` of
-    /// `None` means that the error has no limit.
+    /// `None` means that the error is unbounded.
     pub fn new(until: Instant, error: Option<Duration>) -> Lifetime {
         let Some(error) = error else { return Lifetime { sure_until_ns: 0, over_from_ns: u64::MAX } };
         Lifetime { sure_until_ns: until.0.saturating_sub(error.0), over_from_ns: (until + error).0 }
@@ -163,14 +163,14 @@ pub struct Operation {
     pub key: Bytes,
     /// Whether the key is a register.
     pub is_strong: bool,
-    /// The value of a put, the increment of a counter, or the member of a set.
+    /// The operand: the value of a put, the amount of an increment, or a set member.
     pub value: Option<Bytes>,
-    /// For a `cas`: the value that the key must have, or `Some(None)` if the key must have no value.
+    /// For a `cas`: the expected value, or `Some(None)` if the key must have no value.
     pub expected: Option<Option<Bytes>>,
     pub context: Option<Bytes>,
-    /// The client's identifier for the write. All attempts at one write have the same identifier.
+    /// The client's ID for the write, shared by all attempts.
     pub request: Option<RequestId>,
-    /// The range of times in which the value of a put expires.
+    /// The time window in which the value of a put expires.
     pub lifetime: Option<Lifetime>,
     /// The coordinator, numbered from 1.
     pub node: u32,
@@ -196,13 +196,13 @@ impl Operation {
         self.value.as_ref().filter(|_| !self.kind.is_edit())
     }
 
-    /// Returns the dot of the write, if the client learned the dot.
+    /// Returns the dot of the write, if the client learned it.
     pub fn dot(&self) -> Option<Dot> {
         if let End::Written { dot, .. } = self.result { Some(dot) } else { None }
     }
 }
 
-/// Formats an operation like this: `put k17 by c3 through n2 at 12.5s`.
+/// Formats an operation in the form `put k17 by c3 through n2 at 12.5s`.
 impl core::fmt::Display for Operation {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         let key = self.key.escape_ascii();

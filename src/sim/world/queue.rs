@@ -1,7 +1,7 @@
-//! The event queue, which puts all events in a total order.
+//! The event queue, which imposes a total order on events.
 //!
-//! Events are ordered by virtual time, and events at the same time by the order in which they were scheduled. There are
-//! no ticks: time jumps from event to event.
+//! Events are ordered by virtual time, with ties broken by scheduling order. There are no ticks: time jumps from event
+//! to event.
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -51,12 +51,12 @@ impl<E> Queue<E> {
         self.scheduled
     }
 
-    /// Returns the position of the next event in scheduling order, counted from 0.
+    /// Returns the next event's 0-based position in scheduling order.
     pub fn next_place(&self) -> Option<u64> {
         self.heap.peek().map(|entry| entry.sequence)
     }
 
-    /// Returns the next event and its time. The event stays in the queue.
+    /// Returns the next event and its time without removing it from the queue.
     pub fn peek(&self) -> Option<(Instant, &E)> {
         self.heap.peek().map(|entry| (entry.at, &entry.event))
     }
@@ -73,7 +73,7 @@ impl<E> Entry<E> {
     }
 }
 
-/// The order is reversed, because the standard library's heap returns its greatest entry first.
+/// The order is reversed because the standard library's heap is a max-heap.
 impl<E> Ord for Entry<E> {
     fn cmp(&self, other: &Entry<E>) -> Ordering {
         other.key().cmp(&self.key())
@@ -95,13 +95,13 @@ impl<E> PartialEq for Entry<E> {
 impl<E> Eq for Entry<E> {}
 
 impl<E> Queue<E> {
-    /// Returns all events in the order in which they will happen.
+    /// Returns all events in the order they will occur.
     pub fn in_order(&self) -> impl Iterator<Item = (Instant, &E)> {
         self.sorted().into_iter().map(|entry| (entry.at, &entry.event))
     }
 
-    /// Returns the entries in the order in which their events will happen. The heap itself may store equal sets of
-    /// entries in different orders.
+    /// Returns the entries in the order their events will occur. The heap itself may store equal sets of entries in
+    /// different orders.
     fn sorted(&self) -> Vec<&Entry<E>> {
         let mut entries: Vec<&Entry<E>> = self.heap.iter().collect();
         entries.sort_unstable_by_key(|entry| entry.key());

@@ -1,9 +1,9 @@
 //! [`Timing`]: how long each frame, sync, request and response takes, and whether a frame is lost or duplicated.
 //!
-//! Usually, these choices are drawn from the seed, one after another. If one frame is removed from such a run, all
-//! later frames on its link get other latencies. A scenario can therefore list the choices instead. A listed [`Choice`]
-//! is identified by what it concerns and by its approximate time, so it survives the removal of other things.
-//! Everything that is not listed is calm: it takes the shortest possible time, and arrives exactly once.
+//! Normally, these choices are drawn sequentially from the seed, so removing one frame from a run changes the latencies
+//! of all later frames on its link. To avoid this, a scenario can list the choices explicitly. A listed [`Choice`] is
+//! identified by its subject and approximate time, so it still applies when other parts of the run are removed.
+//! Anything not listed is calm: it takes the minimum time and arrives exactly once.
 
 use core::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use std::vec::Vec;
 use crate::base::time::{Duration, Instant};
 use crate::node::message::Message;
 
-/// The largest distance between the time of a listed choice and the moment to which the choice applies.
+/// The maximum difference between the time of a listed choice and the time of the event it applies to.
 pub const NEAR: Duration = Duration::from_millis(5);
 
-/// The kinds of frames, followed by the kinds of choices that concern a single node.
+/// The frame kinds, followed by the node-local choice kinds.
 pub const KINDS: [&str; 19] = [
     "gossip",
     "layout",
@@ -38,7 +38,7 @@ pub const KINDS: [&str; 19] = [
     "response",
 ];
 
-/// Returns whether choices of this kind concern a single node.
+/// Returns whether choices of this kind are local to one node.
 pub fn is_local(kind: &str) -> bool {
     matches!(kind, "sync" | "request" | "response")
 }
@@ -63,7 +63,7 @@ pub fn kind_of(message: &Message) -> &'static str {
     }
 }
 
-/// What a choice concerns. Nodes are numbered from 0. If the choice concerns a single node, `from` and `to` are equal.
+/// The subject of a timing choice. Nodes are numbered from 0. For a node-local choice, `from` and `to` are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Subject {
     pub kind: &'static str,
@@ -82,7 +82,7 @@ impl Subject {
 pub struct Course {
     pub takes: Duration,
     pub is_lost: bool,
-    /// The latency of the duplicate, if there is one.
+    /// The latency of the duplicate, if any.
     pub again: Option<Duration>,
 }
 
@@ -95,7 +95,7 @@ impl Course {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Choice {
     pub subject: Subject,
-    /// The time at which the frame, request or response is sent, or at which the sync begins.
+    /// The time at which the frame, request or response is sent, or the sync starts.
     pub at: Instant,
     pub course: Course,
 }
@@ -105,13 +105,13 @@ pub struct Choice {
 pub struct Timing {
     /// The listed choices, sorted by subject and then by time.
     listed: Option<Arc<[Choice]>>,
-    /// For each listed choice, whether it has been used.
+    /// Whether each listed choice has been used.
     used: Vec<bool>,
-    /// The choices that have been drawn, if they are being recorded.
+    /// The choices drawn so far, if recording is enabled.
     drawn: Option<Vec<Choice>>,
 }
 
-/// Leaves out the record of drawn choices, because the record has no effect on a run.
+/// The hash excludes the recorded choices, because they have no effect on a run.
 impl Hash for Timing {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if let Some(listed) = &self.listed {
@@ -126,18 +126,18 @@ impl Timing {
         Timing { used: std::vec![false; choices.len()], listed: Some(choices.into()), drawn: None }
     }
 
-    /// Returns a source that draws its choices from the seed, and records them.
+    /// Returns a source that draws its choices from the seed and records them.
     pub fn recorded() -> Timing {
         Timing { drawn: Some(Vec::new()), ..Timing::default() }
     }
 
-    /// Returns whether the choices are listed or recorded.
+    /// Returns whether the choices are known, because they are either listed in the scenario or being recorded.
     pub fn is_known(&self) -> bool {
         self.listed.is_some() || self.drawn.is_some()
     }
 
-    /// Returns the course of something that begins now. `drawn` is the course that the seed provides, and `shortest`
-    /// is the time that a calm course takes.
+    /// Returns the course of something that starts now. `drawn` is the course drawn from the seed, and `shortest` is
+    /// the duration of a calm course.
     #[inline]
     pub fn choose(&mut self, subject: Subject, now: Instant, drawn: Course, shortest: Duration) -> Course {
         if self.listed.is_some() {
@@ -149,7 +149,7 @@ impl Timing {
         drawn
     }
 
-    /// Like [`Timing::choose`], for things that can be neither lost nor duplicated.
+    /// Like [`Timing::choose`], for subjects that cannot be lost or duplicated.
     pub fn span(&mut self, subject: Subject, now: Instant, drawn: Duration, shortest: Duration) -> Duration {
         self.choose(subject, now, Course::taking(drawn), shortest).takes
     }
@@ -166,8 +166,8 @@ impl Timing {
         Some(listed[place].course)
     }
 
-    /// Returns the recorded choices, or the listed choices that have been used. If a scenario lists these choices, the
-    /// run takes the same course again.
+    /// Returns the recorded choices, or the listed choices that have been used. Listing them in a scenario reproduces
+    /// the run.
     pub fn made(&self) -> Vec<Choice> {
         let listed = self.listed.iter().flat_map(|listed| listed.iter().zip(&self.used));
         let used = listed.filter(|(_, is_used)| **is_used).map(|(choice, _)| choice);
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_listed_choice_applies_once_to_something_near_its_time() {
+    fn a_listed_choice_applies_once_to_an_event_near_its_time() {
         let ms = Duration::from_millis;
         let (sync, at) = (Subject::on(0, "sync"), |time| Instant::ZERO + ms(time));
         let choice = |time, takes| Choice { subject: sync, at: at(time), course: Course::taking(ms(takes)) };

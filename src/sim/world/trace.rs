@@ -1,4 +1,4 @@
-//! The trace hash: equal for two runs only if all their events were the same.
+//! The trace hash, which is equal for two runs only if all their events are identical.
 
 use core::hash::Hash;
 

@@ -1,13 +1,13 @@
-//! The clients. Each client sends an operation to one node, waits until a response arrives or the operation times out,
-//! and then begins the next operation.
+//! Simulated clients. Each client sends an operation to one node, waits for a response or a timeout, and then starts
+//! the next operation.
 //!
-//! A client draws each operation from its own random streams when the operation begins, so an additional client does
-//! not affect the other clients. Alternatively, a scenario can list the operations in a [`script`]. No two puts write
-//! the same value, so for every plain value that a client reads, a checker can find the put that wrote it. The [`plan`]
-//! of a group specifies what its clients do.
+//! A client draws each operation from its own random streams when the operation starts, so adding a client does not
+//! affect the others. Alternatively, a scenario can list the operations in a [`script`]. No two puts write the same
+//! value, so a checker can trace every plain value that a client reads back to the put that wrote it. A group's
+//! [`plan`] specifies what its clients do.
 //!
 //! The first letter of a key indicates its type: `k` for plain values, `e` for plain values that expire, `c` for
-//! counters, `s` for sets, and `m` for whatever type the first writer uses. The keys of registers begin with one of the
+//! counters, `s` for sets, and `m` for whatever type the first writer uses. Register keys start with one of the
 //! cluster's strong prefixes instead. Increments are large and random, so that a sum reveals which increments it
 //! contains.
 
@@ -36,16 +36,15 @@ use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 use self::plan::{ClientPlan, Coordinators, Pace};
 use self::script::{Carried, Listed};
 
-/// The limits on the latency of a request or a response. Clients are near the nodes, and no message between a client
-/// and a node is lost.
+/// Bounds on request and response latency. Clients are close to the nodes, and messages between them are never lost.
 pub const LATENCY_MIN: Duration = Duration::from_micros(50);
 const LATENCY_MAX: Duration = Duration::from_micros(200);
 
-/// The largest increment of a counter.
+/// The largest counter increment.
 const STEP_MAX: u64 = 1_000_000;
-/// The share of negative increments.
+/// The fraction of increments that are negative.
 const DOWN: Ppm = Ppm(250_000);
-/// The share of additions to sets that add an existing member again.
+/// The fraction of set additions that re-add an existing member.
 const ANEW: Ppm = Ppm(250_000);
 
 /// The next operation of an action in progress, and the operations that follow it.
@@ -53,7 +52,7 @@ const ANEW: Ppm = Ppm(250_000);
 struct Next {
     kind: Kind,
     key: Bytes,
-    /// The value, or `None` if the value is drawn when the operation begins.
+    /// The value, or `None` if it is generated when the operation starts.
     value: Option<Bytes>,
     context: Option<Bytes>,
     then: &'static [Kind],
@@ -68,11 +67,11 @@ struct Again {
     node: usize,
     /// The number of retries left.
     left: u32,
-    /// The time at which the value expires. This time is the same for all attempts.
+    /// The value's expiry time, which is the same for all attempts.
     until: Option<Instant>,
 }
 
-/// A client's operation that is still in progress.
+/// A client's outstanding operation.
 #[derive(Clone, Debug, Hash)]
 pub struct Open {
     /// The index of this operation among the client's operations.
@@ -81,12 +80,12 @@ pub struct Open {
     pub index: usize,
     pub node: usize,
     pub started: Instant,
-    /// The request, or `None` once the request has arrived at the node.
+    /// The request, or `None` once it has reached the node.
     pub request: Option<Request>,
-    /// The remaining operations of the same action, which follow once a response arrives. Plain writes carry the
+    /// The remaining operations of the same action, which are performed once a response arrives. Plain writes carry the
     /// context of the preceding response.
     then: &'static [Kind],
-    /// The number of retries left, if the request has an identifier.
+    /// The number of retries left, if the request has an ID.
     left: u32,
     /// Whether an earlier attempt may have been applied.
     is_retry: bool,
@@ -110,25 +109,25 @@ pub struct Client {
     edits: Stream,
     ordinal: u32,
     values: u32,
-    /// The number of writes with a request identifier so far.
+    /// The number of writes issued with a request ID so far.
     requests: u64,
-    /// The number of actions so far.
+    /// The number of actions the client has started so far.
     turns: u64,
-    /// The node that the client currently uses, if the client changes nodes only after a failure.
+    /// The client's current node, for clients that switch nodes only on failure.
     home: Option<usize>,
     /// The time at which the next action is due. In an open loop, the action may start later.
     due: Instant,
-    /// For sessions: the context of everything that the client has seen of each key. For listed operations without
-    /// sessions: the context of the last response that the client received for each key. Copies of a world share this
-    /// map until one copy changes it.
+    /// For sessions: the context of everything the client has seen for each key. For listed operations without
+    /// sessions: the context of the client's last response for each key. Copies of a world share this map until one of
+    /// them modifies it.
     seen: Arc<BTreeMap<Bytes, Bytes>>,
     next: Option<Next>,
     /// For writes with stale contexts: the context of the client's last write to each key.
     written: Arc<BTreeMap<Bytes, Bytes>>,
-    /// One member of each set, as found by the client's last read of the set.
+    /// One member of each set, taken from the client's last read of that set.
     members: BTreeMap<Bytes, Bytes>,
     pub open: Option<Open>,
-    /// Whether the event that checks for a timeout is scheduled.
+    /// Whether a timeout check is scheduled.
     pub watched: bool,
 }
 
@@ -162,9 +161,8 @@ impl Client {
         }
     }
 
-    /// Returns the time at which the client begins its next operation: after its think time or, in an open loop, when
-    /// the operation is due. If that time has passed, or if the next operation continues an action that is already in
-    /// progress, the result is `now`.
+    /// Returns the time at which the client starts its next operation: after its think time or, in an open loop, when
+    /// the operation is due. Returns `now` if that time has passed or if the operation continues an action in progress.
     pub fn next_at(&mut self, plan: &ClientPlan, now: Instant) -> Instant {
         match plan.pace {
             _ if self.next.is_some() => self.due = now,
@@ -190,7 +188,7 @@ impl Client {
         self.latency.between(LATENCY_MIN, LATENCY_MAX)
     }
 
-    /// Begins the next operation. `index` is the operation's index in the history.
+    /// Starts the next operation. `index` is the operation's index in the history.
     pub fn begin(&mut self, plan: &ClientPlan, index: usize, now: Instant) -> Operation {
         assert!(self.open.is_none(), "a client can have only one open operation");
         let Next { kind, key, value, context, then, again } =
@@ -211,8 +209,8 @@ impl Client {
             None => expires.then(|| now + self.lifetime(plan)),
         };
         let command = command(kind, value.as_ref(), context.as_ref(), until);
-        // Requests for registers do not use the consistency options of the group, because a read with a lower level
-        // could return an older value.
+        // Register requests ignore the group's consistency options, because a read at a lower level could return a
+        // stale value.
         let options = match is_strong {
             true => Options { timeout: plan.options.timeout, ..Options::default() },
             false => plan.options.clone(),
@@ -242,10 +240,10 @@ impl Client {
         }
     }
 
-    /// Ends the open operation, and prepares the next operation of the same action, if there is one. A write with an
-    /// unknown outcome is retried if it has a request identifier and retries are left.
+    /// Completes the open operation and prepares the action's next operation, if any. A write with an unknown outcome
+    /// is retried if it has a request ID and retries remain.
     pub fn end(&mut self, plan: &ClientPlan, cluster: ClusterId, operation: &Operation, end: &End) -> Open {
-        let open = self.open.take().expect("only an open operation can end");
+        let open = self.open.take().expect("only an open operation can complete");
         if plan.coordinators == Coordinators::Failover && end.class() != Class::Ok {
             self.home = None;
         }
@@ -315,8 +313,7 @@ impl Client {
         };
     }
 
-    /// Returns an identifier for a write, or `None` for a read. The result is also `None` if the plan allows no
-    /// retries.
+    /// Returns a request ID for a write, or `None` for a read or if the plan allows no retries.
     fn name(&mut self, plan: &ClientPlan, kind: Kind) -> Option<RequestId> {
         if plan.retry == 0 || kind == Kind::Get {
             return None;
@@ -330,7 +327,7 @@ impl Client {
         self.next = None;
     }
 
-    /// Adds the context of a response to the context of everything that the session has seen of the key.
+    /// Merges a response's context into the session's accumulated context for the key.
     fn remember(&mut self, cluster: ClusterId, key: &Bytes, context: &Bytes) {
         let open = |token: &Bytes| context::open(cluster, key, token).unwrap_or_default();
         let mut all = self.seen.get(key).map(open).unwrap_or_default();
@@ -342,7 +339,7 @@ impl Client {
         Arc::make_mut(&mut self.seen).insert(key.clone(), token);
     }
 
-    /// Returns the listed operation that is due, and makes the operation's node the client's current node.
+    /// Returns the listed operation that is due, and switches the client to that operation's node.
     fn follow(&mut self, plan: &ClientPlan, listed: &Listed) -> Next {
         self.turns += 1;
         self.home = Some(listed.node);
@@ -404,7 +401,7 @@ impl Client {
                         (Kind::Incr, None, &[Kind::Get])
                     }
                     2 => (Kind::Put, None, &[]),
-                    // Succeeds only if the key has no value. The writes below succeed only if the value is unchanged.
+                    // This put requires a missing value; the writes below require an unchanged one.
                     3 => (Kind::Put, Some(Bytes::default()), &[]),
                     4 => (Kind::Get, None, &[Kind::Put]),
                     _ => (Kind::Get, None, &[Kind::Delete]),
@@ -428,8 +425,8 @@ impl Client {
         Next { kind, key, value: None, context, then, again: None }
     }
 
-    /// Returns the lifetime that the scenario lists for the value of the current operation. If none is listed, draws a
-    /// lifetime: 10 ms times a random power of two, up to about 10 s.
+    /// Returns the lifetime that the scenario lists for the current operation's value. If none is listed, draws one: 10
+    /// ms times a random power of two, up to about 10 s.
     fn lifetime(&mut self, plan: &ClientPlan) -> Duration {
         let listed = plan.script.get(self.place, self.turns.saturating_sub(1));
         let lifetime = listed.and_then(|listed| listed.expires);
@@ -480,7 +477,7 @@ impl Client {
         }
     }
 
-    /// Returns a value that is written only once: the client's number and a count, padded to the drawn size.
+    /// Returns a unique value: the client's number and a sequence number, padded to a randomly chosen size.
     fn unique(&mut self, plan: &ClientPlan) -> Bytes {
         let sizes = u64::from(plan.value_max - plan.value_min) + 1;
         let more = plan.value_choice.draw(&mut self.sizes, sizes, u64::from(self.values));
@@ -503,7 +500,7 @@ fn command(kind: Kind, value: Option<&Bytes>, context: Option<&Bytes>, until: Op
         (Kind::Srem, Some(member)) => edit(Update::TakeOut(member)),
         (Kind::Delete, _) => Command::Delete { context },
         (Kind::Get, _) => Command::Get { context },
-        (_, None) => unreachable!("a write has a value"),
+        (_, None) => unreachable!("this kind of write always has a value"),
     }
 }
 
@@ -512,10 +509,10 @@ fn number(text: &[u8]) -> i64 {
     core::str::from_utf8(text)
         .ok()
         .and_then(|text| text.parse().ok())
-        .expect("an increment is written as a number")
+        .expect("an increment is always a valid number")
 }
 
-/// Returns an exponentially distributed time between two actions, so that the actions form a Poisson process. Von
+/// Returns an exponentially distributed interval between actions, so that the actions form a Poisson process. Von
 /// Neumann's method ("Various Techniques Used in Connection with Random Digits", 1951) needs only comparisons. It
 /// avoids logarithms, which different machines may round differently. The method works because a descending run of
 /// draws has an odd length with exactly the right probability.
@@ -535,5 +532,5 @@ fn exponential(draws: &mut Stream, mean: Duration) -> Duration {
             return Duration(mean.saturating_mul(whole).0.saturating_add(part as u64));
         }
     }
-    unreachable!("the loop ends only by returning")
+    unreachable!("the loop exits only by returning")
 }

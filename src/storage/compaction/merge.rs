@@ -55,12 +55,12 @@ impl MergeSource {
 pub struct Merge {
     /// The sources, newest first.
     sources: Vec<MergeSource>,
-    /// The index of the source that contained the last returned entry.
+    /// The index of the source that produced the last entry.
     current: Option<usize>,
 }
 
 impl Merge {
-    /// Returns a merge without a position. Call [`Merge::seek`] before [`Merge::next`].
+    /// Returns an unpositioned merge. Call [`Merge::seek`] before [`Merge::next`].
     pub fn new(newest_first: Vec<MergeSource>) -> Merge {
         Merge { sources: newest_first, current: None }
     }
@@ -70,7 +70,7 @@ impl Merge {
         self.sources.iter_mut().try_for_each(|source| source.seek(from, pages))
     }
 
-    /// Returns the next entry, which can be a delete. After an error, the merge must not be used again.
+    /// Returns the next entry, which may be a delete. The merge must not be used after an error.
     pub fn next(&mut self, pages: &mut Pages) -> Result<Option<Record<'_>>, ReadError> {
         self.leave(pages)?;
         // For equal keys, `min_by` returns the first source, which is the newest.
@@ -80,7 +80,7 @@ impl Merge {
         Ok(Some(head))
     }
 
-    /// Advances every source that is at the current key.
+    /// Advances every source positioned at the current key.
     fn leave(&mut self, pages: &mut Pages) -> Result<(), ReadError> {
         let Some(current) = self.current.take() else { return Ok(()) };
         let (newer, older) = self.sources.split_at_mut(current + 1);

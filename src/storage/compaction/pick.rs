@@ -1,15 +1,15 @@
 //! Chooses the next compaction, as a pure function of the levels.
 //!
-//! This is leveled compaction. The target sizes of the levels are computed from the last level upwards. (RocksDB calls
-//! this "dynamic level bytes".) The last level holds almost all of the data. The target size of every other level is a
-//! tenth of the size of the next level, so outdated entries take up at most about a ninth of the space, regardless of
+//! This is leveled compaction. Target level sizes are computed from the last level upwards. (RocksDB calls this
+//! "dynamic level bytes".) The last level holds almost all of the data. The target size of each remaining level is a
+//! tenth of the size of the next level, so obsolete entries take up at most about a ninth of the space, regardless of
 //! the amount of data. A level whose target size would be smaller than a tenth of a full level 0 stays empty.
 //!
 //! If a level is too large, one of its tables is compacted into the next level. The table with the least overlap is
-//! chosen, because overlapping data has to be rewritten. A table without any overlap is moved without being rewritten.
-//! Deletes can also make a compaction necessary: many deletes in one table slow down scans, and the data hidden by old
-//! deletes still occupies disk space. So tables with dense or old deletes move down until the deletes can be dropped
-//! (Sarkar et al., "Lethe", SIGMOD 2020).
+//! chosen, because overlapping data has to be rewritten. A table with no overlap is moved without being rewritten.
+//! Deletes can also trigger a compaction: many deletes in one table slow down scans, and the data shadowed by old
+//! deletes still occupies disk space. Tables with dense or old deletes therefore move down until the deletes can be
+//! dropped (Sarkar et al., "Lethe", SIGMOD 2020).
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -20,20 +20,19 @@ use crate::storage::config::Config;
 use crate::storage::levels::{LAST_LEVEL, LEVELS, Levels};
 use crate::storage::table::TableMeta;
 
-/// The deletes in a table are dense if at least one in this many entries is a delete.
+/// A table counts as delete-heavy if at least one in this many entries is a delete.
 const DENSE: u64 = 10;
 
 /// A compaction: the tables to merge, and their target level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Choice {
-    /// The newer tables. If they come from level 0, they are sorted by age, newest first. If they come from another
-    /// level, they are sorted by key.
+    /// The newer tables, sorted newest first if they come from level 0, and by key otherwise.
     pub upper: Vec<Arc<TableMeta>>,
     /// The tables in the target level that overlap the newer tables, sorted by key.
     pub lower: Vec<Arc<TableMeta>>,
     pub from: u8,
     pub into: u8,
-    /// Whether the levels below the target contain no entries that a delete would have to hide.
+    /// Whether deletes can be dropped because the levels below the target contain no entries for them to shadow.
     pub is_last: bool,
 }
 
@@ -63,7 +62,7 @@ struct Shape {
 fn shape(levels: &Levels, config: &Config) -> Shape {
     let smallest = config.memtable_bytes.saturating_mul(u64::from(config.level0_tables));
     let mut bytes = (1..=LAST_LEVEL).map(|level| levels.bytes(level)).max().unwrap_or(0);
-    // The target of levels above the base is zero, so that they are emptied.
+    // Levels above the base have a target of zero, so that they are emptied.
     let mut targets = [0; LEVELS];
     let mut base = LAST_LEVEL;
     targets[usize::from(base)] = u64::MAX;
@@ -83,7 +82,7 @@ fn scores(levels: &Levels, config: &Config, shape: &Shape) -> Vec<(u64, u8)> {
     let deeper = (1..LAST_LEVEL).map(|level| {
         let (bytes, target) = (levels.bytes(level), shape.targets[usize::from(level)]);
         let score = if bytes == 0 { 0 } else { bytes.saturating_mul(1000) / target.max(1) };
-        // A level whose size is equal to its target size is not due.
+        // A level that is exactly at its target size is not due for compaction.
         (score.saturating_sub(1), level)
     });
     let mut scores: Vec<(u64, u8)> = core::iter::once((level0, 0)).chain(deeper).collect();
@@ -94,11 +93,11 @@ fn scores(levels: &Levels, config: &Config, shape: &Shape) -> Vec<(u64, u8)> {
 
 /// Returns the most urgent compaction, if any is due.
 ///
-/// A table in `damaged` cannot be merged. Newer tables must not move below such a table, because the old values in the
-/// damaged table would then hide newer values. So a table can leave level 0 only if it is older than all damaged tables
-/// in that level. In addition, no table moves to a level where it would overlap a damaged table. All other compactions
-/// continue, and tables that cannot leave level 0 are merged with each other. So writes do not stop, and reads do not
-/// have to search more and more tables.
+/// A table in `damaged` cannot be merged. Newer tables must not move below such a table, because its old values would
+/// then shadow newer ones. A table can therefore leave level 0 only if it is older than all damaged tables in that
+/// level. In addition, no table moves to a level where it would overlap a damaged table. All other compactions
+/// continue, and tables that cannot leave level 0 are merged with each other. As a result, writes do not stall, and
+/// reads do not have to search a growing number of tables.
 pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option<Choice> {
     let shape = shape(levels, config);
     let due = scores(levels, config, &shape);
@@ -123,8 +122,8 @@ fn from_level0(levels: &Levels, config: &Config, base: u8, damaged: &BTreeSet<u6
     choose(levels, upper.to_vec(), 0, base, damaged)
 }
 
-/// Returns the compaction that merges the newest tables of level 0 into one table of the same level. An older table is
-/// included only if it is not much larger than the newer tables combined, so that no entry is rewritten often.
+/// Returns the compaction that merges the newest tables of level 0 into one table in the same level. An older table is
+/// included only if it is not much larger than the newer tables combined, which limits how often an entry is rewritten.
 fn within_level0(
     newest_first: &[Arc<TableMeta>],
     config: &Config,
@@ -143,8 +142,7 @@ fn within_level0(
     is_due.then(|| Choice { upper, lower: Vec::new(), from: 0, into: 0, is_last: false })
 }
 
-/// Returns the compaction of a single table of `level`. Chooses the table whose compaction rewrites the least data,
-/// relative to the size of the table.
+/// Returns a compaction of the single table in `level` that causes the least rewriting relative to its size.
 fn least_overlap(
     levels: &Levels,
     level: u8,
@@ -160,8 +158,8 @@ fn least_overlap(
     })
 }
 
-/// Returns the compaction of the tables in `upper` into level `into`. Returns `None` if these tables overlap a damaged
-/// table in that level.
+/// Returns a compaction of the tables in `upper` into level `into`, or `None` if they overlap a damaged table in that
+/// level.
 fn choose(
     levels: &Levels,
     upper: Vec<Arc<TableMeta>>,
@@ -169,7 +167,7 @@ fn choose(
     into: u8,
     damaged: &BTreeSet<u64>,
 ) -> Option<Choice> {
-    assert!(from < into && into <= LAST_LEVEL, "tables must move down");
+    assert!(from < into && into <= LAST_LEVEL, "tables must move to a deeper level");
     let first: &Bytes = upper.iter().map(|table| &table.first).min()?;
     let last: &Bytes = upper.iter().map(|table| &table.last).max()?;
     let lower = levels.overlapping(into, first, last).to_vec();
@@ -207,13 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_picked_below_the_trigger() {
+    fn no_compaction_is_picked_below_the_threshold() {
         assert_eq!(pick(&example(), &config(4), &BTreeSet::new()), None);
     }
 
     #[test]
-    fn all_tables_of_level_0_are_picked_with_their_overlap() {
-        // The last level contains 4200 bytes. This is more than 3 * 1050, the size of a full level 0. So level 0 is
+    fn all_level_0_tables_are_picked_with_the_tables_they_overlap() {
+        // The last level contains 4200 bytes, which is more than 3 * 1050, the size of a full level 0, so level 0 is
         // compacted into the second-to-last level.
         let choice = pick(&example(), &config(3), &BTreeSet::new());
         assert_eq!(numbers(choice), Some((0, alloc::vec![7, 6, 5], 5, alloc::vec![])));
@@ -261,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_is_too_large_passes_on_the_table_with_the_least_overlap() {
+    fn an_oversized_level_compacts_the_table_with_the_least_overlap() {
         let mut tables =
             alloc::vec![(5, table(11, "a", "f")), (5, table(12, "g", "h")), (5, table(13, "k", "q")),];
         // The last level contains 21 tables of 1050 bytes, so the target size of the second-to-last level is 2205
@@ -282,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_without_overlap_are_moved() {
+    fn non_overlapping_tables_are_moved_without_a_merge() {
         let sequential = levels(&[(0, table(3, "e", "f")), (0, table(2, "c", "d")), (6, table(1, "a", "b"))]);
         let choice = pick(&sequential, &config(2), &BTreeSet::new()).expect("level 0 is full");
         assert!(choice.is_move());

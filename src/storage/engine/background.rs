@@ -1,5 +1,5 @@
-//! The background work of the engine: the syncs and jobs that the engine requests from its driver, and the manifest
-//! edits that put the results of jobs into effect.
+//! The engine's background work: the syncs and jobs it requests from its driver, and the manifest edits that commit job
+//! results.
 
 use alloc::vec::Vec;
 
@@ -13,10 +13,9 @@ use crate::storage::levels::ManifestEdit;
 use crate::storage::table::TableMeta;
 
 impl Engine {
-    /// Returns the next sync to start, if any. Call this function repeatedly until it returns `None`. At most one log
-    /// sync and one manifest sync are in progress at a time. If a log sync can start, this function first freezes the
-    /// memtable if it is full, and appends the current group of writes to the log. An error means that the disk has
-    /// failed.
+    /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
+    /// manifest sync are in flight at a time. If a log sync can start, this function first freezes the memtable if it
+    /// is full, and appends the current write group to the log. An error means that the disk has failed.
     pub fn poll_sync(&mut self, disk: &mut dyn Disk) -> Result<Option<SyncRequest>, Poisoned> {
         match self.status {
             EngineStatus::Open => {}
@@ -46,7 +45,7 @@ impl Engine {
     }
 
     /// Reports the result of a sync. Unknown tickets are ignored. A failed sync is never retried: the engine stops, and
-    /// writes that were not durable may be lost.
+    /// writes that were not yet durable may be lost.
     pub fn synced(
         &mut self,
         ticket: SyncTicket,
@@ -71,8 +70,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Applies all manifest edits that have become durable, so that reads use the new tables. Removes the files that
-    /// are no longer needed.
+    /// Applies all manifest edits that have become durable, so that reads use the new tables, and removes obsolete
+    /// files.
     fn install(&mut self, disk: &mut dyn Disk) {
         while let Some(pending) = self.pending.pop_front() {
             if pending.number > self.manifest.durable() {
@@ -99,14 +98,14 @@ impl Engine {
         }
     }
 
-    /// Pauses or resumes the jobs that write files. During a pause, the engine does not hand out any of these jobs. The
+    /// Pauses or resumes the jobs that write files. While they are paused, the engine hands out none of them. The
     /// caller decides how long the pause lasts, because the engine has no clock.
     pub fn pause_jobs(&mut self, paused: bool) {
         self.jobs_paused = paused;
     }
 
-    /// Returns the next job to start, if any. Call this function repeatedly until it returns `None`. At most one flush,
-    /// one compaction or repair, and one scrub are in progress at a time.
+    /// Returns the next job to start, if any. Call repeatedly until it returns `None`. At most one flush, one
+    /// compaction or repair, and one scrub are in progress at a time.
     pub fn poll_job(&mut self) -> Option<(JobId, Job)> {
         if !matches!(self.status, EngineStatus::Open) {
             return None;
@@ -125,9 +124,9 @@ impl Engine {
         Some((id, job))
     }
 
-    /// Returns the flush to start, if any. A memtable is flushed only after its log has become durable. If it were
-    /// flushed earlier, its log might be removed while the log was still being synced, and a write could become durable
-    /// through either the log or the table.
+    /// Returns the flush to start, if any. A memtable is flushed only after its log has become durable. Otherwise, the
+    /// log might be removed while still being synced, and a write could become durable through either the log or the
+    /// table.
     fn poll_flush(&mut self) -> Option<(JobId, Job)> {
         let durable = self.wal.durable();
         let frozen = self.frozen.as_ref()?;
@@ -171,14 +170,14 @@ impl Engine {
     }
 
     /// Returns how many file numbers to reserve for a merge that reads `bytes` bytes. The result is about twice the
-    /// number of tables that the input would fill, which is normally enough. If it is not enough, the last table grows
-    /// beyond `table_bytes`.
+    /// number of tables that the input would fill, which is normally enough. If not, the last table grows beyond
+    /// `table_bytes`.
     pub(super) fn outputs(&self, bytes: u64) -> u64 {
         2 * (bytes / self.config.table_bytes) + 2
     }
 
-    /// Returns the next compaction. If no compaction is due, the engine remembers this, so that it does not search
-    /// again after every step of a node.
+    /// Returns the next compaction. If no compaction is due, the engine caches that result to avoid repeating the
+    /// search after every node step.
     pub(super) fn pick(&mut self) -> Option<Choice> {
         if self.settled {
             return None;
@@ -229,7 +228,7 @@ impl Engine {
     fn flushed(&mut self, result: JobResult, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         let frozen = self.frozen.as_mut().expect("the caller checked this");
         let (log, last, numbers) = (frozen.log, frozen.last, frozen.numbers.clone());
-        assert!(last <= self.wal.durable(), "the log of a flushed memtable must be durable");
+        assert!(last <= self.wal.durable(), "a flushed memtable's log must be durable");
         let done = match result {
             Ok(output) => {
                 frozen.work = Work::Written;
@@ -257,8 +256,8 @@ impl Engine {
         let numbers = compaction.numbers.clone();
         let is_suspect = |&table: &u64| self.damaged.iter().any(|(damaged, _)| *damaged == table);
         let done = match result {
-            // The damaged blocks have become readable, and may contain data that no other replica has. So the result of
-            // the repair is dropped.
+            // The damaged blocks are readable again and may contain data that no other replica has, so discard the
+            // repair's output.
             Ok(_) if compaction.is_repair && !inputs.iter().any(is_suspect) => JobFate::Needless,
             Ok(output) => {
                 compaction.work = Work::Written;
@@ -270,8 +269,8 @@ impl Engine {
             }
             Err(JobError::Write { operation, why }) => self.job_failed(operation, why, disk)?,
             Err(JobError::Read(error)) => {
-                // Only the keys in the damaged block are unknown. The result of the compaction is dropped, and the old
-                // tables stay.
+                // The damage affects only the keys in that block. Discard the compaction's output and keep the old
+                // tables.
                 self.note_damage([error], disk);
                 JobFate::Damaged
             }
@@ -283,9 +282,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Handles a disk error in a job. If the disk is full, only the job fails: its output is dropped, and its inputs
-    /// are unchanged. The same applies if the sync of one of the job's files reports that the disk is full. After any
-    /// other error, the engine stops.
+    /// Handles a disk error in a job. If the disk is full, only the job fails: its output is discarded, and its inputs
+    /// are unchanged. The same applies if syncing one of the job's files reports a full disk. Any other error stops the
+    /// engine.
     fn job_failed(
         &mut self,
         operation: Operation,
@@ -299,17 +298,17 @@ impl Engine {
         Ok(JobFate::Full)
     }
 
-    /// Removes the tables with these numbers. Most of these tables were never written. A file that cannot be removed
-    /// now is removed when the store is next opened.
+    /// Removes the tables with these numbers. Most of them were never written. A file that cannot be removed now is
+    /// removed when the store is next opened.
     fn remove_tables(&mut self, numbers: core::ops::Range<u64>, disk: &mut dyn Disk) {
         for number in numbers {
             let _ = disk.remove(FileName::new(FileKind::Table, number));
         }
     }
 
-    /// Appends an edit to the manifest. The tables that the edit adds are already durable. The edit takes effect once
-    /// it is durable. If the disk is full, uses the reserved space. If there is still not enough space, leaves the
-    /// manifest unchanged.
+    /// Appends an edit to the manifest. The tables it adds are already durable, and it takes effect once it is durable
+    /// itself. If the disk is full, falls back on the reserved space; if that is not enough, leaves the manifest
+    /// unchanged.
     fn append_edit(
         &mut self,
         is_flush: bool,
@@ -347,15 +346,15 @@ impl Engine {
     }
 }
 
-/// The engine's response to the result of a job.
+/// How the engine handled a job's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum JobFate {
     /// The manifest edit was appended.
     Appended,
     /// The disk is full; the job can be retried.
     Full,
-    /// A table that the job had to read is damaged.
+    /// One of the job's input tables is damaged.
     Damaged,
-    /// The damaged blocks became readable during the repair.
+    /// The repair was unnecessary, because the damaged blocks became readable again while it was running.
     Needless,
 }

@@ -1,10 +1,9 @@
-//! Damage on disk: which keys it makes unknown, and how it is repaired.
+//! On-disk damage: which keys it affects, and how it is repaired.
 //!
-//! If a block cannot be read or fails its checksum, the engine tries a second time. If the second attempt fails too,
-//! the keys in the block become unknown: reads that need the block fail instead of returning "not found". Everything
-//! else continues to work. The engine reports the ranges of the unknown keys. The node fetches the entries in these
-//! ranges from other replicas, and passes them to the engine. A repair then rewrites the table without the damaged
-//! blocks.
+//! If a block cannot be read or fails its checksum, the engine retries once. If the retry also fails, the keys in the
+//! block become unknown: reads that need the block fail instead of returning "not found". Everything else continues to
+//! work. The engine reports the affected key ranges, and the node fetches their entries from other replicas and passes
+//! them to the engine. A repair then rewrites the table without the damaged blocks.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -24,13 +23,12 @@ use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
 use crate::storage::table::{KeyRange, TableMeta};
 
-/// The maximum number of bytes that are read to test whether a damaged block is readable. Almost all blocks are
-/// smaller.
+/// The maximum number of bytes read to probe whether a damaged block is readable. Almost all blocks are smaller.
 const PROBE_MAX: u64 = 1 << 20;
 
 impl Engine {
-    /// Returns all tables with known damage, including damage that was found before a restart. The tables of the
-    /// deepest level come first, because damaged tables must be repaired in this order.
+    /// Returns all tables with known damage, including damage found before a restart. The deepest level comes first,
+    /// because that is the order in which tables must be repaired.
     pub fn suspects(&mut self, disk: &mut dyn Disk) -> Vec<Suspect> {
         if self.damaged.is_empty() {
             return Vec::new();
@@ -63,7 +61,7 @@ impl Engine {
         tables.len() as u64
     }
 
-    /// Returns whether [`Engine::suspects`] lists the table with this number.
+    /// Returns whether [`Engine::suspects`] lists the table with this file number.
     pub fn is_suspect(&self, table: u64) -> bool {
         self.damaged.range((table, 0)..=(table, u64::MAX)).next().is_some()
     }
@@ -73,8 +71,8 @@ impl Engine {
         self.compaction.is_some()
     }
 
-    /// Records damage in memory and in the manifest. Without the record in the manifest, the engine would forget the
-    /// damage when the node restarts, and newer tables could then move below the damaged table.
+    /// Records damage in memory and in the manifest. Without the manifest record, the engine would forget the damage on
+    /// restart, and newer tables could then move below the damaged table.
     pub(super) fn note_damage(&mut self, found: impl IntoIterator<Item = ReadError>, disk: &mut dyn Disk) {
         for ReadError { file, offset } in found {
             // Damage is ignored if the table was removed while a job was reading it.
@@ -97,18 +95,16 @@ impl Engine {
         };
         match self.manifest.append(&edit, disk) {
             Ok(_) => self.unrecorded.clear(),
-            // This damage will be recorded when more damage is found. If the node restarts before then, the engine
-            // forgets this damage.
+            // This damage will be recorded along with the next damage found, or forgotten if the node restarts first.
             Err(DiskError::Full) => {}
             Err(why) => drop(self.poison(Operation::Append(self.manifest.file()), why)),
         }
     }
 
-    /// Reads the damaged blocks again, and returns how many of them have become readable. (The cause of the damage may
-    /// have been temporary, such as a loose cable or a controller reset.) Must be called before the blocks are replaced
-    /// with data from other replicas, because the blocks may contain data that the other replicas lack. Skips tables
-    /// that a repair is about to replace. The manifest continues to list the blocks as damaged, so they have to be
-    /// checked again after a restart.
+    /// Rereads the damaged blocks and returns how many have become readable. (The cause may have been transient, such
+    /// as a loose cable or a controller reset.) Must be called before the blocks are replaced with data from other
+    /// replicas, because the blocks may contain data that the other replicas lack. Skips tables that a repair is about
+    /// to replace. The manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages { disk, cache: None, read: 0 };
         let is_replaced = |table: u64| {
@@ -126,8 +122,8 @@ impl Engine {
                 block.is_none_or(|block| pages.fetch(table.file(), block.handle).is_ok())
             }));
         }
-        // If the index of a table has become readable, it shows more precisely which keys are unknown. So the list of
-        // suspects must be computed again.
+        // If a table's index has become readable, it narrows down the unknown keys, so the list of suspects must be
+        // recomputed.
         self.suspects = None;
         for place in &whole {
             self.damaged.remove(place);
@@ -137,9 +133,8 @@ impl Engine {
         whole.len()
     }
 
-    /// Returns whether some of the damage may be temporary. This is the case if a block cannot be read at all. A block
-    /// that can be read but has the wrong content was corrupted on disk. Call [`Engine::look_again`] before this
-    /// function.
+    /// Returns whether any of the damage may be transient, that is, whether a block cannot be read at all. A readable
+    /// block with the wrong contents is corrupt on disk. Call [`Engine::look_again`] first.
     pub fn may_pass(&self, disk: &mut dyn Disk) -> bool {
         self.damaged.iter().any(|(number, offset)| {
             let Some(table) = self.levels.tables().find(|table| table.number == *number) else {
@@ -151,13 +146,13 @@ impl Engine {
     }
 
     /// Rewrites the table of `suspect`, replacing its damaged blocks with `entries`. The entries must include all data
-    /// that the other replicas store for keys in the suspect ranges. After the repair, reads do not find keys in these
-    /// ranges that are missing from `entries`, even if an older table contains them. If reads used the older table,
-    /// deleted keys could reappear. Newer writes take precedence over the entries.
+    /// that the other replicas store for keys in the suspect ranges. After the repair, keys in these ranges that are
+    /// missing from `entries` read as absent, even if an older table contains them; otherwise, deleted keys could
+    /// reappear. Newer writes take precedence over the entries.
     ///
-    /// The repair runs as a job. Once it is done, [`Engine::suspects`] no longer lists the table. The lost data may
-    /// include writes that this node had numbered and that no other replica has. So the caller has to ensure that the
-    /// node does not reuse the numbers of these writes.
+    /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The lost data may
+    /// include writes that this node had numbered and that no other replica has, so the caller must ensure that the
+    /// node does not reuse their numbers.
     pub fn repair(
         &mut self,
         suspect: &Suspect,
@@ -211,7 +206,7 @@ impl Engine {
     }
 
     /// Returns deletes for all keys in `ranges` that are stored in tables older than `table`. The damaged blocks may
-    /// have contained newer values for these keys, or deletes of these keys.
+    /// have contained newer values or deletes for these keys.
     fn shadows(
         &mut self,
         level: u8,
@@ -239,9 +234,8 @@ impl Engine {
         Ok(deletes)
     }
 
-    /// Schedules the scrub of the next table in turn. [`Engine::poll_job`] then hands out the job. Does nothing if a
-    /// scrub is in progress. The interval between calls to this function determines how long damage can remain
-    /// undetected.
+    /// Schedules a scrub of the next table in the rotation. [`Engine::poll_job`] then hands out the job. Does nothing
+    /// if a scrub is in progress. The interval between calls determines how long damage can go undetected.
     pub fn scrub(&mut self) {
         if self.scrub.is_none() {
             let by_number = |table: &&Arc<TableMeta>| table.number;
@@ -253,7 +247,7 @@ impl Engine {
     }
 }
 
-/// Adds a delete to `deletes` for each key in `merge` that lies within `range`.
+/// Adds a delete marker to `deletes` for each key in `merge` that lies within `range`.
 fn shadow(
     merge: &mut Merge,
     range: &KeyRange,

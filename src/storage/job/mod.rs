@@ -1,7 +1,7 @@
 //! Jobs: long-running work, represented as plain values. A driver runs a job in short time slices, either on a thread
-//! pool or with one slice per simulated event. So the simulator can crash a node, or clone the whole simulated world,
-//! between any two slices. A job does not touch the state of the engine: it reads tables or a frozen memtable, and
-//! writes files whose numbers were reserved for it.
+//! pool or at one slice per simulated event. This lets the simulator crash a node, or clone the whole simulated world,
+//! between any two slices. A job does not touch the engine's state: it reads tables or a frozen memtable, and writes
+//! files whose numbers were reserved for it.
 
 pub mod progress;
 mod scrub;
@@ -31,14 +31,13 @@ enum Task {
 }
 
 impl Job {
-    /// Returns a job that writes a frozen memtable to a single table in level 0. `number` is the file number of the
-    /// table.
+    /// Returns a job that writes a frozen memtable to a single level 0 table with file number `number`.
     pub(super) fn flush(config: &Config, memtable: Arc<Memtable>, newest: Position, number: u64) -> Job {
         Job(Task::Write(Box::new(WriteJob::flush(config, memtable, newest, number))))
     }
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
-    /// merge, the job only moves the chosen tables to another level.
+    /// merge, it just moves them to another level.
     pub(super) fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> Job {
         Job(Task::Write(Box::new(WriteJob::compact(config, choice, numbers))))
     }
@@ -53,9 +52,8 @@ impl Job {
         Job(Task::Scrub(Scrub::new(table)))
     }
 
-    /// Runs one slice of the job: reads and writes about `budget` bytes. `budget` must be at least 1. A slice never
-    /// ends in the middle of a block. The slice that completes a table also writes the filter and the index of the
-    /// table.
+    /// Runs one slice of the job, reading and writing about `budget` bytes (at least 1). A slice never ends in the
+    /// middle of a block. The slice that completes a table also writes the table's filter and index.
     pub fn step(&mut self, disk: &mut dyn Disk, budget: u32) -> Progress {
         assert!(budget > 0, "a job needs a budget to make progress");
         match &mut self.0 {
@@ -64,7 +62,7 @@ impl Job {
         }
     }
 
-    /// Runs the whole job, in slices of about `budget` bytes. Blocks on syncs.
+    /// Runs the job to completion in slices of about `budget` bytes. Blocks on syncs.
     pub fn run(mut self, disk: &mut dyn Disk, budget: u32) -> JobResult {
         loop {
             match self.step(disk, budget) {
@@ -75,7 +73,7 @@ impl Job {
         }
     }
 
-    /// Reports the result of the sync that [`Progress::Sync`] requested.
+    /// Reports the result of the sync requested by [`Progress::Sync`].
     pub fn synced(&mut self, result: Result<(), DiskError>) {
         match &mut self.0 {
             Task::Write(write) => write.synced(result),

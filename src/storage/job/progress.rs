@@ -1,4 +1,4 @@
-//! What a job reports to its driver and to the engine.
+//! The progress and results that a job reports to its driver and to the engine.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::storage::table::TableMeta;
 pub struct JobOutput {
     /// The tables to add to the manifest. They are complete and durable.
     pub(in crate::storage) added: Vec<TableMeta>,
-    /// The damaged blocks, if the job was a scrub.
+    /// The damaged blocks found, if the job was a scrub.
     pub(in crate::storage) damaged: Vec<ReadError>,
 }
 
@@ -27,13 +27,13 @@ impl JobOutput {
     }
 }
 
-/// The reason why a job failed. The output of a failed job is unusable.
+/// Why a job failed. The output of a failed job is unusable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum JobError {
-    /// The job could not read a block of a table. Client reads that need this block fail too, but the rest of the store
-    /// is intact.
+    /// The job could not read a table block. Client reads that need this block fail too, but the rest of the store is
+    /// intact.
     Read(ReadError),
-    /// Writing to the disk failed.
+    /// A disk write failed.
     Write { operation: Operation, why: DiskError },
 }
 
@@ -45,7 +45,7 @@ impl From<ReadError> for JobError {
 
 pub type JobResult = Result<JobOutput, JobError>;
 
-/// The action that the driver has to take after running a slice of a job.
+/// What the driver must do after running a job slice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Progress {
     /// Call [`Job::step`](crate::storage::Job::step) again.

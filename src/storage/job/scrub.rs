@@ -1,7 +1,6 @@
-//! The scrub: a job that reads a table to detect damage. Some tables may go unread for years, and stored bits can
-//! change without any error being reported. If damage to one copy of the data is noticed only after the other copies
-//! have been lost, the data is lost (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack",
-//! FAST 2008).
+//! The scrub: a job that reads a table to detect damage. Some tables may go unread for years, and bits can rot
+//! silently. If damage to one copy goes unnoticed until the other copies have been lost, the data is gone
+//! (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008).
 //!
 //! A scrub skips filters. If a filter is damaged, reads become slower but still find all keys, and the next compaction
 //! replaces the filter.
@@ -19,7 +18,7 @@ use crate::storage::table::reader::{self, BlockSpan};
 #[derive(Clone, Debug, Hash)]
 pub struct Scrub {
     table: Arc<TableMeta>,
-    /// The blocks that are left to read, in reverse order; `None` until the index has been read.
+    /// The blocks still to be verified, in reverse order; `None` until the index has been read.
     blocks: Option<Vec<BlockSpan>>,
     damaged: Vec<ReadError>,
 }

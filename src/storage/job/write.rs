@@ -1,4 +1,4 @@
-//! Jobs that write tables: flush, compaction and repair. Each of them merges its inputs into new files.
+//! Jobs that write tables: flush, compaction and repair. Each merges its inputs into new files.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -25,8 +25,7 @@ pub struct RepairInput {
     /// The damaged table with its damaged blocks; `None` if no part of the table is readable.
     pub survivor: Option<(Arc<TableMeta>, Vec<BlockId>)>,
     pub newest: u64,
-    /// Whether the table is in level 0. The tables in that level are sorted by age, so the repair must produce a single
-    /// table.
+    /// Whether the table is in level 0. That level is sorted by age, so the repair must produce a single table.
     pub is_level0: bool,
 }
 
@@ -34,7 +33,7 @@ pub struct RepairInput {
 enum Phase {
     Begin,
     Merge,
-    /// The new table with this index in `made` is being synced.
+    /// The new table at this index in `made` is being synced.
     SyncTable(usize),
     SyncDirectory,
     Done(JobResult),
@@ -44,15 +43,15 @@ enum Phase {
 pub struct WriteJob {
     phase: Phase,
     merge: Merge,
-    /// Whether to keep deletes. Deletes are dropped only if the lower levels contain no older values that the deletes
-    /// have to hide.
+    /// Whether to keep deletes. Deletes are dropped only if the lower levels contain no older values for them to
+    /// shadow.
     keep_deletes: bool,
     table_bytes: u64,
     block_bytes: u32,
-    /// Whether to compress blocks. Tables in level 0 are not compressed, because they will soon be compacted, and
-    /// because writes may be waiting for the flush.
+    /// Whether to compress blocks. Tables in level 0 are not compressed, because they will soon be compacted and writes
+    /// may be waiting for the flush.
     compress: bool,
-    /// The unused file numbers that are reserved for this job: `number..number_end`.
+    /// The unused file numbers reserved for this job: `number..number_end`.
     number: u64,
     number_end: u64,
     newest: Position,
@@ -61,8 +60,7 @@ pub struct WriteJob {
 }
 
 impl WriteJob {
-    /// Returns a job that writes a frozen memtable to a single table in level 0. `number` is the file number of the
-    /// table.
+    /// Returns a job that writes a frozen memtable to a single level 0 table with file number `number`.
     pub fn flush(config: &Config, memtable: Arc<Memtable>, newest: Position, number: u64) -> WriteJob {
         WriteJob {
             phase: Phase::Begin,
@@ -80,7 +78,7 @@ impl WriteJob {
     }
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
-    /// merge, the job moves the chosen tables unchanged, which requires only a manifest edit.
+    /// merge, it moves them unchanged, which requires only a manifest edit.
     pub fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> WriteJob {
         let newest = choice.tables().map(|table| table.newest).max().unwrap_or(0);
         let upper = choice.upper.iter().map(|table| Run::new(alloc::vec![table.clone()]));
@@ -102,7 +100,7 @@ impl WriteJob {
         }
     }
 
-    /// Returns a job that copies the readable part of a damaged table, and replaces the rest with the entries in
+    /// Returns a job that copies the readable part of a damaged table and replaces the rest with the entries in
     /// `repair`.
     pub fn repair(config: &Config, repair: RepairInput, numbers: core::ops::Range<u64>) -> WriteJob {
         let entries = MergeSource::Memory(MemtableCursor::new(repair.entries));
@@ -152,7 +150,7 @@ impl WriteJob {
         }
     }
 
-    /// Reports the result of the sync that [`Progress::Sync`] requested.
+    /// Reports the result of the sync requested by [`Progress::Sync`].
     pub fn synced(&mut self, result: Result<(), DiskError>) {
         let (target, next) = match &self.phase {
             Phase::SyncTable(at) => {
@@ -175,7 +173,7 @@ impl WriteJob {
         JobOutput { added: self.made.clone(), damaged: Vec::new() }
     }
 
-    /// Merges until the budget is used up. Returns whether the merge is complete.
+    /// Merges until the budget is exhausted. Returns whether the merge is complete.
     fn merge_slice(&mut self, disk: &mut dyn Disk, budget: u64) -> Result<bool, JobError> {
         let mut pages = Pages { disk, cache: None, read: 0 };
         let mut written = 0;
@@ -192,7 +190,7 @@ impl WriteJob {
                 continue;
             }
             if self.writer.is_none() {
-                assert!(self.number < self.number_end, "no file number is left for the next table");
+                assert!(self.number < self.number_end, "the job has run out of file numbers");
                 self.writer = Some(Writer::new(self.number, self.block_bytes, self.compress));
                 self.number += 1;
             }

@@ -5,11 +5,11 @@
 //! entry: shared u16 | rest u16 | value length u32 (u32::MAX: deleted) | rest of the key | value
 //! ```
 //!
-//! An entry omits the prefix that its key shares with the previous key. Some entries are restart points: they
-//! contain the whole key, so that a search can start there. All integers are little-endian.
+//! An entry omits the prefix that its key shares with the previous key. Some entries are restart points: they contain
+//! the full key, so that a search can start there. All integers are little-endian.
 //!
 //! A block is parsed only after its checksum has been verified. If a block is malformed despite a valid checksum,
-//! parsing returns [`Malformed`] and does not panic.
+//! parsing returns [`Malformed`] instead of panicking.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -19,8 +19,8 @@ use crate::base::codec::Malformed;
 
 /// The maximum distance between two restart points, in entries.
 const RESTART_INTERVAL: u32 = 16;
-/// The distance, in bytes, after which the next entry is a restart point. A search reads the entries after a restart
-/// point one by one, and each long entry costs a cache miss.
+/// The distance, in bytes, after which the next entry is a restart point. A search scans linearly from a restart point,
+/// and each long entry costs a cache miss.
 const RESTART_BYTES: usize = 384;
 const ENTRY_HEADER: usize = 8;
 const DELETED: u32 = u32::MAX;
@@ -63,7 +63,7 @@ impl BlockBuilder {
         self.bytes.is_empty()
     }
 
-    /// Returns the size that the block would have if it were finished now, in bytes.
+    /// Returns the block's size in bytes if it were finished now.
     pub fn len(&self) -> usize {
         self.bytes.len() + 4 * self.restarts.len() + 4
     }
@@ -72,7 +72,7 @@ impl BlockBuilder {
         &self.last_key
     }
 
-    /// Returns the finished block, and resets the builder.
+    /// Returns the finished block and resets the builder.
     pub fn finish(&mut self) -> Vec<u8> {
         let mut bytes = core::mem::take(&mut self.bytes);
         for restart in &self.restarts {
@@ -88,7 +88,7 @@ impl BlockBuilder {
 #[derive(Clone, Debug, Hash)]
 pub struct BlockCursor {
     block: Bytes,
-    /// The offset of the list of restart points. The entries end there.
+    /// The offset of the restart point list, which is also where the entries end.
     restarts_at: usize,
     restarts: usize,
     /// The offset of the next entry.
@@ -99,7 +99,7 @@ pub struct BlockCursor {
     on_entry: bool,
 }
 
-/// The parts of an entry, as positions in its block.
+/// The positions of an entry's fields within its block.
 struct BlockEntry {
     /// The length of the prefix that the key shares with the previous key.
     shared: usize,
@@ -109,8 +109,8 @@ struct BlockEntry {
 }
 
 impl BlockCursor {
-    /// Returns a cursor before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to move to an
-    /// entry.
+    /// Returns a cursor positioned before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to
+    /// move to an entry.
     pub fn new(block: Bytes) -> Result<BlockCursor, Malformed> {
         let end = block.len().checked_sub(4).ok_or(Malformed)?;
         let restarts = read_u32(&block, end)? as usize;
@@ -138,7 +138,7 @@ impl BlockCursor {
         self.value.clone().and_then(|range| self.block.get(range))
     }
 
-    /// Moves to the next entry. If there is no next entry, moves past the last entry.
+    /// Moves to the next entry, or past the end if there is none.
     pub fn advance(&mut self) -> Result<(), Malformed> {
         if self.next >= self.restarts_at {
             self.on_entry = false;
@@ -166,11 +166,10 @@ impl BlockCursor {
         Ok(BlockEntry { shared, rest: at + ENTRY_HEADER..key_end, value, end })
     }
 
-    /// Moves to the first entry whose key is at or after `target`. If there is no such entry, moves past the last
-    /// entry.
+    /// Moves to the first entry whose key is at or after `target`, or past the end if there is none.
     pub fn seek(&mut self, target: &[u8]) -> Result<(), Malformed> {
-        // Finds the last restart point whose key is less than the target. The search then has to check at most 16
-        // entries after that point.
+        // Find the last restart point whose key is less than the target. The search then scans at most 16 entries after
+        // that point.
         let (mut low, mut high) = (0, self.restarts);
         while low < high {
             let middle = low + (high - low) / 2;
@@ -178,8 +177,8 @@ impl BlockCursor {
         }
         self.next = if low == 0 { 0 } else { self.restart(low - 1)? };
         self.key.clear();
-        // The keys that the search passes are never assembled. It is enough to know how many bytes the previous key
-        // has in common with the target: a key that shares more bytes than that with it is also less than the target.
+        // Skipped keys are never reconstructed. It is enough to know how many bytes the previous key has in common with
+        // the target: a key that shares more bytes than that with the previous key is also less than the target.
         let (mut matched, mut previous) = (0, 0);
         while self.next < self.restarts_at {
             let BlockEntry { shared, rest, end, .. } = self.next_entry(previous)?;
@@ -224,8 +223,7 @@ fn read_u32(bytes: &[u8], at: usize) -> Result<u32, Malformed> {
     Ok(u32::from_le_bytes(field.try_into().map_err(|_| Malformed)?))
 }
 
-/// Reads the header of the entry at `at`. Returns the lengths of the shared prefix, of the rest of the key, and of the
-/// value.
+/// Reads the header of the entry at `at`. Returns the lengths of the shared prefix, the key suffix and the value.
 fn entry_header(bytes: &[u8], at: usize) -> Result<(usize, usize, u32), Malformed> {
     let lengths = read_u32(bytes, at)?;
     let value_len = read_u32(bytes, at + 4)?;
@@ -256,7 +254,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn a_block_returns_its_entries_and_finds_every_position(
+        fn a_cursor_returns_all_entries_and_seeks_to_any_key(
             model in proptest::collection::btree_map(
                 proptest::collection::vec(0u8..4, 0..6),
                 proptest::option::of(proptest::collection::vec(any::<u8>(), 0..9)),

@@ -1,6 +1,5 @@
-//! The Bloom filter of a table (Bloom 1970). It uses 10 bits per key, and rules out most keys that are not in the
-//! table. The 7 probes for a key are computed by double hashing (Kirsch and Mitzenmacher, "Less Hashing, Same
-//! Performance", 2006).
+//! A table's Bloom filter (Bloom 1970). It uses 10 bits per key, and rules out most keys that are not in the table. The
+//! 7 probes for a key are computed by double hashing (Kirsch and Mitzenmacher, "Less Hashing, Same Performance", 2006).
 //!
 //! The encoded filter consists of one byte for the number of probes, followed by the bits.
 
@@ -11,7 +10,7 @@ use crate::base::checksum::checksum;
 const BITS_PER_KEY: usize = 10;
 /// The number of probes per key: ln 2 times the bits per key, rounded.
 const PROBES: u8 = 7;
-/// The seed of the hash. It is part of the format, because a different seed would set different bits.
+/// The hash seed. It is part of the on-disk format, because a different seed would set different bits.
 const SEED: u64 = 0x6b76_666c_7472;
 
 /// Returns the hash of a key. The filter needs only this hash, not the key.
@@ -19,7 +18,7 @@ pub fn hash(key: &[u8]) -> u64 {
     checksum(SEED, key)
 }
 
-/// Returns the filter for keys with these hashes.
+/// Builds a filter from key hashes.
 pub fn build(hashes: &[u64]) -> Vec<u8> {
     let bytes = (hashes.len() * BITS_PER_KEY).div_ceil(8).max(8);
     let mut filter = alloc::vec![0u8; 1 + bytes];
@@ -32,14 +31,14 @@ pub fn build(hashes: &[u64]) -> Vec<u8> {
     filter
 }
 
-/// Returns whether the table may contain a key with this hash. If the result is false, the table contains no such key.
+/// Returns whether the table may contain a key with this hash. There are no false negatives.
 pub fn may_contain(filter: &[u8], hash: u64) -> bool {
     let Some((probe_count, bits)) = filter.split_first() else { return true };
     probes(hash, *probe_count, bits.len() as u64 * 8)
         .all(|bit| bits.get((bit / 8) as usize).is_none_or(|byte| byte & (1 << (bit % 8)) != 0))
 }
 
-/// Returns the positions of the bits for a key, in `0..bits`.
+/// Returns a key's bit positions, in `0..bits`.
 fn probes(hash: u64, count: u8, bits: u64) -> impl Iterator<Item = u64> {
     let step = hash.rotate_left(32) | 1;
     (0..u64::from(count)).map(move |n| {
@@ -57,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_in_the_filter_passes() {
+    fn a_filter_has_no_false_negatives() {
         for count in [0, 1, 2, 100, 5_000] {
             let filter = build(&hashes(0..count));
             assert!(hashes(0..count).iter().all(|hash| may_contain(&filter, *hash)));
@@ -65,22 +64,22 @@ mod tests {
     }
 
     #[test]
-    fn at_most_one_percent_of_other_keys_pass() {
+    fn the_false_positive_rate_is_at_most_one_percent() {
         let filter = build(&hashes(0..20_000));
         let passed = hashes(1_000_000..1_100_000).iter().filter(|hash| may_contain(&filter, **hash)).count();
         assert!(passed <= 1_000, "{passed} of 100,000");
-        assert!(passed >= 500, "{passed} of 100,000: too good for a filter with 10 bits per key");
+        assert!(passed >= 500, "{passed} of 100,000: implausibly few for 10 bits per key");
     }
 
     #[test]
-    fn a_missing_filter_passes_every_key_but_a_filter_without_keys_passes_none() {
+    fn a_missing_filter_matches_every_key_but_a_filter_without_keys_matches_none() {
         assert!(may_contain(&[], 7));
         assert!(!may_contain(&build(&[]), 7));
     }
 
     /// Golden values: existing disks contain filters in this format.
     #[test]
-    fn golden_filter() {
+    fn filter_encoding_matches_the_golden_values() {
         assert_eq!(build(&[hash(b"kvsim")]), [7, 4, 64, 1, 16, 0, 1, 80, 0]);
     }
 }

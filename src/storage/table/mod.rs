@@ -1,15 +1,15 @@
-//! Sorted tables: files whose entries are sorted by key. A table is written once and never changes.
+//! Sorted tables: files whose entries are sorted by key. A table is immutable once written.
 //!
 //! ```text
 //! data block ... data block | filter | index block | footer
 //! ```
 //!
-//! Each part has a [`Handle`], which is stored in another part or in the manifest. The manifest contains the handle of
-//! the footer. The footer contains the handles of the filter and the index. The index contains the handles of the data
-//! blocks. A handle also contains the checksum of its target. So a block that was never written, was written to the
-//! wrong place or belongs to an older file is detected as reliably as a flipped bit. (For the same reason, ZFS stores
-//! the checksum of a block together with the pointer to the block; see Bonwick and Moore, "ZFS: The Last Word in File
-//! Systems".) The disadvantage is that a table cannot be read without the manifest.
+//! Each part has a [`Handle`], which is stored in another part or in the manifest. The manifest points to the footer,
+//! the footer to the filter and the index, and the index to the data blocks. A handle also contains the checksum of its
+//! target. A block that was never written, was written to the wrong place or belongs to an older file is therefore
+//! detected as reliably as a flipped bit. (For the same reason, ZFS stores a block's checksum in the block pointer; see
+//! Bonwick and Moore, "ZFS: The Last Word in File Systems".) The trade-off is that a table cannot be read without the
+//! manifest.
 
 pub mod block;
 pub mod filter;
@@ -25,12 +25,12 @@ use crate::disk::{FileKind, FileName};
 
 /// The format version of table files, stored in the footer.
 ///
-/// Since version 2, every part records whether it is compressed.
+/// Since version 2, each part of a table records whether it is compressed.
 pub const TABLE_VERSION: u16 = 2;
-/// The maximum length of a block, filter or index, in bytes. A handle that contains a larger length is damaged.
+/// The maximum length of a block, filter or index, in bytes. A handle that specifies a greater length is damaged.
 const BLOCK_MAX: u32 = 64 << 20;
 
-/// The position and the checksum of a part of a table.
+/// The position and checksum of one part of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Handle {
     /// The offset from the start of the file, in bytes.
@@ -41,7 +41,7 @@ pub struct Handle {
     pub checksum: u64,
 }
 
-/// The last part of a table.
+/// The footer at the end of a table file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Footer {
     pub version: u16,
@@ -61,13 +61,13 @@ impl KeyRange {
         *self.first <= *key && *key <= *self.last
     }
 
-    /// Returns whether the range covers all keys of the table.
+    /// Returns whether the range covers all of the table's keys.
     pub fn is_of(&self, table: &TableMeta) -> bool {
         self.first == table.first && self.last == table.last
     }
 }
 
-/// The manifest's entry for a table.
+/// A table's manifest entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TableMeta {
     pub number: u64,
@@ -75,7 +75,7 @@ pub struct TableMeta {
     /// The smallest key in the table; `last` is the largest.
     pub first: Bytes,
     pub last: Bytes,
-    /// The position of the newest write that the table can contain. The tables in level 0 are sorted by this position.
+    /// The position of the newest write that the table may contain. The tables in level 0 are sorted by this position.
     pub newest: u64,
     /// The number of keys, including deleted keys.
     pub entries: u64,
@@ -88,12 +88,12 @@ impl TableMeta {
         FileName::new(FileKind::Table, self.number)
     }
 
-    /// Returns the size of the file, in bytes.
+    /// Returns the file size, in bytes.
     pub fn size(&self) -> u64 {
         self.footer.offset.saturating_add(u64::from(self.footer.len))
     }
 
-    /// Returns whether the table can contain a key in `first..=last`.
+    /// Returns whether the table may contain a key in `first..=last`.
     pub fn overlaps(&self, first: &[u8], last: &[u8]) -> bool {
         *self.first <= *last && *self.last >= *first
     }

@@ -1,5 +1,5 @@
-//! The stored form of a part of a table: plain, or compressed with LZ4 if this saves at least an eighth of the space.
-//! Smaller savings would not be worth the time that each read would spend on decompression.
+//! The on-disk form of a table part: uncompressed, or LZ4-compressed if that saves at least an eighth of the space.
+//! Smaller savings are not worth the cost of decompressing on every read.
 //!
 //! ```text
 //! plain:      bytes | 0 u8
@@ -14,7 +14,7 @@ use crate::storage::table::BLOCK_MAX;
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 
-/// Returns the stored form of `bytes`.
+/// Returns the on-disk form of `bytes`.
 pub fn pack(mut bytes: Vec<u8>, compress: bool) -> Vec<u8> {
     if compress {
         let mut packed = lz4_flex::block::compress(&bytes);
@@ -28,7 +28,7 @@ pub fn pack(mut bytes: Vec<u8>, compress: bool) -> Vec<u8> {
     bytes
 }
 
-/// Returns the original bytes of a stored form. Allocates at most [`BLOCK_MAX`] bytes.
+/// Decodes part of a table from its on-disk form. Allocates at most [`BLOCK_MAX`] bytes.
 pub fn unpack(mut stored: Vec<u8>) -> Result<Vec<u8>, Malformed> {
     match stored.pop() {
         Some(PLAIN) => Ok(stored),
@@ -51,7 +51,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn bytes_that_compress_poorly_are_stored_plain() {
+    fn bytes_that_compress_poorly_are_stored_uncompressed() {
         let repeated: Vec<u8> = (0..4096u32).map(|n| (n % 50) as u8).collect();
         let random: Vec<u8> =
             (0..512u64).flat_map(|n| crate::base::checksum::mix(0, n).to_le_bytes()).collect();
@@ -66,7 +66,7 @@ mod tests {
 
     /// Golden values: existing disks contain blocks in this format.
     #[test]
-    fn golden_block() {
+    fn block_encoding_matches_the_golden_values() {
         let packed = pack(b"kvsim kvsim kvsim kvsim kvsim kvsim ".to_vec(), true);
         assert_eq!(packed, *b"okvsim \x06\0\x05\x60kvsim \x24\0\0\0\x01");
     }

@@ -11,19 +11,19 @@ use crate::storage::error::ReadError;
 use crate::storage::frame::context;
 use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta, filter, pack};
 
-/// Access to the parts of all tables. Client reads go through the cache. Jobs bypass the cache, because they read each
-/// block only once, and would displace blocks that clients use.
+/// Access to the parts of all tables. Client reads go through the cache. Jobs bypass it, because they read each block
+/// only once and would evict blocks that clients need.
 pub struct Pages<'a> {
     pub disk: &'a mut dyn Disk,
     pub cache: Option<&'a mut Cache>,
-    /// The number of bytes read from the disk.
+    /// The number of bytes read from disk.
     pub read: u64,
 }
 
 impl Pages<'_> {
     /// Returns the verified bytes that a handle points to. Every read from disk is verified, so the cache contains only
-    /// valid blocks. A failed read is retried once, because the cause may be temporary. After a second failure, the
-    /// block counts as damaged, regardless of the kind of error.
+    /// valid blocks. A failed read is retried once, because the cause may be transient. After a second failure, the
+    /// block is treated as damaged, whatever the error.
     pub fn fetch(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
         let id = (file.number, handle.offset);
         if let Some(block) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {
@@ -66,8 +66,8 @@ impl Pages<'_> {
         pack::unpack(buffer).map(Bytes::from).map_err(|Malformed| damaged)
     }
 
-    /// Returns the footer of a table. Cached footers do not count towards the size of the cache, because footers are
-    /// small and every lookup needs one.
+    /// Returns a table's footer. Cached footers do not count towards the cache size, because they are small and every
+    /// lookup needs one.
     pub fn footer(&mut self, table: &TableMeta) -> Result<Footer, ReadError> {
         if let Some(footer) = self.cache.as_deref().and_then(|cache| cache.footer(table.number)) {
             return Ok(footer);
@@ -84,8 +84,7 @@ impl Pages<'_> {
         Ok(footer)
     }
 
-    /// Returns whether the table may contain a key with this [`filter::hash`]. If the result is false, the table
-    /// contains no such key.
+    /// Returns whether the table may contain a key with this [`filter::hash`]. There are no false negatives.
     pub fn may_contain(&mut self, table: &TableMeta, hash: u64) -> Result<bool, ReadError> {
         if let Some(kept) = self.cache.as_deref().and_then(|cache| cache.filter(table.number)) {
             return Ok(filter::may_contain(kept, hash));
@@ -94,9 +93,9 @@ impl Pages<'_> {
         Ok(filter::may_contain(&self.filter(table.file(), footer.filter), hash))
     }
 
-    /// Returns the filter that a handle points to. Replaces a damaged filter with a filter that rules out no
-    /// keys. Reads of the table are then slower, but still find all keys. The replacement is cached, so the damage is
-    /// reported only once.
+    /// Returns the filter that a handle points to. Replaces a damaged filter with one that rules out no keys. Reads of
+    /// the table are then slower, but still find all keys. The replacement is cached, so the damage is reported only
+    /// once.
     fn filter(&mut self, file: FileName, handle: Handle) -> Bytes {
         let id = (file.number, handle.offset);
         if let Some(filter) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {

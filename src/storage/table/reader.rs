@@ -1,4 +1,4 @@
-//! Reads tables: looks up one key, or iterates over all entries.
+//! Table reads: point lookups and iteration.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,8 +12,8 @@ use crate::storage::table::block::BlockCursor;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::{Footer, Handle, KeyRange, TableMeta};
 
-/// Returns a block cursor that points to the entry for `key`. The entry is either a value or a delete. `hash` is the
-/// [hash](super::filter::hash) of the key. Returns `None` if the table contains no entry for the key.
+/// Returns a block cursor positioned at the entry for `key`, which is either a value or a delete, or `None` if the
+/// table has no such entry. `hash` is the key's [hash](super::filter::hash).
 pub fn find(
     table: &TableMeta,
     key: &[u8],
@@ -33,20 +33,20 @@ fn damaged(table: &TableMeta, part: Handle) -> ReadError {
     ReadError { file: table.file(), offset: part.offset }
 }
 
-/// Verifies the filter of a table.
+/// Verifies a table's filter.
 pub fn check_filter(table: &TableMeta, pages: &mut Pages) -> Result<(), ReadError> {
     let footer = pages.footer(table)?;
     pages.fetch(table.file(), footer.filter).map(drop)
 }
 
-/// A data block and the range of keys that it can contain.
+/// A data block and the key range it covers.
 #[derive(Clone, Debug, Hash)]
 pub struct BlockSpan {
     pub handle: Handle,
     pub keys: KeyRange,
 }
 
-/// Returns the data blocks of a table, sorted by key.
+/// Returns a table's data blocks, sorted by key.
 pub fn blocks(table: &TableMeta, pages: &mut Pages) -> Result<Vec<BlockSpan>, ReadError> {
     let footer = pages.footer(table)?;
     let bad_index = damaged(table, footer.index);
@@ -61,19 +61,19 @@ pub fn blocks(table: &TableMeta, pages: &mut Pages) -> Result<Vec<BlockSpan>, Re
         }
         let handle = codec::decode(index.value().ok_or(bad_index)?).map_err(|Malformed| bad_index)?;
         let last = Bytes::new(index.key());
-        // The range of the next block starts directly after the last key of this block.
+        // The next block's range starts immediately after this block's last key.
         let next = Bytes::from([index.key(), &[0]].concat());
         spans
             .push(BlockSpan { handle, keys: KeyRange { first: core::mem::replace(&mut first, next), last } });
     }
 }
 
-/// A position in one table.
+/// A cursor over a single table.
 #[derive(Clone, Debug, Hash)]
 struct TableCursor {
     index_handle: Handle,
     index: BlockCursor,
-    /// The data block to which `index` points; `None` after the last block.
+    /// The data block that `index` points to; `None` after the last block.
     block: Option<BlockCursor>,
     /// Offsets of blocks to skip.
     skipped: Vec<u64>,
@@ -102,8 +102,8 @@ impl TableCursor {
         self.enter(table, &[], pages)
     }
 
-    /// Loads the data block to which `index` points, and moves to the block's first entry at or after `target`. Such an
-    /// entry exists, because the index contains the last key of each block.
+    /// Loads the data block that `index` points to, and seeks to its first entry at or after `target`. Such an entry
+    /// exists, because the index contains the last key of each block.
     fn enter(&mut self, table: &TableMeta, target: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
         self.block = None;
         let bad_index = damaged(table, self.index_handle);
@@ -129,14 +129,14 @@ impl TableCursor {
     }
 }
 
-/// An iterator over the entries of several tables that are sorted by key and do not overlap, such as the tables of a
-/// whole level. Each table is opened when the iterator reaches it.
+/// An iterator over the entries of several sorted, non-overlapping tables, such as an entire level. Each table is
+/// opened only when the iterator reaches it.
 #[derive(Clone, Debug, Hash)]
 pub struct Run {
     tables: Vec<Arc<TableMeta>>,
     at: usize,
     cursor: Option<TableCursor>,
-    /// Damaged blocks to skip. If the index or the footer of a table is among them, the whole table is skipped.
+    /// Damaged blocks to skip. If a table's index or footer is among them, the whole table is skipped.
     skipped: Vec<BlockId>,
 }
 
@@ -149,8 +149,8 @@ impl Run {
         Run { tables, at: 0, cursor: None, skipped: Vec::new() }
     }
 
-    /// Returns an iterator that skips the damaged blocks listed in `skipped`. If the index or the footer of a table is
-    /// listed, the whole table is skipped.
+    /// Returns an iterator that skips the damaged blocks listed in `skipped`. If a table's index or footer is listed,
+    /// the whole table is skipped.
     pub fn around(tables: Vec<Arc<TableMeta>>, skipped: Vec<BlockId>) -> Run {
         Run { skipped, ..Run::new(tables) }
     }
@@ -176,7 +176,7 @@ impl Run {
         self.settle(&[], pages)
     }
 
-    /// Moves to the next table if there are no more entries in the current table.
+    /// Moves to the next table if the current one is exhausted.
     fn settle(&mut self, from: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
         while let Some(table) = self.tables.get(self.at) {
             match &self.cursor {

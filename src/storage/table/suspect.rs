@@ -9,17 +9,17 @@ use crate::storage::table::{KeyRange, TableMeta, reader};
 /// A damaged table.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Suspect {
-    /// The number of the table's file.
+    /// The table's file number.
     pub table: u64,
-    /// The keys whose state is unknown, as sorted ranges that do not overlap. The bounds are keys as stored, including
-    /// the prefix that the node adds.
+    /// The keys whose state is unknown, as sorted, non-overlapping ranges. The bounds are stored keys, including the
+    /// node's prefix.
     pub ranges: Vec<KeyRange>,
-    /// The offsets of the damaged blocks, in bytes. The table may contain more damage that has not been found yet.
+    /// The offsets of the damaged blocks, in bytes. The table may contain other, undetected damage.
     places: Vec<u64>,
 }
 
 impl Suspect {
-    /// Returns a description of a table whose blocks at these offsets are damaged.
+    /// Creates a suspect for a table with damaged blocks at these offsets.
     pub(in crate::storage) fn new(table: &TableMeta, places: Vec<u64>, pages: &mut Pages) -> Suspect {
         Suspect { table: table.number, ranges: unknown(table, &places, pages), places }
     }
@@ -34,7 +34,7 @@ impl Suspect {
     }
 }
 
-/// Returns the key ranges of the damaged blocks, or all keys of the table if its footer or index is damaged.
+/// Returns the key ranges of the damaged blocks, or the table's entire range if its footer or index is damaged.
 fn unknown(table: &TableMeta, places: &[u64], pages: &mut Pages) -> Vec<KeyRange> {
     let all = || alloc::vec![KeyRange { first: table.first.clone(), last: table.last.clone() }];
     let Ok(blocks) = reader::blocks(table, pages) else { return all() };

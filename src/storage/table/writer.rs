@@ -25,8 +25,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts a table in a file that does not exist yet. Each block has a size of about `block_bytes`. If `compress` is
-    /// set, the writer compresses each block for which this saves enough space.
+    /// Starts a table in a file that does not exist yet. Each block is about `block_bytes` long. If `compress` is set,
+    /// blocks are compressed whenever that saves enough space.
     pub fn new(number: u64, block_bytes: u32, compress: bool) -> Writer {
         Writer {
             file: FileName::new(FileKind::Table, number),
@@ -72,7 +72,10 @@ impl Writer {
 
     fn write(&mut self, bytes: Vec<u8>, compress: bool, disk: &mut dyn Disk) -> Result<Handle, DiskError> {
         let bytes = pack::pack(bytes, compress);
-        assert!(bytes.len() <= BLOCK_MAX as usize, "a table must end long before a part exceeds the limit");
+        assert!(
+            bytes.len() <= BLOCK_MAX as usize,
+            "tables must be split well before a part reaches the limit"
+        );
         let offset = disk.append(self.file, &bytes)?;
         if offset != self.len {
             return Err(DiskError::Io);

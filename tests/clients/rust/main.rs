@@ -1,5 +1,5 @@
-//! The cluster client of the `redis` crate, used as in its documentation. If KV_KILL_PID is set, the check kills the
-//! process with this ID, which is one of the nodes. The client must then recover by itself.
+//! The `redis` crate's cluster client, used as in its documentation. If KV_KILL_PID is set, the check kills the node
+//! with that process ID. The client must then recover automatically.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -10,8 +10,7 @@ use redis::cluster_async::ClusterConnection;
 use redis::cluster_read_routing::RandomReplicaStrategy;
 use redis::{AsyncTypedCommands, RedisResult, cmd};
 
-/// Replaces the values that the context covers, and returns the context of the new value. An empty context covers no
-/// value.
+/// Replaces the values covered by the context and returns the new value's context. An empty context covers nothing.
 async fn write(client: &mut ClusterConnection, key: &str, value: &str, context: &str) -> RedisResult<String> {
     let mut put = cmd("KV.PUT");
     put.arg(key).arg(value).arg("CONTEXT").arg(context).arg("CONSISTENCY").arg("quorum");
@@ -26,7 +25,7 @@ async fn read(client: &mut ClusterConnection, key: &str) -> RedisResult<(String,
     Ok((reply[0].clone(), reply[1..].iter().cloned().collect()))
 }
 
-/// Two clients change a shopping cart at the same moment. The application finds both values and merges them.
+/// Two clients update a shopping cart concurrently. The application reads both values and merges them.
 async fn siblings(client: &mut ClusterConnection, cart: &str) -> RedisResult<()> {
     write(client, cart, "milk,eggs", "").await?;
     write(client, cart, "milk,bread", "").await?;
@@ -38,8 +37,8 @@ async fn siblings(client: &mut ClusterConnection, cart: &str) -> RedisResult<()>
     let context = write(client, cart, &merged, &context).await?;
     assert_eq!(read(client, cart).await?.1, ["bread,eggs,milk".to_string()].into());
 
-    // The context makes the read wait for the client's own write, although `R one` accepts the reply of any single
-    // replica.
+    // The context makes the read wait for the client's own write, although a reply from any single replica would
+    // satisfy `R one`.
     let mut get = cmd("KV.GET");
     get.arg(cart).arg("CONTEXT").arg(context).arg("R").arg("one");
     let reply: Vec<String> = get.query_async(client).await?;
@@ -48,7 +47,7 @@ async fn siblings(client: &mut ClusterConnection, cart: &str) -> RedisResult<()>
     Ok(())
 }
 
-/// Writes keys in many slots, and reads each key.
+/// Writes keys across many slots and reads each one back.
 async fn use_all_nodes(client: &mut ClusterConnection, run: &str, word: &str) -> RedisResult<()> {
     for number in 0..100 {
         let (key, value) = (format!("{run}:{number}"), format!("{word}{number}"));
@@ -79,7 +78,7 @@ async fn check() -> RedisResult<()> {
         );
         use_all_nodes(&mut client, &run, "third").await?;
         use_all_nodes(&mut reader, &run, "fourth").await?;
-        println!("ok   continues after a node is killed");
+        println!("ok   keeps working after a node is killed");
     }
     Ok(())
 }

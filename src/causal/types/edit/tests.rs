@@ -1,4 +1,4 @@
-//! Tests of convergent types: examples, regressions, and checks of the merge laws on random edits.
+//! Tests for convergent types: examples, regressions, and checks of the merge laws on random edits.
 
 use super::*;
 use crate::base::id::NodeId;
@@ -29,7 +29,7 @@ fn at(field: &str, update: Update) -> [Edit; 1] {
 }
 
 fn edit(siblings: &mut Siblings, write: Write, edits: &[Edit]) -> i64 {
-    siblings.edit(write, edits).expect("the edit is allowed").result
+    siblings.edit(write, edits).expect("the edit should succeed").result
 }
 
 fn merged(a: &Siblings, b: &Siblings) -> Siblings {
@@ -53,18 +53,18 @@ fn counter(value: i64) -> Option<View> {
 }
 
 #[test]
-fn all_concurrent_steps_count() {
+fn all_concurrent_increments_are_counted() {
     let mut a = Siblings::default();
     assert_eq!(edit(&mut a, by(1), &top(Update::Count(5))), 5);
     let mut b = a.clone();
     assert_eq!(edit(&mut a, by(1), &top(Update::Count(-2))), 3);
     assert_eq!(edit(&mut b, by(2), &top(Update::Count(10))), 15);
     assert_eq!(shown(&merged(&a, &b)), counter(13));
-    assert_eq!(merged(&a, &b).parts().len(), 2, "one part per actor, however many steps it counted");
+    assert_eq!(merged(&a, &b).parts().len(), 2, "one part per actor, however many increments it made");
 }
 
 #[test]
-fn a_step_beyond_the_range_is_rejected_and_changes_nothing() {
+fn an_overflowing_increment_is_rejected_and_changes_nothing() {
     let mut a = Siblings::default();
     edit(&mut a, by(1), &top(Update::Count(i64::MAX)));
     let before = a.clone();
@@ -73,9 +73,9 @@ fn a_step_beyond_the_range_is_rejected_and_changes_nothing() {
 }
 
 /// Without a record of the deleted totals, the deleted count would reappear: an actor that has not received the delete
-/// continues to count, and writes a part that contains its whole history.
+/// keeps incrementing and writes a part that carries its entire running total.
 #[test]
-fn a_delete_removes_what_it_saw_and_keeps_concurrent_steps() {
+fn a_delete_removes_observed_increments_and_keeps_concurrent_ones() {
     let mut a = Siblings::default();
     edit(&mut a, by(1), &top(Update::Count(10)));
     let mut deleted = a.clone();
@@ -84,7 +84,7 @@ fn a_delete_removes_what_it_saw_and_keeps_concurrent_steps() {
     edit(&mut a, by(1), &top(Update::Count(1)));
     let both = merged(&a, &deleted);
     assert_eq!(shown(&both), counter(1));
-    // Later steps are added to that value, even if they are counted by the actor whose part was deleted.
+    // Later increments are added to the merged value, even if they come from the actor whose part was deleted.
     let mut next = both.clone();
     assert_eq!(edit(&mut next, by(1), &top(Update::Count(3))), 4);
     let mut restarted = deleted.clone();
@@ -97,7 +97,7 @@ fn a_delete_removes_what_it_saw_and_keeps_concurrent_steps() {
 }
 
 #[test]
-fn adding_wins_over_a_concurrent_removal_and_a_removal_leaves_no_part() {
+fn an_add_wins_over_a_concurrent_removal_and_a_removal_leaves_no_part() {
     let mut a = Siblings::default();
     let three = ["x", "y", "z"].map(|m| Edit { field: None, update: Update::Add(Bytes::from(m)) });
     assert_eq!(edit(&mut a, by(1), &three), 3);
@@ -109,11 +109,11 @@ fn adding_wins_over_a_concurrent_removal_and_a_removal_leaves_no_part() {
     edit(&mut a, by(1), &top(Update::Add(Bytes::from("x"))));
     assert_eq!(shown(&merged(&a, &b)), set(&["x", "z"]));
     let old = merged(&b, &merged(&a, &b));
-    assert_eq!(shown(&old), set(&["x", "z"]), "a removed member does not come back");
+    assert_eq!(shown(&old), set(&["x", "z"]), "a removed member must not reappear");
 }
 
 #[test]
-fn a_register_shows_the_last_write_and_the_next_write_replaces_everything() {
+fn a_register_returns_the_last_write_and_the_next_write_replaces_everything() {
     let mut a = Siblings::default();
     edit(&mut a, by(1), &top(Update::Assign(Bytes::from("first"))));
     let mut b = a.clone();
@@ -173,13 +173,13 @@ fn an_edit_of_a_different_type_is_rejected() {
 }
 
 #[test]
-fn a_counter_continues_from_an_assigned_integer() {
+fn a_counter_starts_from_an_assigned_integer() {
     let mut plain = Siblings::default();
     plain.put(by(1), None, Some(Bytes::from("5")));
     let mut other = plain.clone();
     assert_eq!(edit(&mut plain, by(1), &top(Update::Count(1))), 6);
     assert_eq!(edit(&mut other, by(2), &top(Update::Count(10))), 15);
-    assert_eq!(shown(&merged(&plain, &other)), counter(16), "the integer counts once");
+    assert_eq!(shown(&merged(&plain, &other)), counter(16), "the integer is counted once");
     plain.put(by(1), None, Some(Bytes::from("0")));
     assert_eq!(edit(&mut plain, by(1), &top(Update::Count(-1))), -1, "the assignment replaced the counter");
     plain.put(by(1), None, Some(Bytes::from(i64::MAX.to_string().as_str())));
@@ -207,8 +207,8 @@ fn adds(members: &[&str]) -> Vec<Edit> {
     members.iter().map(|&member| Edit { field: None, update: Update::Add(Bytes::from(member)) }).collect()
 }
 
-/// Regression: only a partitioned replica kept the result of the first attempt to add the members. The second attempt
-/// was acknowledged, and then one of the members was removed.
+/// Regression: the first attempt to add the members survived only on a partitioned replica. The second attempt was
+/// acknowledged, and one of the members was then removed.
 #[test]
 fn a_member_added_by_two_attempts_does_not_reappear_after_its_removal() {
     let mut alone = Siblings::default();
@@ -223,10 +223,9 @@ fn a_member_added_by_two_attempts_does_not_reappear_after_its_removal() {
 }
 
 /// The first attempt replaced an earlier addition of the same member. The replica that coordinated the second attempt
-/// and the removal did not know of the earlier addition. So the removal did not cover the earlier addition, and the
-/// member stays.
+/// and the removal had not seen that addition, so the removal did not cover it, and the member remains.
 #[test]
-fn an_attempt_that_replaced_an_unknown_addition_stays() {
+fn an_attempt_that_replaced_an_unseen_addition_is_kept() {
     let mut alone = Siblings::default();
     let mut others = Siblings::default();
     edit(&mut alone, by(1), &adds(&["x"]));
@@ -238,7 +237,7 @@ fn an_attempt_that_replaced_an_unknown_addition_stays() {
 
 /// The first coordinator applied the increment and was then cut off, so the client retried through another coordinator.
 #[test]
-fn a_step_counted_by_two_actors_counts_once() {
+fn an_increment_applied_by_two_actors_counts_once() {
     let mut a = Siblings::default();
     edit(&mut a, request(by(1), 1), &top(Update::Count(5)));
     let mut b = Siblings::default();
@@ -246,7 +245,7 @@ fn a_step_counted_by_two_actors_counts_once() {
     edit(&mut b, request(by(2), 2), &top(Update::Count(100)));
     let both = merged(&a, &b);
     assert_eq!(shown(&both), counter(105));
-    // The actor with the larger identifier subtracts the step from its total. The other actor keeps the step.
+    // The actor with the larger identifier subtracts the increment from its total. The other actor keeps it.
     let (mut larger, mut smaller) = (both.clone(), both.clone());
     assert_eq!(edit(&mut larger, by(2), &top(Update::Count(1))), 106);
     assert_eq!(edit(&mut smaller, by(1), &top(Update::Count(1000))), 1105);
@@ -276,7 +275,7 @@ fn edits() -> impl Strategy<Value = Edit> {
         bytes().prop_map(Update::TakeOut),
         bytes().prop_map(Update::Assign),
     ];
-    // The name of each field is the first letter of its type. The exception is `any`, which replicas may create with
+    // Each field is named after the first letter of its type, except for `any`, which replicas may create with
     // different types.
     let field = |update: &Update| match update {
         Update::Count(_) => "c",
@@ -345,16 +344,16 @@ proptest! {
         prop_assert_eq!(crate::base::codec::decode::<Siblings>(&bytes), Ok(both));
     }
 
-    /// Without deletes, the value is the sum of all steps. Each request counts once, regardless of the order in which
-    /// replicas are merged.
+    /// Without deletes, the value is the sum of all increments. Each request is counted once, regardless of merge
+    /// order.
     #[test]
-    fn a_counter_is_the_sum_of_its_requests(
+    fn a_counter_is_the_sum_of_its_increments(
         steps in proptest::collection::vec((0usize..3, 0u64..20, 0usize..3), 0..40),
     ) {
         let mut replicas = [Siblings::default(), Siblings::default(), Siblings::default()];
         let mut asked = alloc::collections::BTreeMap::new();
         for (at, number, from) in steps {
-            // All attempts at a request count the same step, so the step depends only on the number of the request.
+            // All attempts at a request apply the same increment, so the amount depends only on the request number.
             let step = number as i64 * 7 - 60;
             let id = RequestId { client: 1, number };
             if replicas[at].coordinated(id).is_none() {
@@ -371,16 +370,16 @@ proptest! {
         prop_assert_eq!(shown(&all), if asked.is_empty() { None } else { counter(sum) });
     }
 
-    /// A member stays as long as at least one request that added it has not been undone. A removal undoes every request
-    /// whose part was known to the coordinator of the removal, and every request whose part had been replaced by such a
-    /// part.
+    /// A member remains as long as at least one request that added it has not been undone. A removal undoes every
+    /// request whose part was known to the removal's coordinator, and every request whose part had been replaced by
+    /// such a part.
     #[test]
     fn no_member_disappears_unless_it_was_removed(
         acts in proptest::collection::vec((0usize..3, 0u64..5, any::<bool>(), 0usize..3), 0..40),
     ) {
         let member = Bytes::from("x");
         let mut replicas = [Siblings::default(), Siblings::default(), Siblings::default()];
-        // `adds` maps each addition to the requests that its part represents. `removals` maps each removal to the
+        // `adds` maps each addition to the requests represented by its part. `removals` maps each removal to the
         // requests that it undid.
         let mut adds: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();
         let mut removals: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();
@@ -406,7 +405,7 @@ proptest! {
         prop_assert!(added.is_subset(&removed) || !all.parts().is_empty(), "{:?}", all);
     }
 
-    /// The weight of a part is an upper bound on its encoded size.
+    /// A part's weight is an upper bound on its encoded size.
     #[test]
     fn a_part_is_never_larger_than_its_weight(
         node in any::<u64>(), epoch in any::<u32>(), n in 1..u64::MAX, steps in 0usize..9, total in any::<i64>(),

@@ -1,11 +1,11 @@
-//! Selects the replicas from which a read requests a whole copy. The other replicas send only a fingerprint.
+//! Selects the replicas from which a read requests a full copy. The others send only a fingerprint.
 //!
-//! Replicas usually agree, so one whole copy is enough, and the other replicas confirm it with a 16-byte fingerprint. A
-//! coordinator that is a replica has a whole copy itself. Any other coordinator requests a copy from the first replica
-//! in order of preference. If no copy arrives within the 99th percentile of recent response times, the coordinator also
-//! requests a copy from the next replica, so that a single slow replica does not delay the read ("speculative retry",
-//! as in Cassandra; see Dean and Barroso, "The Tail at Scale", 2013). For this second request, the coordinator prefers
-//! a replica that has already sent its fingerprint, since such a replica is known to be fast.
+//! Replicas usually agree, so one full copy is enough, and the other replicas confirm it with a 16-byte fingerprint. A
+//! coordinator that is itself a replica already has a full copy. Any other coordinator requests one from the first
+//! replica in preference order. If no copy arrives within the 99th percentile of recent response times, the coordinator
+//! also requests one from the next replica, so that a single slow replica does not delay the read ("speculative retry",
+//! as in Cassandra; see Dean and Barroso, "The Tail at Scale", 2013). For this second request, it prefers a replica
+//! that has already sent its fingerprint and is therefore known to be fast.
 
 use alloc::sync::Arc;
 
@@ -14,32 +14,32 @@ use crate::base::limits::PerReplica;
 use crate::causal::siblings::Siblings;
 use crate::node::replica::fingerprint::fingerprint;
 
-/// The whole copy and the fingerprints that a read has collected.
+/// The full copy and fingerprints collected by a read.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Copies {
-    /// The first whole copy.
+    /// The first full copy to arrive.
     first: Option<Arc<Siblings>>,
-    /// The fingerprint of `first`, once another fingerprint has been compared with it. Replicas send small values
-    /// whole, so reads of such values never need it.
+    /// The fingerprint of `first`, computed the first time it is needed for a comparison. Replicas send small values in
+    /// full, so reads of such values never need it.
     fingerprint: Option<Option<u128>>,
-    /// The replicas from which a whole copy was requested.
+    /// The replicas from which a full copy has been requested.
     asked: PerReplica<NodeId>,
-    /// Fingerprints that arrived before any whole copy.
+    /// Fingerprints that arrived before any full copy.
     early: PerReplica<(NodeId, Option<u128>)>,
 }
 
-/// The result of comparing a replica's fingerprint with that of the first whole copy.
+/// The result of comparing a replica's fingerprint with that of the first full copy.
 #[derive(Debug, PartialEq)]
 pub enum Compared {
     Equal(Arc<Siblings>),
-    /// The fingerprints differ, so the replica has to send its whole copy.
+    /// The fingerprints differ, so the replica must send its full copy.
     Different,
-    /// There is no whole copy yet.
+    /// No full copy has arrived yet.
     Early,
 }
 
 impl Copies {
-    /// Accepts a whole copy, and returns the fingerprints that arrived before it.
+    /// Records a full copy and returns the fingerprints that arrived before it.
     pub fn found(&mut self, siblings: &Arc<Siblings>) -> PerReplica<(NodeId, Option<u128>)> {
         if self.first.is_none() {
             self.first = Some(siblings.clone());
@@ -62,17 +62,17 @@ impl Copies {
         }
     }
 
-    /// Returns whether a whole copy has arrived.
+    /// Returns whether a full copy has arrived.
     pub fn is_found(&self) -> bool {
         self.first.is_some()
     }
 
-    /// Records that a whole copy is requested from `node`.
+    /// Records that a full copy has been requested from `node`.
     pub fn ask(&mut self, node: NodeId) {
         self.asked.push(node);
     }
 
-    /// Returns the replica from which to request a whole copy next. `replicas` must be in order of preference.
+    /// Returns the next replica to ask for a full copy. `replicas` must be in preference order.
     pub fn next(&self, replicas: &[NodeId]) -> Option<NodeId> {
         let mut next = self.early.iter().map(|early| early.0).chain(replicas.iter().copied());
         next.find(|node| !self.asked.contains(node))

@@ -1,4 +1,4 @@
-//! Turns the siblings that a read has found into the outcome for its client.
+//! Converts the siblings found by a read into the outcome returned to the client.
 
 use crate::base::few::Few;
 use crate::base::id::ClusterId;
@@ -7,7 +7,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::request::{Found, Outcome, Rejection, Sources};
 
-/// Returns the outcome of a read of `key` whose result is `stored`. Expired values are left out.
+/// Returns the outcome of a read of `key` whose result is `stored`. Expired values are omitted.
 pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> Outcome {
     let rest = stored.without_expired(ctx.now.wall);
     let siblings = rest.as_ref().unwrap_or(stored);
@@ -25,7 +25,7 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> 
     values.sort_by_key(|found| core::cmp::Reverse((found.stamp, found.dot)));
     let last = stored.last_written();
     let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
-    // A client that overwrites a deleted counter needs a context that covers the remaining state of the counter.
+    // A client that overwrites a deleted counter needs a context that covers the counter's remaining state.
     let seal = if stored.is_typed() { context::seal_typed } else { context::seal };
     let context = match ctx.is_strong(key) {
         true => context::seal_revision(siblings.clock()),

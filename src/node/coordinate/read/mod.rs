@@ -1,24 +1,24 @@
 //! Coordinates reads: sends each read to every replica, and replies to the client once enough replicas have the result
-//! *on their disks*.
+//! *on disk*.
 //!
-//! Replicas reply only with data that is already on their disks ([`Replica::on_fetch`]), so R replies are enough if
-//! they agree. If the replies differ, the coordinator merges the first replies that satisfy the quorum. It sends this
-//! merged result to the replicas whose replies lacked part of it, and replies to the client only once enough replicas
-//! have the whole result on disk. Everything that a quorum read has returned is therefore on a quorum of disks. Every
-//! later quorum read overlaps with that quorum, so reads never go back in time, even if the write of a returned value
-//! failed or the coordinator of that write is gone. (CASSANDRA-2494 reports quorum reads that went back in time.)
+//! Replicas reply only with data that is already on disk ([`Replica::on_fetch`]), so R replies are enough if they
+//! agree. If they differ, the coordinator merges the first replies that satisfy the quorum. It writes the merged result
+//! back to the replicas that were missing part of it, and replies to the client only once enough replicas have the full
+//! result on disk. Anything a quorum read returns is therefore durable on a quorum. Every later quorum read intersects
+//! that quorum, so reads never go back in time, even if the write that produced a returned value failed or its
+//! coordinator is gone. (CASSANDRA-2494 reports quorum reads that went back in time.)
 //!
-//! Sending the result to replicas that lack it is called **read repair**. It follows causality, not the majority: one
-//! replica with newer versions overrules two replicas that agree. If later replies show that other replicas lack data
-//! as well, these replicas are repaired after the client has received its result. Nodes that only keep hints are never
-//! repaired, because copies of every key that clients read would fill their disks.
+//! Writing the result back to stale replicas is called **read repair**. It follows causality, not the majority: one
+//! replica with newer versions overrules two replicas that agree. If later replies reveal more stale replicas, they are
+//! repaired after the client has received its result. Nodes that only keep hints are never repaired, because their
+//! disks would fill up with copies of every key that clients read.
 //!
 //! A read with a **sloppy** quorum also involves the nodes that keep hints for the key's replicas, because the hints
-//! may contain acknowledged writes that these replicas lack. If too few replicas respond in time, other nodes stand in
-//! for the absent replicas ([`ReadTally`]). In that case, the read may miss a write that only the absent replicas have.
+//! may contain acknowledged writes that the replicas lack. If too few replicas respond in time, other nodes stand in
+//! for the absent replicas ([`ReadTally`]). In that case, the read may miss a write held only by the absent replicas.
 //!
-//! Every replica receives the request, but if the replicas agree, at most one whole copy has to cross the network
-//! ([`copies`]). A replica whose data differs sends its whole copy one round trip later.
+//! Every replica receives the request, but if the replicas agree, at most one full copy has to cross the network
+//! ([`copies`]). A replica whose data differs sends its full copy one round trip later.
 
 pub mod copies;
 pub mod found;
@@ -83,7 +83,7 @@ impl Reads {
         self.open(asker, route, (request.key, floor), consistency, deadline, replica, ctx)
     }
 
-    /// Restarts every read of a key whose replicas have changed, so that the read asks the current replicas.
+    /// Restarts every read whose key's replica set has changed, so that it queries the current replicas.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let has_moved = |read: &Read| {
@@ -104,8 +104,8 @@ impl Reads {
         }
     }
 
-    /// Opens a read of `key`. The result of the read must cover the clock `floor`.
-    #[expect(clippy::too_many_arguments, reason = "a read request and its destination")]
+    /// Starts a read of `key`. The result must cover the clock `floor`.
+    #[expect(clippy::too_many_arguments, reason = "takes a read request and its destination")]
     fn open(
         &mut self,
         asker: Asker,
@@ -166,8 +166,7 @@ impl Reads {
         Ok(())
     }
 
-    /// Handles a reply that contains the data or the hints on a node's disk. This node's own data arrives in the same
-    /// way.
+    /// Handles a reply containing a node's on-disk data or hints. This node's own data arrives the same way.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -187,7 +186,7 @@ impl Reads {
             }
             return self.advance(op, replica, ctx);
         }
-        // A reply from a node that was not asked does not count, and the fixed-size lists have no room for it.
+        // A reply from a node that was not queried does not count, and the fixed-size lists have no room for it.
         if !read.tally.asks(node) {
             return ctx.fact(Fact::FetchLate);
         }
@@ -208,15 +207,15 @@ impl Reads {
                 early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
-            // Under a layout that this node does not know yet, the replying node is no longer a replica of the slot.
-            // The read restarts once this node knows that layout.
+            // Under a layout that this node has not seen yet, the replying node is no longer a replica of the slot. The
+            // read restarts once this node learns of that layout.
             Held::Hints(_) => return ctx.fact(Fact::FetchLate),
         }
         self.advance(op, replica, ctx);
     }
 
-    /// Requests a whole copy from the next replica, because no whole copy has arrived in time, or because a replica has
-    /// refused the read.
+    /// Requests a full copy from the next replica, either because none has arrived in time or because a replica has
+    /// rejected the read.
     pub fn ask_another(&mut self, op: OpId, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op).filter(|read| !read.copies.is_found()) else { return };
         let Some(node) = read.copies.next(&read.order) else { return };
@@ -226,7 +225,8 @@ impl Reads {
         ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
     }
 
-    /// Passes over the nodes that have not responded in time, but also asks them again, because frames may get lost.
+    /// Stops waiting for nodes that have not responded in time, but also resends the request to them in case a frame
+    /// was lost.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op).filter(|read| !read.replied) else { return };
         for node in read.tally.missing_keepers().collect::<Vec<_>>() {
@@ -257,12 +257,12 @@ impl Reads {
             ask_stand_ins(read, op, ctx);
         }
         read.asked = ctx.now.mono;
-        // Each wait is as long as all earlier waits combined, so that a busy cluster receives little additional work.
+        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
         read.late = ctx.wait(op, ctx.now.mono.since(read.started).max(ctx.responses.read_patience()));
         self.advance(op, replica, ctx);
     }
 
-    /// Continues a read after a new reply or acknowledgement.
+    /// Advances a read after a new reply or acknowledgement.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op) else { return };
         let behind = read.set_goal();
@@ -288,13 +288,13 @@ impl Reads {
         }
     }
 
-    /// Returns whether `op` is a read in progress.
+    /// Returns whether `op` is an in-flight read.
     pub fn began(&self, op: OpId) -> bool {
         self.open.contains_key(&op)
     }
 
-    /// Records that a replica has stored the result of the read on its disk. If `ack` is `None`, the replica has
-    /// refused the result, and does not count.
+    /// Records that a replica has stored the read's result on disk. If `ack` is `None`, the replica has rejected the
+    /// result and does not count.
     pub fn on_repaired(
         &mut self,
         op: OpId,
@@ -304,19 +304,20 @@ impl Reads {
         ctx: &mut Context,
     ) {
         let Some(goal) = self.open.get_mut(&op).and_then(|read| read.goal.as_mut()) else { return };
-        // Only a replica to which the result was sent can have stored it.
+        // Only replicas that were sent the result can have stored it.
         if ack >= Some(Ack::OnDisk) && goal.sent.contains(&node) && !goal.holders.contains(&node) {
             goal.holders.push(node);
             self.advance(op, replica, ctx);
         }
     }
 
-    /// Returns the first of the `among` oldest reads whose client has its reply, and the deadline of that read.
+    /// Returns the oldest read that has already been answered, along with its deadline. Only the `among` oldest reads
+    /// are considered.
     pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
         self.open.iter().take(among).find_map(|(&op, read)| read.replied.then_some((op, read.deadline)))
     }
 
-    /// Ends a read that has timed out, and repairs the replicas that replied in time but lack data.
+    /// Times out a read, and repairs any stale replicas that replied in time.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ReadExpired);
@@ -331,7 +332,7 @@ impl Reads {
         repair_replicas(&read, replica, ctx);
     }
 
-    /// Ends every read because the node is stopping, and returns an outcome for each client that is still waiting.
+    /// Abandons all reads on shutdown, and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, read)| !read.replied);
         open.map(|(op, read)| (op, read.asker, Outcome::Rejected(Rejection::Stopping)))
@@ -345,15 +346,15 @@ impl Reads {
         self.open.is_empty()
     }
 
-    /// Checks the invariants that hold between two steps. Only the oldest read is checked. If a read is not removed
-    /// when it ends, it soon becomes the oldest read, and this check finds it.
+    /// Checks the invariants that hold between steps. Only the oldest read is checked: a finished read that lingers
+    /// will soon become the oldest, so the leak is still caught.
     pub fn invariants(&self) -> Result<(), Broken> {
         let oldest = self.open.first_key_value();
-        holds(oldest.is_none_or(|(_, read)| read.is_open()), "a read that has ended is forgotten")
+        holds(oldest.is_none_or(|(_, read)| read.is_open()), "finished reads are removed")
     }
 }
 
-/// Returns the clock in the request's context. The result of the read must cover this clock.
+/// Returns the clock in the request's context, which the read's result must cover.
 fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
     match &request.command {
         Command::Get { context: Some(token) } => ctx.open_token(&request.key, token),
@@ -361,8 +362,8 @@ fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
     }
 }
 
-/// Returns the outcome of a read in a cluster of one node, which needs neither a tally nor timers. Returns `None` for
-/// any other cluster, and if the read has to wait or may fail.
+/// Returns the outcome of a read in a single-node cluster, which needs neither a tally nor timers. Returns `None` for
+/// any other cluster, or if the read has to wait or may fail.
 fn read_alone(
     route: &Route,
     key: &Bytes,
@@ -382,8 +383,8 @@ fn read_alone(
     (!matches!(outcome, Outcome::Rejected(_))).then_some(outcome)
 }
 
-/// Returns the replicas other than this node, in order of preference. If the read `needs_copy` from one of them, the
-/// replicas that lag come after those that keep up.
+/// Returns the replicas other than this node, in preference order. If the read `needs_copy` from one of them, lagging
+/// replicas are ranked last.
 fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerReplica<NodeId> {
     let &Route { placement, slot, zone } = route;
     let mut order = preference::order(placement, slot, ctx.me(), zone, |node| ctx.responds(node));
@@ -395,9 +396,9 @@ fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerRe
     order
 }
 
-/// Starts the tally of a read. Every replica receives the request. But once the read has its result, it does not wait
-/// for replicas that are silent or believed to be down. If it did, many reads would stay open whenever a node was down,
-/// and there would soon be no room for new reads.
+/// Starts a read's tally. Every replica receives the request, but once the read has its result, it does not wait for
+/// replicas that are silent or believed to be down. Otherwise, open reads would pile up whenever a node was down, soon
+/// leaving no room for new ones.
 fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, sloppy: bool, ctx: &mut Context) {
     let &Route { placement, slot, .. } = route;
     let replicas = placement.replicas(slot).iter().copied();
@@ -414,8 +415,8 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
 }
 
-/// Asks other nodes to stand in for the replicas that will not respond in time, if there are too few other replicas for
-/// the quorum.
+/// Asks other nodes to stand in for replicas that will not respond in time, if the remaining replicas cannot form a
+/// quorum.
 fn ask_stand_ins(read: &mut Read, op: OpId, ctx: &mut Context) {
     if let Some(placement) = ctx.placement.filter(|_| read.consistency.sloppy) {
         stand_in_for_vacant(&mut read.tally, op, &read.key, placement, ctx);
@@ -444,8 +445,8 @@ fn stand_in_for_vacant(
     }
 }
 
-/// Compares the fingerprint that a replica has sent with the fingerprint of the whole copy. If the two fingerprints are
-/// equal, the fingerprint counts as the replica's reply. If they differ, the replica has to send its whole copy.
+/// Compares a replica's fingerprint with that of the full copy. If they match, the fingerprint counts as the replica's
+/// reply. Otherwise, the replica must send its full copy.
 fn compare(read: &mut Read, op: OpId, node: NodeId, digest: Option<u128>, ctx: &mut Context) {
     match read.copies.compare(node, digest) {
         Compared::Equal(siblings) => read.take(node, siblings),
@@ -457,7 +458,7 @@ fn compare(read: &mut Read, op: OpId, node: NodeId, digest: Option<u128>, ctx: &
     }
 }
 
-/// Sends the result of the read to `node`, or stores the result here if `node` is this node.
+/// Sends the read's result to `node`, or stores it locally if `node` is this node.
 fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx: &mut Context) {
     let Some(goal) = &read.goal else { return };
     ctx.fact(Fact::ReadRepaired);
@@ -473,8 +474,8 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
     }
 }
 
-/// Sends the result again to each replica that has not stored it in time, and marks the silent ones, so that other
-/// nodes can stand in for them.
+/// Resends the result to each replica that has not stored it in time, and marks the silent ones, so that other nodes
+/// can stand in for them.
 fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Context) {
     let Some(goal) = &read.goal else { return };
     for node in goal.unstored().filter(|&node| node != ctx.me()).collect::<PerReplica<NodeId>>() {
@@ -485,8 +486,8 @@ fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Conte
     }
 }
 
-/// Sends the merged data of all replies to each replica whose reply lacked part of it, unless the same data has already
-/// been sent to that replica.
+/// Sends the data merged from all replies to each replica that was missing part of it, unless that replica has already
+/// been sent the same data.
 fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
     let Some(merged) = &read.merged else { return };
     if read.answers.iter().all(|(_, held)| knows(held, merged)) {

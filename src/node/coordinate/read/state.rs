@@ -1,5 +1,5 @@
-//! The state of one read: the replies of the nodes, the result for the client, and the replicas that have this result
-//! on disk.
+//! The state of one read: the nodes' replies, the result for the client, and the replicas that have this result on
+//! disk.
 
 use alloc::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
 
-/// The number of equal parts into which the timeout of a read is divided. With a sloppy quorum, a read waits for a
-/// silent replica until the replica has been silent for one of these parts, in case it was paused only briefly. After
-/// that, the client has enough time left to try another node, which may be able to reach the replica.
+/// The number of equal parts into which a read's timeout is divided. With a sloppy quorum, a read waits until a replica
+/// has been silent for one such part, in case the replica was only briefly paused. This leaves the client enough time
+/// to try another node, which may be able to reach the replica.
 const PARTS_OF_TIMEOUT: u64 = 4;
 
-/// A read in progress.
+/// An in-flight read.
 #[derive(Clone, Debug, Hash)]
 pub struct Read {
     pub asker: Asker,
@@ -31,45 +31,45 @@ pub struct Read {
     /// The zone of the node that the client contacted.
     pub zone: Zone,
     pub started: Instant,
-    /// The time at which the nodes were last asked.
+    /// The time at which the nodes were last queried.
     pub asked: Instant,
     pub deadline: Instant,
-    /// The time at which the read passes over the nodes that have not responded by then.
+    /// The time at which the read stops waiting for nodes that have not responded.
     pub late: Instant,
     pub key: Bytes,
-    /// A clock that covers everything that the client has already seen. The result must cover this clock.
+    /// A clock that covers everything the client has already seen. The result must cover this clock.
     pub floor: Clock,
     pub tally: ReadTally,
-    /// All replicas except this node, in order of preference.
+    /// All replicas except this node, in preference order.
     pub order: PerReplica<NodeId>,
     pub copies: Copies,
-    /// The reply of each replica. These replies determine which replicas have to be repaired.
+    /// Each replica's reply, used to determine which replicas need repair.
     pub answers: PerReplica<(NodeId, Arc<Siblings>)>,
-    /// The merged data of all replies; `None` before the first reply.
+    /// The merged data from all replies; `None` before the first reply.
     pub merged: Option<Arc<Siblings>>,
     pub goal: Option<Goal>,
     pub replied: bool,
 }
 
-/// The result for the client. The client receives this result once enough replicas have it on disk.
+/// The result of a read, which is sent to the client once enough replicas have it on disk.
 #[derive(Clone, Debug, Hash)]
 pub struct Goal {
     pub siblings: Arc<Siblings>,
     /// The number of replicas whose replies were merged into the result.
     pub merged: usize,
-    /// The replicas that are known to have the whole result on disk.
+    /// The replicas known to have the full result on disk.
     pub holders: PerReplica<NodeId>,
-    /// The replicas to which the result was sent, because their replies lacked part of it.
+    /// The replicas that were sent the result because their replies were missing part of it.
     pub sent: PerReplica<NodeId>,
 }
 
-/// Returns whether `one` contains everything in `other`. Replies that agree usually share their memory.
+/// Returns whether `one` contains everything in `other`. Matching replies usually share the same allocation.
 pub fn knows(one: &Arc<Siblings>, other: &Arc<Siblings>) -> bool {
     Arc::ptr_eq(one, other) || one.knows(other)
 }
 
 impl Goal {
-    /// Returns the replicas to which the result was sent, but which have not stored it yet.
+    /// Returns the replicas that were sent the result but have not stored it yet.
     pub fn unstored(&self) -> impl Iterator<Item = NodeId> {
         self.sent.iter().copied().filter(|node| !self.holders.contains(node))
     }
@@ -82,19 +82,19 @@ impl Read {
         !self.replied || !self.tally.settled()
     }
 
-    /// Returns whether the read gives up on `replica`, which has not responded to any request since the time `since`.
+    /// Returns whether the read should give up on `replica`, which has been silent since the time `since`.
     pub fn gives_up(&self, replica: NodeId, since: Instant, now: Instant) -> bool {
         let is_long = now.since(since).saturating_mul(PARTS_OF_TIMEOUT) >= self.consistency.timeout;
         self.consistency.sloppy && is_long && self.tally.is_silent(replica)
     }
 
-    /// Accepts the data from a replica, or the hints from another node.
+    /// Records the data from a replica, or the hints from another node.
     pub fn take(&mut self, node: NodeId, siblings: Arc<Siblings>) {
         self.tally.answered(node);
         if self.answers.iter().any(|known| known.0 == node) {
             return;
         }
-        // Replicas usually agree. If they do, the first reply represents all replies, and no data is copied.
+        // Replicas usually agree, in which case the first reply represents them all and no data is copied.
         let merged = self.merged.get_or_insert_with(|| siblings.clone());
         if !knows(merged, &siblings) {
             Arc::make_mut(merged).merge(&siblings);
@@ -104,9 +104,9 @@ impl Read {
         }
     }
 
-    /// Sets the goal once enough nodes have replied, and returns the replicas to which the goal now has to be sent. The
-    /// goal does not change if later replies contain more data. If it did, a read might never end while clients kept
-    /// writing to the key.
+    /// Sets the goal once enough nodes have replied, and returns the replicas it must now be sent to. The goal stays
+    /// fixed even if later replies contain more data; otherwise, a read might never complete while clients kept writing
+    /// to the key.
     pub fn set_goal(&mut self) -> PerReplica<NodeId> {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
@@ -134,16 +134,15 @@ impl Read {
         behind
     }
 
-    /// Returns the outcome, if the client can receive it now.
+    /// Returns the outcome if it is ready to send to the client.
     pub fn outcome(&self, ctx: &Context) -> Option<Outcome> {
         match &self.goal {
             _ if self.replied => None,
             Some(goal) if self.tally.lacking(|node| goal.holders.contains(&node)).is_none() => {
                 Some(self.found(goal, ctx))
             }
-            // The merged result exceeds the limits for one key (although no single reply does), so no replica can store
-            // the result. The client receives it anyway, because only a client that has read the key can reconcile its
-            // siblings.
+            // The merged result exceeds the per-key limits (although no single reply does), so no replica can store it.
+            // The client receives it anyway, because only a client that has read the key can reconcile its siblings.
             Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
             Some(_) => None,
             None => (self.tally.is_hopeless() || self.tally.complete()).then(|| self.failed()),
@@ -156,7 +155,7 @@ impl Read {
         found(&self.key, &goal.siblings, sources, ctx)
     }
 
-    /// Returns the outcome of a read that ends without a result.
+    /// Returns the outcome of a read that failed to produce a result.
     pub fn failed(&self) -> Outcome {
         let holds = |node: NodeId| self.goal.as_ref().is_some_and(|goal| goal.holders.contains(&node));
         let short = if self.goal.is_some() { self.tally.lacking(holds) } else { self.tally.shortfall() };

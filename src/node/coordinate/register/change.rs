@@ -1,4 +1,4 @@
-//! Applies requests to the state of a register.
+//! Applies requests to a register's state.
 
 use alloc::string::ToString;
 
@@ -21,8 +21,8 @@ use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request, 
 
 /// Applies a request to `state`, and returns the outcome that the client receives if the resulting state is chosen.
 ///
-/// A value that has expired according to this node's clock is deleted first. So a read that omits an expired value also
-/// deletes it, and no later read returns it, whatever the clocks of the other nodes show.
+/// A value that has expired according to this node's clock is deleted first. A read that omits an expired value
+/// therefore also deletes it, and no later read returns it, regardless of the other nodes' clocks.
 pub fn apply(
     state: &mut Siblings,
     request: &Request,
@@ -79,7 +79,7 @@ fn change(
     Ok(written(dot, result))
 }
 
-/// Replaces the value of a register, and returns the dot of the new version.
+/// Replaces a register's value and returns the new version's dot.
 fn assign(
     state: &mut Siblings,
     value: Option<Bytes>,
@@ -110,8 +110,8 @@ fn until(expiry: Expiry, state: &Siblings) -> Option<WallTime> {
     }
 }
 
-/// Checks the condition of a write with a context: the register must still have the version that the context covers. If
-/// the context covers no version, the register must have no value.
+/// Checks the precondition of a write that carries a context: the register must still hold the version that the context
+/// covers, or be empty if the context covers no version.
 fn check(state: &Siblings, key: &[u8], token: Option<&Bytes>, ctx: &Context) -> Result<(), Rejection> {
     let Some(token) = token else { return Ok(()) };
     let seen = ctx.open_token(key, token)?;
@@ -123,7 +123,7 @@ fn check(state: &Siblings, key: &[u8], token: Option<&Bytes>, ctx: &Context) -> 
     if is_met { Ok(()) } else { Err(Rejection::Changed) }
 }
 
-/// Returns the outcome of a read. The sources are added when the read ends.
+/// Returns the outcome of a read. The sources are added when the read completes.
 fn found(state: &Siblings) -> Outcome {
     let live = state.versions().iter().filter_map(|version| {
         let (value, until) = (version.value.clone()?, version.until);
@@ -139,7 +139,7 @@ fn found(state: &Siblings) -> Outcome {
     Outcome::Found { values, is_deleted, context, sources: Sources::default() }
 }
 
-/// Returns the outcome of a change. The acknowledgement counts are added when the change ends.
+/// Returns the outcome of a change. The acknowledgement counts are added when the change completes.
 fn written(dot: Dot, result: i64) -> Outcome {
     let context = context::seal_revision(&upto(dot.counter));
     Outcome::Written { dot, acks: 0, hints: 0, durable: 0, rounds: 1, context, result }

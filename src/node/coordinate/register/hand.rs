@@ -1,4 +1,4 @@
-//! [`Hand`]: the registers that this node can change in a single round trip.
+//! [`Hand`]: a cache of the registers that this node can change in a single round trip.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -7,28 +7,28 @@ use crate::base::bytes::Bytes;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 
-/// The latest states that this node proposed and that were chosen. For each of these registers, a majority of the
-/// replicas has promised the next ballot to this node. So unless another node proposes a change in the meantime, this
-/// node's next change can build on the state without asking for promises.
+/// The most recent states that this node proposed and got chosen. For each of these registers, a majority of the
+/// replicas have promised this node the next ballot. Unless another node proposes a change in the meantime, this node's
+/// next change can build on the state without requesting promises.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Hand {
-    /// The state of each register, and its place in `order`.
+    /// The state of each register, and its position in `order`.
     states: BTreeMap<Bytes, (u64, Arc<Siblings>)>,
     /// The keys of `states`, oldest first.
     order: BTreeMap<u64, Bytes>,
-    /// The next place in `order`.
+    /// The next position in `order`.
     next: u64,
 }
 
 impl Hand {
-    /// Removes and returns the state of a register, and the ballot for the next change.
+    /// Removes and returns a register's state, along with the ballot for the next change.
     pub fn take(&mut self, key: &Bytes) -> Option<(RegisterBallot, Arc<Siblings>)> {
         let (place, state) = self.states.remove(key)?;
         self.order.remove(&place);
         Some((state.ballot()?.next(), state))
     }
 
-    /// Adds the state of a register. If there are more than `max` states, the oldest state is forgotten.
+    /// Inserts a register's state, evicting the oldest entry if there are more than `max` entries.
     pub fn put(&mut self, key: &Bytes, state: Arc<Siblings>, max: usize) {
         let place = self.next;
         self.next += 1;
@@ -37,12 +37,12 @@ impl Hand {
         }
         self.order.insert(place, key.clone());
         while self.order.len() > max {
-            let (_, oldest) = self.order.pop_first().expect("the order is not empty");
+            let (_, oldest) = self.order.pop_first().expect("`order` is not empty");
             self.states.remove(&oldest);
         }
     }
 
-    /// Forgets all states, because the layout has changed. The promises were made for the old layout.
+    /// Discards all states after a layout change, because the promises were made for the old layout.
     pub fn clear(&mut self) {
         *self = Hand::default();
     }
@@ -54,7 +54,7 @@ mod tests {
     use crate::causal::ballot::Accepted;
 
     #[test]
-    fn the_oldest_states_are_forgotten_first() {
+    fn the_oldest_states_are_evicted_first() {
         let ballot = RegisterBallot { round: 5, ..RegisterBallot::default() };
         let mut state = Siblings::default();
         state.accept(Accepted::new(ballot, None));

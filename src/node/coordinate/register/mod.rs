@@ -1,18 +1,17 @@
-//! Coordinates reads and changes of registers, the keys that have a single value ([`quorum::register`]).
+//! Coordinates reads and updates of registers, which are single-valued keys ([`quorum::register`]).
 //!
 //! Any node can propose a change. To keep proposers from interfering with each other, changes are forwarded to the
-//! register's *home*, the first of its replicas that responds and keeps up. The home usually holds a promise for the
+//! register's *home*, its first replica that is responsive and not lagging. The home usually holds a promise for the
 //! register, so a change takes one round trip and one sync. If the home fails, the next replica takes over as soon as
-//! it receives a request: there is no election, and no lease that has to expire.
+//! it receives a request: there is no election, and no lease to wait out.
 //!
-//! A node carries out the requests for one register in rounds. Requests that arrive during a round wait for the next
-//! round, which carries out all of them together. So even a register that many clients change at once needs only one
-//! sync per round.
+//! A node processes the requests for one register in rounds. Requests that arrive during a round wait for the next one,
+//! which processes them as a batch. As a result, even a heavily contended register needs only one sync per round.
 //!
-//! A node that was outbid asks for promises again, and looks for its own proposal in the newest state that the replicas
-//! report. The state lists the changes it builds on, so the proposal is found even if other nodes have changed the
-//! register since. If the proposal is missing, the node repeats the change in a new proposal. Another node may later
-//! complete the first proposal, but then the new one can no longer be chosen, so no change is applied twice.
+//! A node that has been outbid requests promises again and looks for its own proposal in the newest state that the
+//! replicas report. The state lists the changes it builds on, so the proposal is found even if other nodes have changed
+//! the register since. If the proposal is missing, the node retries the change in a new proposal. Another node may
+//! later complete the first proposal, but then the new one can no longer be chosen, so no change is applied twice.
 //!
 //! [`quorum::register`]: crate::quorum::register
 
@@ -48,19 +47,19 @@ use crate::quorum::register::{Poll, RegisterAnswer};
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
-/// The number of times that an outbid read looks for the newest state again before it asks for promises.
+/// The number of times an outbid read retries fetching the newest state before requesting promises.
 const REPEATS_MAX: u32 = 2;
-/// The maximum pause is the usual patience divided by this number, and then doubled for each time that the round was
-/// outbid, up to [`DOUBLED_MAX`] times.
+/// The maximum backoff is the usual patience divided by this number, and doubles each time the round is outbid, up to
+/// [`DOUBLED_MAX`] times.
 const PAUSES_PER_PATIENCE: u64 = 16;
 const DOUBLED_MAX: u32 = 5;
 
-/// The requests for registers that this node coordinates.
+/// The register requests that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Registers {
     tasks: BTreeMap<OpId, RegisterTask>,
     rounds: BTreeMap<Bytes, Box<Round>>,
-    /// The registers to which the open questions belong.
+    /// A map from each outstanding query to its register's key.
     questions: BTreeMap<OpId, Bytes>,
     hand: Hand,
     /// The highest ballot round that this node has used or learned of.
@@ -92,7 +91,7 @@ impl Registers {
         Ok(())
     }
 
-    /// Starts a round with these tasks.
+    /// Starts a round with the given tasks.
     fn start(&mut self, key: &Bytes, tasks: Vec<OpId>, replica: &mut Replica, ctx: &mut Context) {
         let Ok(poll) = poll(key, ctx) else { return };
         let mut writes = tasks.iter().filter_map(|op| self.tasks.get(op));
@@ -107,12 +106,12 @@ impl Registers {
         }
         match self.apply(key, &state, replica, ctx) {
             Some(next) => self.propose(key, &state, next, ctx),
-            // The state in hand may be outdated, so it does not prove that a condition is not met.
+            // The cached state may be stale, so it cannot prove that a condition has failed.
             None => self.ask(key, RoundPhase::Look, ctx),
         }
     }
 
-    /// Begins a phase, and sends its question to all replicas.
+    /// Starts a phase and sends the phase's query to all replicas.
     fn ask(&mut self, key: &Bytes, phase: RoundPhase, ctx: &mut Context) {
         let (Ok(poll), Some(round)) = (poll(key, ctx), self.rounds.get_mut(key)) else { return };
         self.questions.remove(&round.question);
@@ -134,8 +133,8 @@ impl Registers {
 
     fn ask_for_promises(&mut self, key: &Bytes, ctx: &mut Context) {
         let (Some(placement), Some(round)) = (ctx.placement, self.rounds.get_mut(key)) else { return };
-        // If this cluster has given way to another cluster, replicas may have seen ballots with higher versions. The
-        // new ballot must be higher than those ballots, so it adopts their versions.
+        // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
+        // ballot must outrank them, so it adopts their versions.
         let (newest, oldest) = placement.history().versions().max((round.outbid.newest, round.outbid.oldest));
         self.highest = self.highest.max(round.outbid.round).saturating_add(1);
         let (node, start) = (ctx.me(), ctx.identity.generation.chance);
@@ -144,7 +143,7 @@ impl Registers {
         self.ask(key, RoundPhase::Promise, ctx);
     }
 
-    /// Applies the tasks of a round to a state. Returns the new state, or `None` if the tasks change nothing.
+    /// Applies a round's tasks to a state. Returns the new state, or `None` if the tasks change nothing.
     fn apply(
         &mut self,
         key: &Bytes,
@@ -212,7 +211,7 @@ impl Registers {
         self.advance(&key, false, replica, ctx);
     }
 
-    /// Continues a round that has received a reply or has waited longer than usual.
+    /// Advances a round that has received a reply or has waited longer than usual.
     fn advance(&mut self, key: &Bytes, is_late: bool, replica: &mut Replica, ctx: &mut Context) {
         let Some(round) = self.rounds.get(key) else { return };
         if let Some(ballot) = round.poll.outbid() {
@@ -222,8 +221,7 @@ impl Registers {
             RoundPhase::Look => match round.poll.agreed() {
                 Some(state) => self.looked(key, &state, replica, ctx),
                 None if is_late || round.poll.waits_for().is_empty() => {
-                    // If no replica had a state, the replicas would agree. So at least one of them has a state, and the
-                    // newest state has a ballot.
+                    // The replicas disagree, so at least one of them has a state, and the newest state has a ballot.
                     let newest = round.poll.newest().and_then(|newest| Some((newest.ballot()?, newest)));
                     match newest {
                         Some((ballot, _)) if is_outdated(ballot, ctx) => self.ask_for_promises(key, ctx),
@@ -253,12 +251,13 @@ impl Registers {
         }
     }
 
-    /// Ends a round if its tasks do not change the chosen `state`. Otherwise, the round goes on to propose a new state.
+    /// Completes a round if its tasks do not change the chosen `state`. Otherwise, the round goes on to propose a new
+    /// state.
     fn looked(&mut self, key: &Bytes, state: &Arc<Siblings>, replica: &mut Replica, ctx: &mut Context) {
         let next = self.apply(key, state, replica, ctx);
         let Some(round) = self.rounds.get(key) else { return };
-        // The ballot is already promised if the round began with a state in hand, and no other node has changed the
-        // register since.
+        // The ballot is already promised if the round began with a cached state and no other node has since changed the
+        // register.
         let is_promised =
             round.proposed.is_empty() && state.ballot().map(RegisterBallot::next) == Some(round.ballot);
         match next {
@@ -277,7 +276,8 @@ impl Registers {
     /// Proposes the state that follows `base`, the newest state that the replicas reported with their promises.
     fn promised(&mut self, key: &Bytes, base: &Siblings, replica: &mut Replica, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
-        // Without a new proposal, an earlier one could still be chosen, although its tasks had other outcomes.
+        // Without a new proposal, an earlier one could still be chosen, even though it gave the tasks different
+        // outcomes.
         let mut is_settled = round.proposed.is_empty();
         let next = match round.fate(base) {
             Fate::Included(outcomes) => {
@@ -297,12 +297,12 @@ impl Registers {
         };
         let Some(round) = self.rounds.get(key) else { return };
         match next {
-            // While the layout changes, a majority may agree on an older state than `base`.
+            // During a layout change, a majority may agree on a state older than `base`.
             None if is_settled && round.poll.agreed().is_some_and(|it| it.ballot() == base.ballot()) => {
                 let replicas = round.poll.acks();
                 self.finish(key, replicas, replica, ctx);
             }
-            // Without a state that could be proposed instead, an earlier proposal may still be chosen.
+            // An earlier proposal may still be chosen if there is no state to propose in its place.
             None if !is_settled && base.ballot().is_none() => {
                 self.give_up_changes(key, base, ctx);
                 self.promised(key, base, replica, ctx);
@@ -331,12 +331,12 @@ impl Registers {
         }
     }
 
-    /// Returns whether a client is still waiting for the current round of a register.
+    /// Returns whether a client is still waiting on a register's current round.
     fn has_open_task(&self, key: &Bytes) -> bool {
         self.rounds.get(key).is_some_and(|round| round.tasks.iter().any(|op| self.tasks.contains_key(op)))
     }
 
-    /// Continues a round after another proposer has outbid it.
+    /// Resumes a round after another proposer has outbid it.
     fn disturbed(&mut self, key: &Bytes, ballot: RegisterBallot, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         ctx.fact(Fact::RegisterOutbid);
@@ -349,7 +349,7 @@ impl Registers {
         }
     }
 
-    /// Sends the outcomes of a round, and starts the next round if tasks are waiting.
+    /// Sends a round's outcomes and starts the next round if tasks are waiting.
     fn finish(&mut self, key: &Bytes, replicas: u8, replica: &mut Replica, ctx: &mut Context) {
         let Some(mut round) = self.close(key, ctx) else { return };
         let me = ctx.me();
@@ -375,7 +375,7 @@ impl Registers {
         Some(round)
     }
 
-    /// Repeats the question to the replicas that have not replied, because frames may get lost.
+    /// Resends the query to the replicas that have not replied, in case a frame was lost.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(key) = self.questions.get(&op).cloned() else { return };
         let Some(round) = self.rounds.get_mut(&key) else { return };
@@ -387,13 +387,13 @@ impl Registers {
             ctx.note_absent(node, round.asked);
         }
         send(&key, round, ctx);
-        // Each wait is as long as all earlier waits combined, so that a busy cluster receives little additional work.
+        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
         let waited = ctx.now.mono.since(round.asked).max(round.write_patience(ctx));
         round.late = ctx.wait(op, waited);
         self.advance(&key, true, replica, ctx);
     }
 
-    /// Ends a request that has timed out.
+    /// Times out a request.
     pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
         let Some(task) = self.tasks.remove(&op) else { return };
         ctx.clients.note_timeout();
@@ -408,7 +408,7 @@ impl Registers {
         }
     }
 
-    /// Repeats the questions of all rounds, because the layout has changed. Promises for the old layout are void.
+    /// Resends every round's query after a layout change, which invalidates promises made under the old layout.
     pub fn relocate(&mut self, ctx: &mut Context) {
         self.hand.clear();
         for key in self.rounds.keys().cloned().collect::<Vec<_>>() {
@@ -422,7 +422,7 @@ impl Registers {
         }
     }
 
-    /// Ends every request because the node is stopping, and returns an outcome for each client that is still waiting.
+    /// Abandons all requests on shutdown, and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let rounds = core::mem::take(&mut self.rounds);
         self.questions.clear();
@@ -443,19 +443,19 @@ impl Registers {
         self.tasks.is_empty()
     }
 
-    /// Checks the invariants that hold between two steps.
+    /// Checks the invariants that hold between steps.
     pub fn invariants(&self) -> Result<(), Broken> {
-        holds(self.rounds.len() <= self.tasks.len(), "every round of a register has a task")?;
-        holds(self.questions.len() == self.rounds.len(), "every round of a register has a question")
+        holds(self.rounds.len() <= self.tasks.len(), "every register round has a task")?;
+        holds(self.questions.len() == self.rounds.len(), "every register round has a query")
     }
 }
 
-/// Returns whether a ballot predates the last change to the layouts in force. Replicas refuse such a ballot.
+/// Returns whether a ballot predates the last change to the layouts in force. Replicas reject such ballots.
 fn is_outdated(ballot: RegisterBallot, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|placement| ballot.is_outdated(placement.history().versions()))
 }
 
-/// Returns an empty poll of the replicas of a register.
+/// Returns an empty poll of a register's replicas.
 fn poll(key: &[u8], ctx: &Context) -> Result<Poll, Rejection> {
     let placement = ctx.placement.ok_or(Rejection::Forming)?;
     let replicas = Route { placement, slot: slot_of(key), zone: ctx.zone() }.replicas();
@@ -463,7 +463,7 @@ fn poll(key: &[u8], ctx: &Context) -> Result<Poll, Rejection> {
     Ok(Poll::new(replicas, need))
 }
 
-/// Sends the question of a round to the replicas that have not replied yet.
+/// Sends a round's query to the replicas that have not replied yet.
 fn send(key: &Bytes, round: &Round, ctx: &mut Context) {
     let Some(ask) = round.ask() else { return };
     for node in round.poll.waits_for() {
@@ -472,13 +472,13 @@ fn send(key: &Bytes, round: &Round, ctx: &mut Context) {
     }
 }
 
-/// Cancels the deadline of a task, and sends its outcome.
+/// Cancels a task's deadline timer and sends its outcome.
 fn end(op: OpId, task: &RegisterTask, outcome: Outcome, ctx: &mut Context) {
     ctx.end_op(op, task.deadline);
     answer(task.asker, outcome, ctx);
 }
 
-/// Returns whether a change may still be chosen, or may have been chosen.
+/// Returns whether a change may have been chosen, or could still be chosen.
 fn is_open_change(task: &RegisterTask) -> bool {
     task.is_sent && task.request.command.is_write()
 }

@@ -1,4 +1,4 @@
-//! [`Round`]: the requests for one register that this node carries out together.
+//! [`Round`]: the requests for one register that this node processes as a batch.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -16,22 +16,22 @@ use crate::node::request::{Outcome, Request, Sources};
 use crate::node::responses::Responses;
 use crate::quorum::register::{Poll, RegisterAsk};
 
-/// A request for a register.
+/// A register request.
 #[derive(Clone, Debug, Hash)]
 pub struct RegisterTask {
     pub asker: Asker,
     pub request: Request,
     pub started: Instant,
     pub deadline: Instant,
-    /// Whether a state that contains the change has been sent to the replicas. From then on, the outcome is unknown
-    /// until a state is chosen.
+    /// Whether a state containing the change has been sent to the replicas. From then on, the outcome is unknown until
+    /// a state is chosen.
     pub is_sent: bool,
 }
 
-/// The current step of a round.
+/// The current phase of a round.
 #[derive(Clone, Debug, Hash)]
 pub enum RoundPhase {
-    /// Asks for the accepted states, in case the round does not have to change anything.
+    /// Queries the replicas for their accepted states, in case the round does not need to change anything.
     Look,
     /// Asks the replicas to accept the newest state again, because they have reported different states.
     Repeat(Arc<Siblings>),
@@ -39,33 +39,33 @@ pub enum RoundPhase {
     Promise,
     /// Asks the replicas to accept a new state.
     Accept(Arc<Siblings>),
-    /// Waits for a moment, because another proposer is active.
+    /// Backs off briefly, because another proposer is active.
     Pause,
 }
 
 #[derive(Clone, Debug, Hash)]
 pub struct Round {
-    /// The tasks that the round carries out.
+    /// The tasks that the round processes.
     pub tasks: Vec<OpId>,
-    /// The tasks that have arrived since the round began. They belong to the next round.
+    /// Tasks that arrived after the round started, queued for the next round.
     pub next: Vec<OpId>,
     pub phase: RoundPhase,
-    /// The operation number of the question to the replicas.
+    /// The operation number of the query sent to the replicas.
     pub question: OpId,
     pub asked: Instant,
-    /// The time at which the question is repeated.
+    /// The time at which to resend the query.
     pub late: Instant,
     pub poll: Poll,
-    /// The ballot that the replicas have promised, or are asked to promise.
+    /// The ballot that the replicas have promised, or are being asked to promise.
     pub ballot: RegisterBallot,
     /// The changes that the round has proposed. At most one of them ever takes effect.
     pub proposed: Vec<ProposedChange>,
-    /// The outcomes of the tasks if they change nothing, or if a state that already includes their changes is chosen.
-    /// The outcomes of a new proposal are part of that proposal.
+    /// The tasks' outcomes if they change nothing, or if a state that already includes their changes is chosen. A new
+    /// proposal carries its own outcomes.
     pub outcomes: Vec<(OpId, Outcome)>,
-    /// The number of times that other proposers have outbid the round.
+    /// The number of times other proposers have outbid the round.
     pub disturbed: u32,
-    /// The highest ballot of the proposers that have outbid the round.
+    /// The highest ballot that has outbid the round.
     pub outbid: RegisterBallot,
 }
 
@@ -73,20 +73,20 @@ pub struct Round {
 #[derive(Clone, Debug, Hash)]
 pub struct ProposedChange {
     pub ballot: RegisterBallot,
-    /// The dot of the version in the state.
+    /// The dot of the version in the proposed state.
     pub dot: Dot,
-    /// The outcomes of the tasks if the state takes effect.
+    /// The tasks' outcomes if the state takes effect.
     pub outcomes: Vec<(OpId, Outcome)>,
 }
 
-/// What a later state of the register says about the changes that a round has proposed.
+/// What a later state of the register reveals about the changes that a round has proposed.
 pub enum Fate {
-    /// The state includes one of the changes, which has these outcomes.
+    /// The state includes one of the changes, with the given outcomes.
     Included(Vec<(OpId, Outcome)>),
     /// The state includes none of the changes. Once a new change that builds on this state is chosen, none of the
     /// earlier ones can take effect.
     Missing,
-    /// The state does not show whether it includes any of the changes.
+    /// It is impossible to tell whether the state includes any of the changes.
     Unclear,
 }
 
@@ -108,7 +108,7 @@ impl Round {
         }
     }
 
-    /// Looks for the round's proposals in the newest state that the replicas have reported.
+    /// Looks for the round's proposals in the newest state reported by the replicas.
     pub fn fate(&self, state: &Siblings) -> Fate {
         for proposal in &self.proposed {
             let is_included = match state.accepted() {
@@ -125,7 +125,7 @@ impl Round {
         Fate::Missing
     }
 
-    /// Takes the outcomes of the tasks at the end of the round.
+    /// Removes and returns the tasks' outcomes at the end of the round.
     pub fn take_outcomes(&mut self) -> Vec<(OpId, Outcome)> {
         match self.proposed.pop() {
             Some(chosen) if self.outcomes.is_empty() => chosen.outcomes,
@@ -133,7 +133,7 @@ impl Round {
         }
     }
 
-    /// Returns how long the round waits for replies before it repeats its question.
+    /// Returns how long the round waits for replies before resending its query.
     pub fn write_patience(&self, ctx: &Context) -> Duration {
         let (RoundPhase::Repeat(state) | RoundPhase::Accept(state)) = &self.phase else {
             return ctx.responses.write_patience(0);
@@ -141,12 +141,12 @@ impl Round {
         ctx.responses.write_patience(state.value_bytes())
     }
 
-    /// Returns the response times of questions like the current one.
+    /// Returns the response-time statistics for the current phase's type of query.
     pub fn pace<'a>(&self, responses: &'a mut Responses) -> &'a mut Pace {
         if matches!(self.phase, RoundPhase::Look) { &mut responses.reads } else { &mut responses.writes }
     }
 
-    /// Returns the question that belongs to the current phase.
+    /// Returns the query to send to the replicas in the current phase.
     pub fn ask(&self) -> Option<RegisterAsk> {
         Some(match &self.phase {
             RoundPhase::Look => RegisterAsk::Look,
@@ -157,7 +157,7 @@ impl Round {
     }
 }
 
-/// Adds to an outcome the number of replicas that took part.
+/// Adds the number of participating replicas to an outcome.
 pub fn with_replicas(outcome: Outcome, replicas: u8) -> Outcome {
     match outcome {
         Outcome::Found { values, is_deleted, context, .. } => {

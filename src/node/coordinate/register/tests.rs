@@ -14,7 +14,7 @@ struct Proposer {
     bench: Bench,
     registers: Registers,
     key: Bytes,
-    /// The identifier that the next requests carry.
+    /// The ID attached to subsequent requests.
     id: Option<RequestId>,
 }
 
@@ -38,7 +38,7 @@ impl Proposer {
         self.begin(tag, Command::Edit { edits });
     }
 
-    /// Returns the question that the replicas have received since the last call.
+    /// Returns the query that the replicas have received since the last call.
     fn asked(&mut self) -> (OpId, RegisterAsk) {
         match self.bench.sent().pop() {
             Some((_, Message::Register { op, ask, .. })) => (op, *ask),
@@ -51,10 +51,10 @@ impl Proposer {
         bench.act(|replica, ctx| registers.on_answer(op, NodeId(node), answer, replica, ctx));
     }
 
-    /// Lets a majority make the promise, and returns the proposed state.
+    /// Delivers promises from a majority and returns the proposed state.
     fn promise(&mut self, held: &Arc<Siblings>) -> (OpId, Arc<Siblings>) {
         let (op, RegisterAsk::Promise(_)) = self.asked() else {
-            panic!("the proposer must ask for promises")
+            panic!("the proposer must request promises")
         };
         let holds = RegisterAnswer::Holds { state: held.clone(), is_vote: true };
         (1..=2).for_each(|node| self.answer(op, node, holds.clone()));
@@ -84,7 +84,7 @@ impl Proposer {
 }
 
 #[test]
-fn a_second_change_takes_one_round_trip_and_waiting_changes_are_chosen_together() {
+fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     let mut proposer = Proposer::new();
     proposer.add(1);
     let (op, _) = proposer.promise(&Arc::default());
@@ -101,7 +101,7 @@ fn a_second_change_takes_one_round_trip_and_waiting_changes_are_chosen_together(
 
 /// If the second reply contained the current value, two clients would receive the same number.
 #[test]
-fn a_repeated_request_gets_the_result_of_its_first_attempt() {
+fn a_retried_request_gets_the_result_of_its_first_attempt() {
     let mut proposer = Proposer::new();
     let id = Some(RequestId { client: 7, number: 3 });
     proposer.id = id;
@@ -115,13 +115,13 @@ fn a_repeated_request_gets_the_result_of_its_first_attempt() {
     assert_eq!(proposer.results(), [1, 2]);
     proposer.id = id;
     proposer.add(3);
-    let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must ask for the state") };
+    let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must query the state") };
     let holds = RegisterAnswer::Holds { state, is_vote: true };
     (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
     assert_eq!(proposer.results(), [1]);
 }
 
-/// Returns a proposer whose change builds on an outdated state, and the newer state.
+/// Returns a proposer whose change builds on a stale state, along with the newer state.
 fn outdated() -> (Proposer, OpId, Arc<Siblings>) {
     let mut proposer = Proposer::new();
     proposer.add(1);
@@ -146,7 +146,7 @@ fn changed(state: &Siblings, node: u64, value: &str) -> Arc<Siblings> {
 }
 
 #[test]
-fn a_proposal_that_is_missing_from_the_newest_state_is_repeated() {
+fn a_proposal_missing_from_the_newest_state_is_retried() {
     let (mut proposer, op, newer) = outdated();
     let refused = RegisterAnswer::Refused(newer.ballot().expect("a register").next());
     proposer.answer(op, 3, RegisterAnswer::Accepted);
@@ -165,7 +165,7 @@ fn a_proposal_that_another_node_has_built_on_is_recognised() {
     let newer = changed(&own, 2, "77");
     let refused = RegisterAnswer::Refused(newer.ballot().expect("a register").next());
     (1..=2).for_each(|node| proposer.answer(op, node, refused.clone()));
-    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer has to ask again") };
+    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer must retry") };
     for (node, state) in [(1, &newer), (2, &own)] {
         proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true });
     }
@@ -175,10 +175,10 @@ fn a_proposal_that_another_node_has_built_on_is_recognised() {
     assert_eq!(proposer.results(), [1]);
 }
 
-/// Node 1 leaves the cluster while only it has accepted its own proposal. The other replicas still agree on the state
-/// before the proposal, and form a majority under both layouts.
+/// Node 1 leaves the cluster before any other replica has accepted its proposal. The other replicas still agree on the
+/// state that preceded the proposal, and they form a majority under both layouts.
 #[test]
-fn a_proposal_is_repeated_if_a_majority_agrees_on_an_earlier_state() {
+fn a_proposal_is_retried_if_a_majority_agrees_on_an_earlier_state() {
     let mut proposer = Proposer::new();
     proposer.add(1);
     let (op, first) = proposer.promise(&Arc::default());
@@ -195,7 +195,7 @@ fn a_proposal_is_repeated_if_a_majority_agrees_on_an_earlier_state() {
     proposer.bench.placement = Placement::during(&changing, None).expect("few replicas");
     let Proposer { bench, registers, .. } = &mut proposer;
     bench.act(|_, ctx| registers.relocate(ctx));
-    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer has to ask again") };
+    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer must retry") };
     for (node, state) in [(1, &second), (2, &first), (3, &first)] {
         proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true });
     }
@@ -211,7 +211,7 @@ fn the_outcome_is_unknown_if_the_register_was_swept_after_the_proposal() {
     let (op, own) = proposer.promise(&Arc::default());
     let refused = RegisterAnswer::Refused(own.ballot().expect("a register").next());
     (1..=2).for_each(|node| proposer.answer(op, node, refused.clone()));
-    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer has to ask again") };
+    let (op, RegisterAsk::Promise(_)) = proposer.asked() else { panic!("the proposer must retry") };
     let swept = Arc::new(Siblings::missing(own.versions()[0].dot.series() + 1));
     let holds = RegisterAnswer::Holds { state: swept, is_vote: true };
     (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
@@ -227,7 +227,7 @@ fn a_condition_is_checked_against_a_majority() {
     proposer.accept(op);
     assert_eq!(proposer.results(), [1]);
     proposer.begin(2, Command::put(Bytes::from("new"), Some(Bytes::default())));
-    let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must ask for the state") };
+    let (op, RegisterAsk::Look) = proposer.asked() else { panic!("the proposer must query the state") };
     let holds = RegisterAnswer::Holds { state, is_vote: true };
     (1..=2).for_each(|node| proposer.answer(op, node, holds.clone()));
     assert_eq!(proposer.outcomes(), [Outcome::Rejected(Rejection::Changed)]);
@@ -237,8 +237,8 @@ fn a_condition_is_checked_against_a_majority() {
     assert_eq!(proposer.results(), [2], "the promise must still be valid");
 }
 
-/// Replicas refuse the ballot of a state from before a layout change. If the proposer only asked them to accept this
-/// state again, the request would time out.
+/// Replicas reject the ballot of a state that predates a layout change. If the proposer merely asked them to accept
+/// that state again, the request would time out.
 #[test]
 fn a_read_reproposes_a_state_from_before_a_layout_change() {
     let (mut proposer, _, newer) = outdated();
@@ -256,7 +256,7 @@ fn a_read_reproposes_a_state_from_before_a_layout_change() {
         proposer.answer(op, node, holds(state));
     }
     let (op, RegisterAsk::Promise(ballot)) = proposer.asked() else {
-        panic!("the proposer must ask for new promises")
+        panic!("the proposer must request new promises")
     };
     assert_eq!(ballot.newest, 2);
     [(1, newer), (2, older)].into_iter().for_each(|(node, state)| proposer.answer(op, node, holds(state)));
@@ -265,9 +265,9 @@ fn a_read_reproposes_a_state_from_before_a_layout_change() {
     assert!(matches!(proposer.outcomes().last(), Some(Outcome::Found { values, .. }) if values.len() == 1));
 }
 
-/// One proposal contains a delete, and a put that succeeds only without a value. Only replica 3 accepts it. The delete
-/// then times out, so the put has to fail. But the proposal could still be chosen, and the put would then succeed after
-/// all. For this reason, the proposer first has an older state accepted again.
+/// A single proposal contains both a delete and a put-if-absent. Only replica 3 accepts the proposal. The delete then
+/// times out, so the put has to fail. But the proposal could still be chosen, and the put would then succeed after all.
+/// The proposer therefore first gets an older state accepted again.
 #[test]
 fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     let mut proposer = Proposer::new();
@@ -295,9 +295,9 @@ fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     assert_eq!(proposer.outcomes(), [Outcome::Rejected(Rejection::Changed)]);
 }
 
-/// The proposer still has a tombstone in hand that the replicas have swept.
+/// The proposer still holds a tombstone that the replicas have swept.
 #[test]
-fn a_refused_proposal_for_a_swept_key_ends_without_proposing_an_empty_state() {
+fn a_rejected_proposal_for_a_swept_key_is_not_retried_with_an_empty_state() {
     let mut proposer = Proposer::new();
     proposer.begin(1, Command::Delete { context: None });
     let (op, _) = proposer.promise(&Arc::default());

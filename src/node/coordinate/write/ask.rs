@@ -1,10 +1,10 @@
-//! Asks the other replicas of a key for their data before this node's first write to the key after a crash. The crash
-//! may have destroyed some of the node's own writes. The clock of a new write would also cover these lost writes, so
-//! the other replicas would discard their copies of them ([`numbering`](crate::node::replica::numbering)).
+//! Queries a key's other replicas before this node's first write to that key after a crash. The crash may have
+//! destroyed some of the node's own writes. A new write's clock would cover those lost writes, causing the other
+//! replicas to discard their copies ([`numbering`](crate::node::replica::numbering)).
 //!
-//! All other replicas have to answer. After an ordinary crash, the answers of a majority would contain every
-//! acknowledged write. But the disk may also have been replaced by a copy that was taken while the node was running.
-//! Such a copy looks like a disk after a crash, and the writes that it lacks may be on only one other replica.
+//! All other replicas must answer. After an ordinary crash, answers from a majority would include every acknowledged
+//! write. But the disk may instead have been restored from a copy taken while the node was running. Such a copy is
+//! indistinguishable from a disk after a crash, and the writes it is missing may exist on only one other replica.
 
 use alloc::collections::BTreeMap;
 
@@ -34,16 +34,16 @@ pub struct Question {
     late: Instant,
     /// The replicas that have not answered yet.
     waits_for: PerReplica<NodeId>,
-    /// The number of answers that are still needed.
+    /// The number of answers still needed.
     needed: usize,
 }
 
-/// The writes that are waiting for answers, indexed by the operation that asks for these answers.
+/// The writes that are waiting for answers, indexed by the operation that sent the query.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
-    /// Asks the other replicas of a key for their data.
+    /// Queries a key's other replicas for their data.
     pub fn ask(
         &mut self,
         asker: Asker,
@@ -68,13 +68,13 @@ impl Questions {
         self.0.insert(op, question);
     }
 
-    /// Returns whether `op` is a question that is still open.
+    /// Returns whether `op` is a query that is still outstanding.
     pub fn has(&self, op: OpId) -> bool {
         self.0.contains_key(&op)
     }
 
-    /// Merges the data that a replica has sent. Once all answers have arrived, or some are certain to be missing,
-    /// returns the write, and how much this node now knows about its own earlier writes to the key.
+    /// Merges the data from a replica. Once all answers have arrived, or it is clear that some never will, returns the
+    /// write and how much this node now knows about its own earlier writes to the key.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -87,8 +87,8 @@ impl Questions {
         let at = question.waits_for.iter().position(|&asked| asked == node)?;
         question.waits_for.remove(at);
         ctx.responses.reads.note(node, question.started, ctx.now.mono);
-        // The answer confirms that the replica knows of no later start of this node. If it knew of one, it would have
-        // ignored the request.
+        // The answer confirms that the replica knows of no later run of this node; otherwise, it would have ignored the
+        // request.
         replica.numbering.confirm(node);
         if let Held::Siblings(siblings) = held
             && replica.merge(&question.request.key, siblings, ctx).is_ok()
@@ -102,7 +102,7 @@ impl Questions {
         }
     }
 
-    /// Ends a question that some replicas have not answered in time.
+    /// Gives up on a query that some replicas have not answered in time.
     pub fn give_up(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Certainty)> {
         let question = self.0.get(&op)?;
         let started = question.started;
@@ -119,7 +119,7 @@ impl Questions {
         Some((question, certainty))
     }
 
-    /// Removes all questions, because the node is stopping. None of the waiting writes was applied.
+    /// Discards all outstanding queries on shutdown. None of the waiting writes has been applied.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker)> {
         core::mem::take(&mut self.0).into_iter().map(|(op, question)| (op, question.asker))
     }
@@ -139,7 +139,7 @@ mod tests {
     use crate::ring::token::slot_of;
     use alloc::sync::Arc;
 
-    /// Asks the other replicas about a key before a write. Returns the bench, the questions, the operation that asks,
+    /// Asks the other replicas about a key before a write. Returns the bench, the questions, the requesting operation,
     /// the key, and the other replicas.
     fn asked() -> (Bench, Questions, OpId, Bytes, [NodeId; 2]) {
         let (mut bench, mut questions) = (Bench::new(5), Questions::default());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lacks_an_answer_continues_alone() {
+    fn the_coordinator_proceeds_alone_if_a_replica_does_not_answer() {
         let (mut bench, mut questions, op, _, [first, _]) = asked();
         let refused = bench.act(|replica, ctx| questions.on_fetched(op, first, &Held::Refused, replica, ctx));
         assert_eq!(refused.map(|ended| ended.1), Some(Certainty::Alone));

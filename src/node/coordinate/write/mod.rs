@@ -1,18 +1,18 @@
 //! Coordinates writes: assigns a dot to each write, stores the write on this node, sends it to the other replicas,
 //! replies to the client once W is met, and keeps hints for the replicas that missed the write.
 //!
-//! **Who takes part.** With a *sloppy* quorum, the first N responding nodes on the ring take part (Dynamo, section
-//! 4.6): another node stands in for each replica that does not respond, and counts towards W once it has the write on
-//! its disk as a hint. If no replica of the key can be reached, the node that the client contacted coordinates the
-//! write as one of the stand-ins. In that case, the node bases the dot of the write on the hints that it keeps.
+//! **Who takes part.** With a *sloppy* quorum, the first N responsive nodes on the ring take part (Dynamo, section
+//! 4.6): another node stands in for each unresponsive replica, and counts towards W once it has the write on disk as a
+//! hint. If no replica of the key can be reached, the node that the client contacted coordinates the write as one of
+//! the stand-ins, deriving the write's dot from the hints it keeps.
 //!
 //! **What a plain write replaces.** Like `SET` in Redis, a write without a context replaces every version that was
-//! acknowledged before the write began. The coordinator may lack some of these versions. But each of them is on at
-//! least one node that also stores the new write. When such a node acknowledges the new write, it reports the versions
-//! that the new write does not cover ([`Siblings::beside`]). Before the coordinator replies to the client, it therefore
-//! writes the value once more, with a new dot, to replace these versions too. This second round replaces only versions
-//! reported in the first round. A version that is reported only later had not been acknowledged when the write began,
-//! so it stays as a sibling.
+//! acknowledged before the write began. The coordinator may be missing some of these versions, but each of them is on
+//! at least one node that also stores the new write. When such a node acknowledges the new write, it reports the
+//! versions that the new write does not cover ([`Siblings::beside`]). Before replying to the client, the coordinator
+//! therefore writes the value a second time, with a new dot, to replace these versions too. This second round replaces
+//! only versions reported in the first round. A version first reported after that had not been acknowledged when the
+//! write began, so it remains a sibling.
 
 pub mod ask;
 pub mod number;
@@ -55,9 +55,9 @@ pub struct Writes {
     questions: Questions,
 }
 
-/// Returns whether this node has to coordinate a write itself, although it is not a replica of the key. This is the
-/// case if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for
-/// other nodes that are down, so the writes in their hints could count as deleted.
+/// Returns whether this node has to coordinate a write itself even though it is not a replica of the key. This happens
+/// if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for other
+/// nodes that are down, so the writes in their hints could count as deleted.
 pub fn is_stand_in_write(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
     let mut replicas = route.placement.replicas(route.slot).iter();
     consistency.sloppy
@@ -78,17 +78,18 @@ impl Writes {
     ) -> Result<(), Rejection> {
         let mut others = route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
         let certainty = match others.clone().count() {
-            // This node is the only replica, so no other node can know more about the key.
+            // This node is the only replica, so no other node can have more information about the key.
             0 => Certainty::Asked,
             _ if others.all(|&node| ctx.responds(node)) => Certainty::Stored,
-            // There is no point in asking the other replicas: all of them would have to answer, but some do not
-            // respond.
+            // There is no point in querying the other replicas: all of them would have to answer, and some are
+            // unresponsive.
             _ => Certainty::Alone,
         };
         self.begin_if_sure(asker, route, request, consistency, certainty, replica, ctx)
     }
 
-    /// Coordinates a write, or asks the other replicas first if this node may lack some of its own earlier writes.
+    /// Coordinates a write, first querying the other replicas if this node may be missing some of its own earlier
+    /// writes.
     #[expect(clippy::too_many_arguments, reason = "the arguments of `begin`, and the certainty")]
     fn begin_if_sure(
         &mut self,
@@ -108,7 +109,8 @@ impl Writes {
         }
         let Some((numbered, position)) = number_and_store(request, certainty, replica, ctx)? else {
             if replica.store.engine.is_full() {
-                // This node could not store the answers of the other replicas, so there is no point in asking them.
+                // This node would be unable to store the other replicas' answers, so there is no point in querying
+                // them.
                 return Err(Rejection::DiskFull);
             }
             self.questions.ask(asker, route, request, consistency, ctx);
@@ -128,7 +130,7 @@ impl Writes {
         Ok(())
     }
 
-    /// Coordinates a write as a stand-in, because no replica of the key responds.
+    /// Coordinates a write as a stand-in when none of the key's replicas is responding.
     pub fn begin_as_stand_in(
         &mut self,
         asker: Asker,
@@ -156,8 +158,8 @@ impl Writes {
         Ok(())
     }
 
-    /// Remembers the dot of a write if this node is about to keep a hint with that dot. If the node keeps no such hint,
-    /// its earlier hints for the key lack the dot, so its next write to the key must use a new actor.
+    /// Remembers the dot of a write if this node is about to keep a hint with that dot. Otherwise, its earlier hints
+    /// for the key lack the dot, so its next write to the key must use a new actor.
     fn remember_as_stand_in(&self, op: OpId, replica: &mut Replica, ctx: &Context) {
         let Some(write) = self.open.get(&op) else { return };
         if write.tally.stands_in(ctx.me()) {
@@ -167,7 +169,7 @@ impl Writes {
         }
     }
 
-    /// Continues a write that was waiting for answers from the other replicas.
+    /// Resumes a write that was waiting for answers from the other replicas.
     fn resume(
         &mut self,
         (question, certainty): (Question, Certainty),
@@ -191,8 +193,8 @@ impl Writes {
         }
     }
 
-    /// Opens a write that already has a dot, and sends the write to the other nodes.
-    #[expect(clippy::too_many_arguments, reason = "a write's request, its dot and its quorum")]
+    /// Starts tracking a write that already has a dot, and sends it to the other nodes.
+    #[expect(clippy::too_many_arguments, reason = "takes a write request, its dot and its quorum")]
     fn open(
         &mut self,
         asker: Asker,
@@ -234,9 +236,9 @@ impl Writes {
         op
     }
 
-    /// Sends a write to the other nodes. If the write has a spare actor, it first has to be on this node's own disk.
-    /// After a crash, the node might otherwise lack a write that it has sent. Its next write to the key would then need
-    /// another spare actor, or would wrongly claim to replace the lost write.
+    /// Sends a write to the other nodes. If the write has a spare actor, it must reach this node's own disk first.
+    /// Otherwise, after a crash, the node might be missing a write that it had already sent. Its next write to the key
+    /// would then need another spare actor, or would wrongly claim to replace the lost write.
     fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
         if write.source == Source::Hints || !write.dot.actor.is_spare() || write.dot.actor.node != ctx.me() {
             return self.spread(op, write, ctx);
@@ -246,7 +248,7 @@ impl Writes {
         self.open.insert(op, write);
     }
 
-    /// Sends a write that has been held back until now.
+    /// Sends a write that was being held back.
     fn release(&mut self, op: OpId, ctx: &mut Context) {
         if self.open.get(&op).is_some_and(|write| write.is_held_back)
             && let Some(mut write) = self.open.remove(&op)
@@ -257,7 +259,7 @@ impl Writes {
         }
     }
 
-    /// Sends a write to every replica, and to a stand-in for each replica that does not respond.
+    /// Sends a write to every replica, and to a stand-in for each unresponsive replica.
     fn spread(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
         let placement = ctx.placement.expect("a write has a route");
         let (slot, me, counting) = (slot_of(&write.key), ctx.me(), write.tally.counting());
@@ -265,21 +267,21 @@ impl Writes {
         let replicas = placement.replicas(slot).iter().copied();
         let absent = replicas.clone().filter(|&node| !responds(node)).collect();
         let mut standing = stand_ins(placement, slot, absent, ctx);
-        // This node may have been a stand-in when the write began, and may have become a replica since. In that case,
-        // it stores the write like the other replicas.
+        // This node may have started the write as a stand-in and since become a replica, in which case it stores the
+        // write like any other replica.
         let is_replica = placement.owns(me, slot);
         if write.source == Source::Hints && !is_replica {
             standing.include(me, placement, slot);
         }
         let StandIns { pairs, alone } = standing;
         pairs.iter().for_each(|&(node, target)| write.tally.stand_in(node, target));
-        // The write does not wait for replicas without a stand-in. If it did, such writes would stay open until their
+        // The write does not wait for replicas without a stand-in. Otherwise, such writes would stay open until their
         // deadlines whenever a node was down.
         alone.iter().for_each(|&target| write.tally.excuse(target));
         ctx.out.facts.extend((!alone.is_empty()).then_some(Fact::StandInMissing));
         alone.iter().for_each(|&target| keep_hint(target, &write.key, &write.siblings, ctx));
-        // The write also goes to replicas that have stopped responding: they may be responding again by now, and a
-        // frame costs little.
+        // The write also goes to replicas that have stopped responding: they may have recovered by now, and frames are
+        // cheap.
         let early = counting.least == Ack::InMemory;
         for node in replicas.filter(|&node| node != me || write.source == Source::Hints) {
             let (key, siblings) = (write.key.clone(), write.siblings.clone());
@@ -297,8 +299,8 @@ impl Writes {
         self.open.insert(op, write);
     }
 
-    /// Redirects open writes to the current replicas of their keys, if those replicas have changed. Acknowledgements
-    /// from before the change no longer count. A replica that already has the write simply acknowledges it again.
+    /// Redirects open writes to their keys' current replicas if the replica sets have changed. Acknowledgements from
+    /// before the change no longer count. A replica that already has the write simply acknowledges it again.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let open = self.open.iter().filter(|(_, write)| !write.replied);
@@ -332,8 +334,8 @@ impl Writes {
         }
     }
 
-    /// Records that a replica has the write in memory or on disk, or has refused the write (in which case `ack` is
-    /// `None`). If the replica had already stored data that the write does not cover, `beside` describes that data.
+    /// Records that a replica has the write in memory or on disk, or has rejected it (in which case `ack` is `None`).
+    /// If the replica had already stored data that the write does not cover, `beside` describes that data.
     pub fn on_stored(
         &mut self,
         op: OpId,
@@ -369,7 +371,7 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Records that a stand-in has stored its hint, or has refused to keep the hint.
+    /// Records that a stand-in has stored its hint, or has refused it.
     pub fn on_hinted(
         &mut self,
         op: OpId,
@@ -393,7 +395,7 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Handles the data or the hints that a node has sent for the key of a write.
+    /// Handles the data or hints that a node returned for a write's key.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -415,8 +417,8 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Passes over the nodes that have not responded in time. If this leaves too few nodes to meet W, asks other nodes
-    /// to keep hints. The replicas that have not responded also receive the write again, because frames may get lost. A
+    /// Stops waiting for nodes that have not responded in time. If this leaves too few nodes to meet W, asks other
+    /// nodes to keep hints. Also resends the write to the replicas that have not responded, in case a frame was lost. A
     /// replica that already has the write simply acknowledges it again.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
@@ -441,12 +443,12 @@ impl Writes {
         if write.tally.counting().sloppy {
             pass_over(op, write, ctx);
         }
-        // Each wait is as long as all earlier waits combined, so that a busy cluster receives little additional work.
+        // Each wait is as long as all earlier waits combined, so retries add little load to a busy cluster.
         write.late = ctx.wait(op, ctx.now.mono.since(write.started).max(write.patience(ctx)));
         self.advance(op, replica, ctx);
     }
 
-    /// Continues a write after a response.
+    /// Advances a write after a response.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(write) = self.open.get_mut(&op) else { return };
         if !write.replied && write.is_met() {
@@ -456,8 +458,8 @@ impl Writes {
             ctx.clients.note(ctx.now.mono.since(write.started));
             reply(op, write, write.written(), ctx);
         } else if !write.replied && write.tally.is_hopeless() {
-            // The write is stored here and may still reach other replicas, so its outcome is unknown, whatever those
-            // replicas reply.
+            // The write is stored locally and may still reach other replicas, so its outcome is unknown, regardless of
+            // how those replicas respond.
             reply(op, write, write.unknown(), ctx);
         }
         if !write.is_open()
@@ -467,14 +469,14 @@ impl Writes {
         }
     }
 
-    /// Repeats a plain write with a new dot, to replace the versions reported in the first round as well. If the write
-    /// kept its first dot, two concurrent writes could replace each other, and the key would have no value left.
+    /// Repeats a plain write with a new dot so that it also replaces the versions reported in the first round. If the
+    /// write kept its original dot, two concurrent writes could replace each other, leaving the key with no value.
     fn write_again(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(mut first) = self.open.remove(&op) else { return };
         let numbered = number_again(&first, replica, ctx);
         let Ok(Some((numbered, position))) = numbered else {
-            // If a later write has replaced the value of this write, this write has succeeded. If this node cannot
-            // store the write again, the outcome is unknown.
+            // If a later write has overwritten the value, this write counts as successful. If this node cannot store
+            // the write again, the outcome is unknown.
             let outcome = if numbered.is_ok() { first.written() } else { first.unknown() };
             reply(op, &mut first, outcome, ctx);
             self.open.insert(op, first);
@@ -505,19 +507,20 @@ impl Writes {
         }
     }
 
-    /// Returns whether a write may still need this node's copy of a key that has moved away, for its second round.
+    /// Returns whether a write's second round may still need this node's copy of a key that has moved elsewhere.
     pub fn needs_surplus(&self, ctx: &Context) -> bool {
         self.open
             .values()
             .any(|write| !write.replied && write.source == Source::Data && !ctx.is_replica(&write.key))
     }
 
-    /// Returns the first of the `among` oldest writes whose client has its reply, and the deadline of that write.
+    /// Returns the oldest write that has already been answered, along with its deadline. Only the `among` oldest writes
+    /// are considered.
     pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
         self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
     }
 
-    /// Ends a write that has timed out, and keeps a hint for each replica that has not acknowledged the write.
+    /// Times out a write, and keeps a hint for each replica that has not acknowledged it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
             return self.resume(ended, replica, ctx);
@@ -534,7 +537,7 @@ impl Writes {
         missing.into_iter().for_each(|target| keep_hint(target, &write.key, &write.siblings, ctx));
     }
 
-    /// Ends every write because the node is stopping, and returns an outcome for each client that is still waiting.
+    /// Abandons all writes on shutdown, and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, write)| !write.replied);
         let open = open.map(|(op, write)| (op, write.asker, write.unknown()));
@@ -542,8 +545,8 @@ impl Writes {
         open.chain(asked.map(|(op, asker)| (op, asker, Outcome::Rejected(Rejection::Stopping))))
     }
 
-    /// Ends every open write as if it had timed out. In this way, a node that is about to stop stores hints for the
-    /// replicas that lack these writes.
+    /// Forces all in-flight writes to time out, so that a node that is shutting down stores hints for the replicas that
+    /// missed them.
     pub fn expire_all(&mut self, replica: &mut Replica, ctx: &mut Context) {
         while let Some(&op) = self.open.keys().next() {
             self.expire(op, replica, ctx);
@@ -558,11 +561,11 @@ impl Writes {
         self.len() == 0
     }
 
-    /// Checks the invariants that hold between two steps. Only the oldest write is checked. If a write is not removed
-    /// when it ends, it soon becomes the oldest write, and this check finds it.
+    /// Checks the invariants that hold between steps. Only the oldest write is checked: a finished write that lingers
+    /// will soon become the oldest, so the leak is still caught.
     pub fn invariants(&self) -> Result<(), Broken> {
         let oldest = self.open.first_key_value();
-        holds(oldest.is_none_or(|(_, write)| write.is_open()), "a write that has ended is forgotten")
+        holds(oldest.is_none_or(|(_, write)| write.is_open()), "finished writes are removed")
     }
 }
 
@@ -585,7 +588,7 @@ fn reply(op: OpId, write: &mut WriteOp, outcome: Outcome, ctx: &mut Context) {
     answer(write.asker, outcome, ctx);
 }
 
-/// Stores a hint for `target` on this node itself.
+/// Stores a hint for `target` on this node.
 fn keep_hint(target: NodeId, key: &Bytes, siblings: &Arc<Siblings>, ctx: &mut Context) {
     let (key, siblings) = (key.clone(), siblings.clone());
     ctx.send(ctx.me(), Message::Hint { op: NO_REPLY, target, key, siblings });
@@ -596,19 +599,18 @@ fn send_hint(node: NodeId, target: NodeId, op: OpId, write: &WriteOp, ctx: &mut 
     ctx.send(node, Message::Hint { op, target, key, siblings });
 }
 
-/// Records the nodes that have not responded in time. If the remaining nodes are too few to meet W, asks other nodes to
-/// keep hints.
+/// Records the nodes that have not responded in time. If too few nodes remain to meet W, asks other nodes to keep
+/// hints.
 fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     for (node, target) in write.tally.missing_stand_ins().collect::<Vec<_>>() {
         ctx.note_absent(node, write.started);
         write.tally.failed(node);
-        // The stand-in gets the hint again: the first frame may have been lost, and there may be no other stand-in.
+        // The hint is resent to the stand-in: the first frame may have been lost, and there may be no other stand-in.
         send_hint(node, target, op, write, ctx);
     }
     let me = ctx.me();
     let vacant = write.tally.vacant().filter(|&node| node != me);
-    // Every replica that has not responded is recorded, even if it needs no stand-in, so that later requests pass over
-    // the silent replicas.
+    // Every replica that has not responded is recorded, even if it needs no stand-in, so that later requests skip it.
     let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
     for (target, absence) in vacant {
         if !write.tally.expects_enough() && (absence != Absence::Late || ctx.responses.spend()) {
@@ -617,7 +619,7 @@ fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     }
 }
 
-/// Chooses another stand-in for `target`, and sends the hint to this stand-in.
+/// Chooses another stand-in for `target` and sends it the hint.
 fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     let Some(placement) = ctx.placement else { return };
     if !write.tally.replicas().nodes().contains(&target) {
@@ -647,8 +649,8 @@ mod tests {
     use crate::node::request::{Command, Options};
     use crate::node::testing::{Bench, ME, written};
 
-    /// Starts a plain write to a key while no replica responds, and stores this node's hint for the write. Returns the
-    /// operation and the dot of the write.
+    /// Starts a plain write to a key while no replica is responding, and stores this node's hint for the write. Returns
+    /// the operation and the dot of the write.
     fn stand_in(bench: &mut Bench, writes: &mut Writes, hints: &mut Hints, key: &Bytes) -> (OpId, Dot) {
         let (command, replicas) = (Command::put(Bytes::from("new"), None), bench.others(key));
         let request = Request { key: key.clone(), command, options: Options::default(), id: None };
@@ -662,7 +664,7 @@ mod tests {
                 let asker = Asker::Client(ClientTag(1));
                 writes.begin_as_stand_in(asker, &route, &request, &Consistency::default(), replica, ctx)
             })
-            .expect("a sloppy write needs no replica");
+            .expect("a sloppy write succeeds without any replica");
         let sent = bench.sent();
         let own = sent.iter().find_map(|(to, message)| match message {
             Message::Hint { op, target, siblings, .. } if *to == ME && *op != NO_REPLY => {
@@ -675,14 +677,14 @@ mod tests {
         (op, siblings.versions()[0].dot)
     }
 
-    /// The hint from the first round does not contain the dot of the second round.
+    /// The hint from the first round does not contain the second round's dot.
     #[test]
-    fn a_stand_in_does_not_continue_from_a_hint_that_lacks_its_last_dot() {
+    fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
         let (mut bench, mut writes) = (Bench::new(5), Writes::default());
         let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
         let key = bench.key(false);
         let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        // Now all replicas respond again, and report that they had already stored a different value.
+        // All replicas are now responding again, and report that they had already stored a different value.
         let replicas = bench.others(&key);
         bench.act(|replica, ctx| {
             replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));
@@ -711,7 +713,7 @@ mod tests {
         messages.collect()
     }
 
-    /// Lets two stand-ins store a plain write. One of them reports that it keeps a hint for an earlier write, which the
+    /// Has two stand-ins store a plain write. One of them reports that it keeps a hint for an earlier write, which the
     /// new write has to replace. Returns the siblings from both rounds of the new write.
     fn two_rounds(earlier: &Siblings) -> [Arc<Siblings>; 2] {
         let (mut bench, mut writes) = (Bench::new(5), Writes::default());
@@ -732,7 +734,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_write_replaces_what_a_stand_in_reports() {
+    fn a_plain_write_replaces_the_versions_reported_by_a_stand_in() {
         let earlier = written("earlier");
         let [first, second] = two_rounds(&earlier);
         let ([before], [after]) = (first.versions(), second.versions()) else { panic!("{second:?}") };
@@ -740,8 +742,8 @@ mod tests {
         assert_eq!(after.stamp, before.stamp, "the second round must not change the stamp");
     }
 
-    /// If a replica that has missed the write keeps incrementing the counter, the other replicas need the total that
-    /// the write replaced.
+    /// If a replica that missed the write keeps incrementing the counter, the other replicas need the total that the
+    /// write replaced.
     #[test]
     fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
         let mut counter = Siblings::default();

@@ -1,5 +1,5 @@
-//! Assigns a dot to a write. Also determines the write's stamp, the versions that it replaces, and the context for its
-//! client.
+//! Assigns a dot to a write. Also determines the write's stamp, the versions that it replaces, and the context returned
+//! to the client.
 
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
@@ -24,18 +24,18 @@ use crate::storage::Position;
 
 /// A write that has been assigned a dot.
 pub struct Numbered {
-    /// The siblings of the key after the write. Every replica merges them with its own siblings.
+    /// The key's siblings after the write. Every replica merges them with its own.
     pub siblings: Siblings,
     pub dot: Dot,
-    /// The context token for the client. It covers this write, and everything that the client had seen before.
+    /// The context token for the client. It covers this write and everything the client had seen before.
     pub context: Bytes,
-    /// The result that this node has computed for the client. For a delete, this is 1 if the key existed.
+    /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
     /// Whether the request is a retry of a write that already has a dot and is already stored on this node.
     pub again: bool,
 }
 
-/// The data on which the dot of a write is based.
+/// The existing data from which a write's dot is derived.
 #[derive(Clone, Copy)]
 enum Basis {
     Data(Certainty),
@@ -43,8 +43,8 @@ enum Basis {
 }
 
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
-/// numbered write, and the position up to which the log must be durable for the write to survive a crash. Returns
-/// `None` if the node has to ask the other replicas first.
+/// numbered write, and the log position that must be durable for the write to survive a crash. Returns `None` if the
+/// node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
     certainty: Certainty,
@@ -72,8 +72,8 @@ fn store(
         return Ok(None);
     };
     if numbered.again {
-        // The write is not stored again. But the first attempt may have reached no other node, so the write is sent to
-        // all replicas once more.
+        // The write is not stored again, but it is resent to all replicas, because the first attempt may not have
+        // reached any other node.
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
@@ -86,7 +86,7 @@ fn store(
 }
 
 /// Assigns a dot to a write that this node coordinates as a stand-in. The dot is based on the hints that this node
-/// keeps for the `replicas` of the key.
+/// keeps for the key's `replicas`.
 pub fn number_hints(
     request: &Request,
     replicas: &[NodeId],
@@ -96,16 +96,15 @@ pub fn number_hints(
     let hints = hint_store::load_all(&mut replica.store, &request.key, replicas, ctx.disk);
     let hints = hints.map_err(|error| refuse(error, ctx))?;
     let numbered = number(&hints, Basis::Hints, request, &mut replica.numbering, ctx)?;
-    Ok(numbered.expect("a stand-in that is not sure uses a new actor"))
+    Ok(numbered.expect("a stand-in can always fall back to a new actor"))
 }
 
 /// Assigns a second dot to `first`, a plain write, and stores the write again, because nodes have reported versions
-/// that the first dot does not cover. Returns `None` if another write has replaced the value of `first` on this node in
-/// the meantime.
+/// that the first dot does not cover. Returns `None` if another write has since overwritten the value of `first` on
+/// this node.
 ///
-/// The stamp stays the same. A client may already have read the value and replaced it, without knowing of the second
-/// dot. In that case, this value and the client's new value become siblings, and the client's value must have the later
-/// stamp.
+/// The stamp stays the same. A client may already have read and overwritten the value without seeing the second dot. In
+/// that case, this value and the client's new value become siblings, and the client's value must have the later stamp.
 pub fn number_again(
     first: &WriteOp,
     replica: &mut Replica,
@@ -132,9 +131,9 @@ pub fn number_again(
     let actor = match first.source {
         Source::Data => {
             let replicas = first.tally.replicas().nodes();
-            // This node usually continues with the actor of the first dot. If another node assigned that dot, this node
-            // needs an actor of its own. This may have to be a spare actor, because the node has not asked the other
-            // replicas about its earlier writes.
+            // This node usually reuses the actor of the first dot. If another node assigned that dot, this node needs
+            // an actor of its own. This may have to be a spare actor, because the node has not asked the other replicas
+            // about its earlier writes.
             unused(&siblings, || replica.numbering.actor(siblings.clock(), Certainty::Alone, replicas))
         }
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
@@ -156,7 +155,7 @@ pub fn number_again(
     };
     let position = position.map_err(|error| refuse(error, ctx))?;
     // Besides the write itself, the client's context covers only the versions that were on this node when the write
-    // began, and the versions that other nodes have reported since.
+    // began and those that other nodes have reported since.
     let mut seen = context::open(ctx.identity.cluster, &first.key, &first.context).unwrap_or_default();
     seen.join(&met);
     seen.record_after(&before_clock, dot);
@@ -177,7 +176,7 @@ fn refuse(error: StoreError, ctx: &mut Context) -> Rejection {
 }
 
 /// Assigns a dot to the write in `request`, based on the siblings on this node (`before`) and on the versions that the
-/// client has seen. Returns `None` if the node has to ask the other replicas first.
+/// client has seen. Returns `None` if the node must query the other replicas first.
 fn number<V: Value>(
     before: &SiblingsOf<V>,
     basis: Basis,
@@ -188,9 +187,7 @@ fn number<V: Value>(
     let seen = seen_by_client(before, request, ctx)?;
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
-        let (siblings, result) = (before.to_owned(), current(before, &request.command));
-        let context = seal(request, seen.unwrap_or_default(), before.clock(), dot, ctx);
-        return Ok(Some(Numbered { siblings, dot, context, result, again: true }));
+        return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot, ctx)));
     }
     let actor = match basis {
         Basis::Data(certainty) => {
@@ -220,7 +217,7 @@ fn number<V: Value>(
         Command::Put { value, expiry, .. } => {
             let (mut siblings, dot) = before.after_put(write, seen.as_ref(), Some(value.clone()));
             if let Some(holds) = siblings.holds_parts() {
-                // The key would keep parts of a convergent type, because the context of the write does not cover all of
+                // The key would retain parts of a convergent type, because the write's context does not cover all of
                 // them.
                 return Err(Rejection::Type { holds });
             }
@@ -230,7 +227,7 @@ fn number<V: Value>(
         Command::Delete { .. } => {
             (before.after_put(write, seen.as_ref(), None), i64::from(before.is_live(ctx.now.wall)))
         }
-        Command::Get { .. } => unreachable!("reads are not numbered"),
+        Command::Get { .. } => unreachable!("reads are not assigned dots"),
     };
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
     check_bounds(&siblings, before.value_bytes(), ctx).inspect_err(|why| {
@@ -240,18 +237,34 @@ fn number<V: Value>(
             _ => None,
         });
     })?;
-    let seen = match request.command {
+    let mut seen = match request.command {
         // Edits may replace versions that the client has not seen, so the context covers only the edits.
         Command::Edit { .. } => Clock::EMPTY,
         _ => seen.unwrap_or_else(|| before.clock().clone()),
     };
-    let context = seal(request, seen, before.clock(), dot, ctx);
+    seen.record_after(before.clock(), dot);
+    let context = seal(request, &seen, ctx);
     Ok(Some(Numbered { siblings, dot, context, result, again: false }))
 }
 
-/// Calls `choose`, which returns the actor for a new write to a key. Calls it again if it happens to return the actor
-/// of an old version of the key. (After a sweep, the clock of a key no longer contains the actors of old versions.) If
-/// a new write reused such an actor, its context would cover the old version, which the client may not have seen.
+/// Returns the result of a retry whose first attempt already has `dot`.
+fn repeated<V: Value>(
+    before: &SiblingsOf<V>,
+    request: &Request,
+    mut seen: Clock,
+    dot: Dot,
+    ctx: &Context,
+) -> Numbered {
+    // Only the dot itself is added. After a sweep, the clock no longer shows whether earlier writes by the same actor
+    // are still siblings.
+    seen.record(dot);
+    let (siblings, result) = (before.to_owned(), current(before, &request.command));
+    Numbered { siblings, dot, context: seal(request, &seen, ctx), result, again: true }
+}
+
+/// Calls `choose` to pick the actor for a new write to a key, retrying if it happens to pick the actor of an old
+/// version. (After a sweep, a key's clock no longer contains the actors of old versions.) If a new write reused such an
+/// actor, its context would cover the old version, which the client may not have seen.
 fn unused<V: Value>(held: &SiblingsOf<V>, mut choose: impl FnMut() -> Option<Actor>) -> Option<Actor> {
     let is_taken = |actor: &Actor| !held.clock().names(*actor) && held.has_actor(*actor);
     let chosen = choose();
@@ -267,7 +280,7 @@ fn until<V: Value>(expiry: Expiry, before: &SiblingsOf<V>, now: WallTime) -> Opt
     }
 }
 
-/// Returns the clock in the request's context token, or `None` if the request has no context token.
+/// Returns the clock in the request's context token, or `None` if there is no token.
 fn seen_by_client<V: Value>(
     before: &SiblingsOf<V>,
     request: &Request,
@@ -279,32 +292,30 @@ fn seen_by_client<V: Value>(
         return Ok(None);
     };
     let seen = ctx.open_token(&request.key, token)?;
-    // A write that replaces a counter has to cover the whole counter. If it did not, the counter would reappear with
-    // the next increment by an actor that the write does not cover.
+    // A write that replaces a counter must cover the whole counter. Otherwise, the counter would reappear with the next
+    // increment by an actor that the write does not cover.
     let typed = context::is_typed(token) || before.is_typed();
     if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
 }
 
-/// Returns the context token for the client. The token covers the new write, which has the given `dot`, and everything
-/// that the client had seen before (`seen`). `before` is the clock of the key before the new write.
-fn seal(request: &Request, mut seen: Clock, before: &Clock, dot: Dot, ctx: &Context) -> Bytes {
-    seen.record_after(before, dot);
+/// Returns the context token for a client that has seen `seen`, which includes its new write.
+fn seal(request: &Request, seen: &Clock, ctx: &Context) -> Bytes {
     match request.command {
-        Command::Edit { .. } => context::seal_typed(ctx.identity.cluster, &request.key, &seen),
-        _ => context::seal(ctx.identity.cluster, &request.key, &seen),
+        Command::Edit { .. } => context::seal_typed(ctx.identity.cluster, &request.key, seen),
+        _ => context::seal(ctx.identity.cluster, &request.key, seen),
     }
 }
 
-/// Rejects a result that exceeds the limits for one key, or that mixes types. `held` is the total size of the key's
-/// values before the write. If this size already exceeded the limit, because another node has a higher limit or because
-/// replicas have merged their data, the write is still allowed as long as it does not increase the size.
+/// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
+/// the write. If the key was already over the limit, because another node has a higher limit or because replicas have
+/// merged their data, the write is still allowed as long as it does not increase the size.
 fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
         // all parts of the key.
         let holds = siblings.holds_all();
         if holds.len() > 1 {
-            return Err(Rejection::Type { holds: *holds.last().expect("there are at least two") });
+            return Err(Rejection::Type { holds: *holds.last().expect("there are several types") });
         }
     }
     if siblings.versions().len() > SIBLINGS_MAX {
@@ -317,8 +328,8 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
     if siblings.clock().is_valid() { Ok(()) } else { Err(Rejection::Actors { max: ACTORS_MAX as u32 }) }
 }
 
-/// Returns the result for a retry of edits. The retry changes nothing, so the result is the current value of a counter,
-/// or zero for a set.
+/// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value of a
+/// counter, or zero for a set.
 fn current<V: Value>(siblings: &SiblingsOf<V>, command: &Command) -> i64 {
     match command {
         Command::Edit { edits } => edits.last().map_or(0, |edit| siblings.counted(edit)),
@@ -329,14 +340,34 @@ fn current<V: Value>(siblings: &SiblingsOf<V>, command: &Command) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::written;
+    use crate::base::id::RequestId;
+    use crate::node::testing::{Bench, written};
 
     #[test]
-    fn a_write_never_gets_the_actor_of_an_old_version_that_the_clock_has_forgotten() {
+    fn a_retry_after_a_sweep_does_not_cover_an_unseen_sibling() {
+        let mut siblings = written("unseen");
+        let (unseen, id) = (siblings.versions()[0].dot, Some(RequestId::default()));
+        let (value, context) = (Bytes::from("mine"), Some(Bytes::default()));
+        let write = Write { actor: unseen.actor, above: 0, stamp: WallTime(0), id };
+        siblings.put(write, Some(&Clock::EMPTY), Some(value.clone()));
+        siblings.raise_floor(unseen.series() + 1);
+        let command = Command::Put { value, context, expiry: Expiry::Never };
+        let request = Request { key: Bytes::from("k"), command, options: Default::default(), id };
+        Bench::new(3).act(|replica, ctx| {
+            let basis = Basis::Data(Certainty::Asked);
+            let retried = number(&siblings, basis, &request, &mut replica.numbering, ctx);
+            let retried = retried.expect("a valid request").expect("the request is known");
+            let seen = ctx.open_token(&request.key, &retried.context).expect("a valid context");
+            assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");
+        });
+    }
+
+    #[test]
+    fn a_write_never_reuses_the_actor_of_an_old_version_dropped_from_the_clock() {
         let mut siblings = written("old");
         let old = siblings.versions()[0].dot.actor;
         let mut drawn = [old, old.spare()].into_iter();
-        assert_eq!(unused(&siblings, || drawn.next()), Some(old), "an actor in the clock may be used again");
+        assert_eq!(unused(&siblings, || drawn.next()), Some(old), "an actor in the clock may be reused");
         siblings.raise_floor(siblings.versions()[0].dot.series() + 1);
         let mut drawn = [old, old.spare()].into_iter();
         assert_eq!(unused(&siblings, || drawn.next()), Some(old.spare()));

@@ -1,4 +1,4 @@
-//! The state of one write: its dot, and the nodes that have stored the write.
+//! The state of one write: its dot and the nodes that have stored it.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -17,7 +17,7 @@ use crate::node::request::Outcome;
 use crate::quorum::need::Knob;
 use crate::quorum::write::WriteTally;
 
-/// A write in progress.
+/// An in-flight write.
 #[derive(Clone, Debug, Hash)]
 pub struct WriteOp {
     pub asker: Asker,
@@ -26,45 +26,45 @@ pub struct WriteOp {
     pub zone: Zone,
     pub started: Instant,
     pub deadline: Instant,
-    /// The time at which the write passes over the nodes that have not responded yet.
+    /// The time at which the write stops waiting for nodes that have not responded.
     pub late: Instant,
     pub key: Bytes,
-    /// The siblings of the key after the write. Every replica merges them with its own siblings.
+    /// The key's siblings after the write. Every replica merges them with its own.
     pub siblings: Arc<Siblings>,
     pub dot: Dot,
-    /// The context token for the client. It covers this write, and everything that the client had seen before.
+    /// The context token for the client. It covers this write and everything the client had seen before.
     pub context: Bytes,
-    /// The result that this node has computed for the client. For a delete, this is 1 if the key existed.
+    /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
     pub id: Option<RequestId>,
     pub source: Source,
     pub kind: WriteKind,
     pub tally: WriteTally,
-    /// The nodes that were asked for their hints for replicas of the key, and that have not replied yet.
+    /// The nodes that were queried for hints held for the key's replicas and have not yet replied.
     pub keepers: Vec<NodeId>,
-    /// The replicas that have the write, but have lost earlier data of the key's slot.
+    /// The replicas that have the write but have lost earlier data from the key's slot.
     pub forgetful: PerReplica<NodeId>,
     /// Whether the write has stopped waiting for reports of versions that it does not cover.
     pub is_hasty: bool,
     /// Whether the write is held back from the other nodes until it is on this node's disk.
     pub is_held_back: bool,
-    /// The versions that the responding nodes had already stored and that the write does not cover.
+    /// The versions that were already stored on the responding nodes and are not covered by the write.
     pub beside: Option<Siblings>,
     pub replied: bool,
 }
 
-/// The data on which the dot of a write is based.
+/// The existing data from which a write's dot is derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Source {
     /// The data that this node stores as a replica. If the client has seen writes that this node coordinated but no
     /// longer has, this node has lost data.
     Data,
     /// The hints that this node keeps. If the client has seen writes that are missing from these hints, those writes
-    /// may have been handed off, and do not count as lost.
+    /// may have been handed off and are not considered lost.
     Hints,
 }
 
-/// The kind of a write. It determines what happens to versions that the coordinator did not know of.
+/// The kind of write, which determines what happens to versions that the coordinator had not seen.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum WriteKind {
     /// A write without a context. It replaces every version that was acknowledged before the write began.
@@ -73,7 +73,7 @@ pub enum WriteKind {
     Again,
     /// A write with a context. It replaces only the versions that the context covers.
     WithContext,
-    /// A change to a counter. The result for the client takes into account the versions that other nodes report.
+    /// A counter update. The result returned to the client accounts for the versions that other nodes report.
     Count(Edit),
     Edit,
 }
@@ -85,13 +85,13 @@ impl WriteOp {
         !self.replied || self.tally.missing().next().is_some()
     }
 
-    /// Returns how long the write waits for replies before it passes over nodes.
+    /// Returns how long the write waits for replies before skipping unresponsive nodes.
     pub fn patience(&self, ctx: &Context) -> Duration {
         ctx.responses.write_patience(self.siblings.value_bytes())
     }
 
-    /// Returns whether enough nodes have stored the write, and enough of these nodes have reported which versions the
-    /// write does not cover.
+    /// Returns whether enough nodes have stored the write, and enough of those have reported the versions it does not
+    /// cover.
     pub fn is_met(&self) -> bool {
         let told = usize::from(self.tally.acks()).saturating_sub(self.forgetful.len());
         let is_told =
@@ -99,7 +99,7 @@ impl WriteOp {
         is_told && self.keepers.is_empty() && self.tally.is_met()
     }
 
-    /// Records data that a node had already stored and that the write does not cover.
+    /// Records the versions that a node already stores and that the write does not cover.
     pub fn note_beside(&mut self, beside: Option<&Siblings>) {
         if let Some(beside) = beside {
             self.beside.get_or_insert_default().merge(beside);
@@ -110,7 +110,7 @@ impl WriteOp {
     pub fn unknown(&self) -> Outcome {
         let (unmet, needed) = match self.tally.shortfall() {
             Some(short) => (short.knob, short.needed),
-            // The write is not on the disk of its coordinator yet.
+            // The write is not on its coordinator's disk yet.
             None => (Knob::W, self.tally.acks() + 1),
         };
         let write = Some((self.dot, self.context.clone()));

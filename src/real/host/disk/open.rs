@@ -1,12 +1,12 @@
-//! [`OpenFile`]: an open file, and the part of its content that still has to be written.
+//! [`OpenFile`]: an open file and any content that has yet to be written to it.
 //!
 //! If a disk stops responding, a write blocks the calling thread. The node's own thread therefore rarely writes to a
 //! commit log: it appends to a buffer, and the thread that syncs the log first writes the buffered bytes to the file.
 //! These bytes never need new space, because the log has already been extended with zeros. An append that does not fit
-//! into this space is written to the file immediately, so that its caller learns whether the disk is full.
+//! in this space is written straight to the file, so that the caller finds out whether the disk is full.
 //!
-//! The zeros also keep the length of the file unchanged during most syncs. The file system then need not commit its
-//! journal, which makes a sync up to twice as fast.
+//! The zeros also keep the file length unchanged for most syncs, so the file system does not have to commit its
+//! journal. This makes a sync up to twice as fast.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -16,7 +16,7 @@ use std::vec::Vec;
 
 use crate::disk::DiskError;
 
-/// A commit log is extended to a multiple of this number of bytes.
+/// A commit log's length is rounded up to a multiple of this many bytes.
 pub const AHEAD: usize = 256 << 10;
 static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
 
@@ -24,21 +24,21 @@ static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
 pub struct OpenFile {
     file: File,
     is_log: bool,
-    /// Locked during each write, so that writes do not interleave. Holds the buffered bytes that are being written. A
-    /// thread that needs both locks takes this one first.
+    /// Held during each write to prevent writes from interleaving. Contains the buffered bytes being written. A thread
+    /// that needs both locks takes this one first.
     writing: Mutex<Vec<u8>>,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// The length of the content, including the bytes that are still in memory.
+    /// The length of the content, including bytes still in memory.
     len: u64,
-    /// The length of the file on the disk. If it is greater than `len`, zeros follow the content.
+    /// The length of the file on disk. If it is greater than `len`, the rest is zero padding.
     room: u64,
-    /// The last bytes of a log, which no thread has started to write yet.
+    /// The buffered tail of the log, which no thread has started writing to the file yet.
     pending: Vec<u8>,
-    /// The error that occurred when buffered bytes were written. These bytes are lost, so every later sync must fail.
+    /// The error from a failed write of buffered bytes. Those bytes are lost, so every later sync must fail.
     failure: Option<DiskError>,
     /// The number of appends and truncations since the file was opened.
     changes: u64,
@@ -57,13 +57,12 @@ impl OpenFile {
         lock(&self.state).len
     }
 
-    /// Returns whether the file can be closed without losing the report of a failed write or the zeros of a log.
+    /// Returns whether the file can be closed without losing a write error or a log's zero padding.
     pub fn is_idle(&self) -> bool {
         self.state.try_lock().is_ok_and(|state| state.changes == state.synced && state.len == state.room)
     }
 
-    /// Appends `data`, and returns the offset at which it begins. If the disk is full, calls `make_space` and retries
-    /// once.
+    /// Appends `data` and returns its starting offset. If the disk is full, calls `make_space` and retries once.
     pub fn append(&self, data: &[u8], make_space: impl Fn()) -> Result<u64, DiskError> {
         if let Some(offset) = self.append_in_memory(data) {
             return Ok(offset);
@@ -92,7 +91,7 @@ impl OpenFile {
         Ok(offset)
     }
 
-    /// Appends `data` to the buffer of a log, if the log file already has space for it.
+    /// Appends `data` to a log's buffer, if the log file already has space for it.
     fn append_in_memory(&self, data: &[u8]) -> Option<u64> {
         if !self.is_log {
             return None;
@@ -108,7 +107,7 @@ impl OpenFile {
         })
     }
 
-    /// Writes all buffered bytes to the file. As long as the returned lock is held, no other thread writes to the file.
+    /// Writes all buffered bytes to the file. While the returned lock is held, no other thread writes to the file.
     fn flush(&self) -> Result<MutexGuard<'_, Vec<u8>>, DiskError> {
         let mut writing = lock(&self.writing);
         let end = {
@@ -152,8 +151,8 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Writes the content that is still in memory to the file and, if `is_durable` is true, waits until the disk has
-    /// stored all changes made so far.
+    /// Writes any buffered content to the file and, if `is_durable` is true, waits until all changes so far are on
+    /// disk.
     pub fn sync(&self, is_durable: bool) -> Result<(), DiskError> {
         let covered = lock(&self.state).changes;
         let writing = self.flush()?;
@@ -162,7 +161,7 @@ impl OpenFile {
         }
         drop(writing);
         if is_durable {
-            // `fdatasync` makes changes to the file's length durable, but not changes to its timestamps.
+            // `fdatasync` persists changes to the file's length, but not to its timestamps.
             self.file.sync_data().map_err(disk_error)?;
         }
         let mut state = lock(&self.state);
@@ -170,7 +169,7 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Extends a log with zeros if little space is left after its content. The caller has locked `writing`.
+    /// Extends a log with zeros if little space is left after its content. The caller must hold `writing`.
     fn lay_out(&self) {
         let (len, room) = {
             let state = lock(&self.state);
@@ -184,13 +183,13 @@ impl OpenFile {
         if is_extended {
             lock(&self.state).room = end;
         } else {
-            // Removes the zeros that were written before the error. If this fails too, recovery ignores them. An append
-            // that needs more space extends the file itself.
+            // Removes the zeros written before the error. If this fails too, recovery ignores them. An append that
+            // needs more space extends the file itself.
             let _ = self.file.set_len(room);
         }
     }
 
-    /// Removes the zeros after the content, unless the file is being written to.
+    /// Removes the trailing zeros, unless the file is being written to.
     pub fn trim(&self) {
         let Ok(_writing) = self.writing.try_lock() else { return };
         let Ok(mut state) = self.state.try_lock() else { return };
@@ -201,15 +200,15 @@ impl OpenFile {
 }
 
 impl Drop for OpenFile {
-    /// Removes the zeros after the content. After a crash, they remain, and recovery ignores them.
+    /// Removes the trailing zeros. A crash leaves them in place, and recovery ignores them.
     fn drop(&mut self) {
         drop(self.flush());
         self.trim();
     }
 }
 
-/// Locks `mutex`, even if another thread panicked while holding the lock. The data that these locks protect is
-/// consistent after every statement.
+/// Locks `mutex`, even if another thread panicked while holding it. The data protected by these locks is consistent
+/// after every statement.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,5 @@
 //! Commands for cluster clients, which send each request to a node that has the key. Any node can serve any key, so a
-//! client with outdated information about the cluster loses a little time, but is never redirected.
+//! client with a stale view of the cluster incurs a little extra latency but is never redirected.
 
 use std::format;
 use std::string::{String, ToString};
@@ -23,7 +23,7 @@ use crate::ring::token::slot_of;
 pub const TABLE: &[Spec] = &[
     Spec::new("CLUSTER", -2, "loading stale", NONE, cluster).differs(
         "Only `SLOTS`, `SHARDS`, `NODES`, `INFO`, `MYID`, `KEYSLOT`, `COUNTKEYSINSLOT` and `GETKEYSINSLOT`. The first \
-         responsive replica of a slot is shown as its master. Members are changed with `KV.CLUSTER`.",
+         responsive replica of a slot is shown as its master. Use `KV.CLUSTER` to change membership.",
     ),
     Spec::new("READONLY", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),
     Spec::new("READWRITE", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),
@@ -84,7 +84,7 @@ fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
     }))
 }
 
-/// Returns the identifier of a node, padded to the length of a node identifier in Redis.
+/// Returns a node's identifier, padded to the length of a Redis node identifier.
 fn id(node: NodeId) -> String {
     format!("{:040x}", node.0)
 }
@@ -97,8 +97,8 @@ fn slots(all: &Topology) -> Value {
     };
     let range = |range: &SlotRange| {
         let bounds = [range.first, range.last].map(|slot| Value::Integer(slot.into()));
-        // Clients may read from any replica in this list. After the first replica, the list therefore contains only
-        // replicas that respond, as in Redis.
+        // Clients may read from any replica in this list, so, as in Redis, unresponsive replicas are omitted, except
+        // for the first entry.
         let (first, others) = range.replicas.split_at(range.replicas.len().min(1));
         let others = others.iter().filter(|&&place| all.members[place].responds);
         Value::Array(bounds.into_iter().chain(first.iter().chain(others).map(end)).collect())
@@ -106,7 +106,7 @@ fn slots(all: &Topology) -> Value {
     Value::Array(all.ranges.iter().map(range).collect())
 }
 
-/// Returns one shard for each member. The shard of a member contains the slots whose first replica is that member.
+/// Returns one shard per member, containing the slots for which that member is the first replica.
 fn shards(all: &Topology) -> Value {
     let shard = |(place, end): (usize, &ClientEnd)| {
         let slots = all.led_by(place).flat_map(|range| [range.first, range.last]);
@@ -140,7 +140,7 @@ fn nodes(all: &Topology) -> String {
             false => format!(" {}-{}", range.first, range.last),
         });
         let (id, host, port, epoch) = (id(end.node), &end.host, end.port, all.epoch);
-        // The number after the `@` is the port of the cluster bus, which clients never use.
+        // The number after the `@` is the cluster bus port, which clients never use.
         let start = format!("{id} {host}:{port}@{port} {me}master{down} - 0 0 {epoch} {link}");
         format!("{start}{}\n", slots.collect::<String>())
     };

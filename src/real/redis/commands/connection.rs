@@ -1,4 +1,4 @@
-//! Commands that concern the connection itself.
+//! Connection management commands.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -14,13 +14,13 @@ use crate::real::redis::users::{DEFAULT, Login};
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
-/// The error for a database other than number 0.
+/// The error returned for any database other than 0.
 pub const ONE_DATABASE: &str = "ERR DB index is out of range: there is only one database, number 0. Use key prefixes \
                                 to separate applications";
 
 const NO_TRACKING: &str = "UNSUPPORTED CLIENT TRACKING needs a server that sees every write, but here every node \
                            accepts writes: turn off client-side caching in the client library";
-const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY OFF would hide writes that failed: read the replies, or use a \
+const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY OFF would hide failed writes: read the replies, or use a \
                               pipeline, which does not wait for each reply";
 
 pub const TABLE: &[Spec] = &[
@@ -44,7 +44,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("MULTI", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Transaction(Step::Multi)))
         .differs(
             "The commands run in order at `EXEC`, but without isolation: other clients can read and write between \
-             them. They form a single, isolated change if all of them are commands on strings and use the same key, \
+             them. They form a single, isolated change if they are all string commands on the same key, \
              which must begin with `strong:`. An invalid option aborts the transaction. With \
              `redis.transactions = \"refused\"`, `EXEC` fails instead.",
         ),
@@ -52,7 +52,7 @@ pub const TABLE: &[Spec] = &[
         .but("See `MULTI`."),
     Spec::new("DISCARD", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Transaction(Step::Discard))),
     Spec::strong("WATCH", -2, "readonly noscript loading stale fast", ALL, watch).differs(
-        "Only for keys that begin with `strong:`. The transaction must use the watched key and no other.",
+        "Only for keys that begin with `strong:`. The transaction may access only the watched key.",
     ),
     Spec::new("UNWATCH", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Unwatch)),
 ];
@@ -80,7 +80,7 @@ fn select(args: &[&[u8]]) -> Result<Action, String> {
     check_database(args[0]).map(|()| Action::okay())
 }
 
-/// Returns an error unless `number` is the number of the only database.
+/// Returns an error unless `number` refers to the only database.
 pub fn check_database(number: &[u8]) -> Result<(), String> {
     if integer(number)? == 0 { Ok(()) } else { Err(ONE_DATABASE.to_owned()) }
 }

@@ -1,4 +1,4 @@
-//! Commands that read or set the expiry times of keys.
+//! Commands that get or set key expiry times.
 
 use std::format;
 use std::string::String;
@@ -20,8 +20,8 @@ use crate::real::redis::spec::{ONE, Spec};
 use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, quoted, upper};
 
-const CLOCK: &str = "The clock of the responding node decides whether a key has expired. `NX`, `XX`, `GT` and `LT` \
-                     compare before they write, so two clients can both succeed at the same moment. Times after \
+const CLOCK: &str = "The responding node's clock determines whether a key has expired. `NX`, `XX`, `GT` and `LT` \
+                     compare before writing, so two concurrent clients can both succeed. Times after \
                      the year 2554 are refused.";
 
 pub const TABLE: &[Spec] = &[
@@ -41,13 +41,13 @@ pub const TABLE: &[Spec] = &[
     Spec::new("GETEX", -2, "write fast", ONE, getex),
 ];
 
-/// Returns the number of milliseconds that remain until the given time, or zero if that time has passed.
+/// Returns the number of milliseconds remaining until the given time, or zero if that time has passed.
 fn rest(until: WallTime) -> i64 {
     (millis(until) - millis(wall())).max(0)
 }
 
-/// Returns an action that passes the expiry time of a key to `show`, and replies with the result. The reply is -1 if
-/// the key does not expire, and -2 if the key does not exist.
+/// Returns an action that passes a key's expiry time to `show`, and replies with the result. The reply is -1 if the key
+/// does not expire, and -2 if the key does not exist.
 fn show_time(key: &[u8], show: fn(WallTime) -> i64) -> Action {
     Action::look(
         key,
@@ -58,7 +58,7 @@ fn show_time(key: &[u8], show: fn(WallTime) -> i64) -> Action {
     )
 }
 
-/// The options of `EXPIRE`. The expiry time is set only if it meets all of them.
+/// The `EXPIRE` options. The expiry time is set only if all of their conditions are met.
 #[derive(Clone, Copy, Debug, Default)]
 struct Conditions {
     nx: bool,
@@ -90,7 +90,7 @@ impl Conditions {
         }
     }
 
-    /// Returns whether the expiry time may change from `old` to `new`. A key that does not expire counts as expiring
+    /// Returns whether the expiry time may change from `old` to `new`. A key with no expiry time is treated as expiring
     /// later than any other key.
     fn allow(self, old: Option<WallTime>, new: WallTime) -> bool {
         !(self.nx && old.is_some()
@@ -109,8 +109,8 @@ fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
     Ok(limit(args[0], Some(until), move |old| conditions.allow(old, until)))
 }
 
-/// Returns an action that sets the expiry time of a key to `until` if the key exists and its old expiry time meets
-/// `condition`. The reply is 1 if the expiry time was set, and 0 if it was not.
+/// Returns an action that sets a key's expiry time to `until` if the key exists and its old expiry time meets
+/// `condition`. The reply is 1 if the expiry time was set, and 0 otherwise.
 fn limit(
     key: &[u8],
     until: Option<WallTime>,
@@ -153,7 +153,7 @@ mod tests {
     use crate::real::redis::command::tests::error;
 
     #[test]
-    fn options_are_checked_before_the_time() {
+    fn options_are_validated_before_the_expiry_time() {
         assert_eq!(error("EXPIRE k x 0"), "ERR Unsupported option 0");
         assert_eq!(error("EXPIRE k x NX"), "ERR value is not an integer or out of range");
         let met = |words: &[&[u8]], old: Option<u64>| {

@@ -1,4 +1,4 @@
-//! Commands on hashes. Each field of a hash contains a register, a counter or a set.
+//! Hash commands. Each hash field holds a register, a counter or a set.
 
 use std::borrow::ToOwned;
 use std::string::{String, ToString};
@@ -50,9 +50,10 @@ pub const TABLE: &[Spec] = &[
         Ok(change(shape, args[0], vec![edit(Some(args[1]), Update::Count(integer(args[2])?))]))
     })
     .but(numbers::ANSWER),
-    Spec::new("HINCRBYFLOAT", 4, "write denyoom fast", ONE, hincrbyfloat)
-        .but("If two clients do this at the same moment, one of the changes can be lost. For the size of numbers, see \
-              `INCRBYFLOAT`."),
+    Spec::new("HINCRBYFLOAT", 4, "write denyoom fast", ONE, hincrbyfloat).but(
+        "If two clients run it concurrently, one of the changes can be lost. For numeric limits, see \
+              `INCRBYFLOAT`.",
+    ),
     Spec::new("HRANDFIELD", -2, "readonly", ONE, hrandfield),
 ];
 
@@ -152,13 +153,12 @@ fn hrandfield(args: &[&[u8]]) -> Result<Action, String> {
     }))
 }
 
-/// Commands that Redis does not have. `KV.ASSIGN` writes a register. The other commands change a set in a field of a
-/// hash.
+/// Non-Redis commands. `KV.ASSIGN` writes a register; the others modify a set stored in a hash field.
 pub const OWN: &[Spec] = &[
     Spec::new("KV.HSADD", -4, "write denyoom fast", ONE, |args| Ok(members(args, Update::Add)))
-        .own("key field member...", "Adds members to a set in a field of a hash."),
+        .own("key field member...", "Adds members to a set stored in a hash field."),
     Spec::new("KV.HSREM", -4, "write fast", ONE, |args| Ok(members(args, Update::TakeOut)))
-        .own("key field member...", "Removes members from a set in a field of a hash."),
+        .own("key field member...", "Removes members from a set stored in a hash field."),
     Spec::new("KV.ASSIGN", 3, "write denyoom fast", ONE, assign)
         .own("key value", "Like SET, but only the last of several concurrent writes is kept."),
 ];

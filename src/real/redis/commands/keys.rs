@@ -1,4 +1,4 @@
-//! Commands on keys of any type.
+//! Generic commands that work on keys of any type.
 
 use std::borrow::ToOwned;
 use std::collections::HashSet;
@@ -33,15 +33,15 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("COPY", -3, "write denyoom", TWO, copy)
         .differs("Only with `REPLACE`: without it, the result would depend on whether the target exists."),
-    Spec::new("RENAME", 3, "write", TWO, rename).but("For a moment, both keys have the value."),
+    Spec::new("RENAME", 3, "write", TWO, rename).but("The value briefly exists under both keys."),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),
     Spec::new("MEMORY", -2, "readonly", NONE, memory)
-        .differs("Only `USAGE`, which returns the size of the key and the value in bytes."),
+        .differs("Only `USAGE`, which returns the size of the key and value in bytes."),
 ];
 
 fn delete(keys: &[&[u8]]) -> Result<Action, String> {
-    // A key that is given twice is deleted only once.
+    // A key listed twice is deleted only once.
     let mut seen = HashSet::new();
     let keys = keys.iter().filter(|key| seen.insert(**key));
     let delete = |key: &&[u8]| request(key, Command::Delete { context: None });
@@ -52,7 +52,7 @@ fn exists(keys: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::ask(Shape::Exists, keys.iter().map(|key| get(key)).collect()))
 }
 
-/// Returns the name of the type of `content`, as in the reply to `TYPE`.
+/// Returns the type name of `content`, as reported by `TYPE`.
 fn type_of(content: &Content) -> &'static str {
     match content {
         Content::Nothing => "none",
@@ -129,7 +129,7 @@ fn object(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::look(key, Show::new(show)))
 }
 
-/// Returns the number of seconds since the last write to the key, or zero if the time of that write is unknown.
+/// Returns the number of seconds since the key was last written, or zero if unknown.
 fn idle(held: &Held) -> i64 {
     let now = wall();
     let written = held.stamp.unwrap_or(now);

@@ -1,5 +1,4 @@
-//! The commands. Each file contains one family of commands: a table that lists them, and the functions to which the
-//! table refers.
+//! The commands. Each file contains one family of commands: a table listing them and the functions that implement them.
 
 use std::string::String;
 use std::vec;
@@ -30,8 +29,8 @@ pub mod server;
 pub mod sets;
 pub mod strings;
 
-/// The documented difference from Redis for commands whose reply is the number of changed fields or keys.
-const BOTH: &str = "The number in the reply comes from one replica: if two clients make the same change at the same \
+/// The compatibility note for commands that return the number of changed fields or keys.
+const BOTH: &str = "The returned count comes from a single replica: if two clients make the same change at the same \
                     moment, both can be told that they made it.";
 
 fn edit(field: Option<&[u8]>, update: Update) -> Edit {
@@ -39,7 +38,7 @@ fn edit(field: Option<&[u8]>, update: Update) -> Edit {
 }
 
 /// Returns an action that applies `edits` to a key. Depending on `shape`, the reply is `OK` or the result of the edits.
-/// If the edits do not fit into one request, they are applied in several steps.
+/// If the edits do not fit in one request, they are applied in several steps.
 fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     if edits.len() <= EDITS_MAX {
         return Action::ask(shape, vec![request(key, Command::Edit { edits })]);
@@ -55,8 +54,7 @@ fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     }))
 }
 
-/// Returns the error for a wrong number of arguments. Commands use this function if the table cannot express how many
-/// arguments they accept.
+/// Returns the wrong-number-of-arguments error. Used by commands whose arity the table cannot express.
 pub fn wrong_number(name: &str) -> String {
     std::format!("ERR wrong number of arguments for '{name}' command")
 }

@@ -1,4 +1,4 @@
-//! Commands on counters.
+//! Counter commands.
 
 use std::borrow::ToOwned;
 use std::string::String;
@@ -12,8 +12,8 @@ use crate::real::redis::shape::Shape;
 use crate::real::redis::spec::{ONE, Spec};
 use crate::real::redis::word::integer;
 
-pub const ANSWER: &str = "No change is lost. However, the reply is the sum that one replica has, so two clients can \
-                          get the same number at the same moment. Keys that begin with `strong:` give exact numbers.";
+pub const ANSWER: &str = "No update is lost. However, the reply is the total seen by one replica, so two clients can \
+                          get the same number at the same moment. Keys that begin with `strong:` return exact values.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INCR", 2, "write denyoom fast", ONE, |args| Ok(count(args[0], 1))).but(ANSWER),

@@ -1,4 +1,4 @@
-//! Commands that Redis does not have.
+//! Commands that do not exist in Redis.
 
 use std::format;
 use std::string::String;
@@ -46,24 +46,24 @@ pub const TABLE: &[Spec] = &[
     table(Spec::new("KV.WITH", -3, "write", NONE, unreached))
         .own("[option...] DO command...", "Runs any command with consistency options."),
     Spec::new("KV.DEFAULTS", -1, "fast", NONE, kv::defaults)
-        .own("[option...] | RESET", "Sets options for later commands on the connection."),
+        .own("[option...] | RESET", "Sets options for subsequent commands on the connection."),
     Spec::new("KV.PEEK", 2, "readonly fast", ONE, look_at)
-        .own("key", "Shows the versions of a key on this node's own disk."),
+        .own("key", "Shows the versions of a key on this node's local disk."),
     Spec::new("KV.CLUSTER", -2, "admin", NONE, |args| {
         cluster(args).map(|ask| question(move |ticket| Event::Cluster { ask, ticket }))
     })
     .own(
         CLUSTER_USAGE,
-        "Shows or changes the members of the cluster, or changes the number of replicas of each key.",
+        "Shows or changes cluster membership, or changes the number of replicas per key.",
     ),
     Spec::new("KV.BACKUP", 1, "admin", NONE, |_| Ok(describe_files()))
-        .own("", "Describes the node's files at this moment, so that `kvnode backup` can copy them."),
+        .own("", "Describes the node's current files so that `kvnode backup` can copy them."),
     table(Spec::new("KV.HELP", -1, "fast", NONE, unreached))
         .own("[command]", "Lists these commands, or shows how a command differs from its Redis counterpart."),
 ];
 
-/// Returns the spec of a command that contains or describes another command. Such a command itself needs only the right
-/// to read, because the right to send the contained command is checked separately.
+/// Returns the spec of a command that wraps or describes another command. The outer command needs only the read right,
+/// because the right to run the inner command is checked separately.
 const fn table(spec: Spec) -> Spec {
     Spec { run: Run::Table, right: Right::Read, ..spec }
 }
@@ -82,7 +82,7 @@ fn look_at(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
-/// Returns the action for `KV.BACKUP`. The reply has one line for each member of the process.
+/// Returns the action for `KV.BACKUP`. The reply has one line per member of the process.
 fn describe_files() -> Action {
     Action::Task(Task::new(None, Vec::new(), async move |node: Handle| {
         let mut lines = Vec::new();
@@ -93,7 +93,7 @@ fn describe_files() -> Action {
     }))
 }
 
-/// Returns an action that puts an event into the inbox, and replies with the text that the node returns.
+/// Returns an action that posts an event to the inbox and replies with the text that the node returns.
 fn question(event: impl FnOnce(Ticket) -> Event + Send + 'static) -> Action {
     Action::Task(Task::new(None, Vec::new(), async move |node| {
         Ok(Value::bulk(&text(node.question(event).await?)))
@@ -107,7 +107,7 @@ fn text(answer: Answer) -> String {
     }
 }
 
-/// Parses the arguments of `KV.CLUSTER`. A node can be specified by its identifier or its address.
+/// Parses the arguments of `KV.CLUSTER`. A node can be specified by identifier or address.
 fn cluster(words: &[&[u8]]) -> Result<Ask, String> {
     let is = |word: &[u8], name: &str| upper(word) == name;
     let text = |word: &&[u8]| String::from_utf8_lossy(word).into_owned();

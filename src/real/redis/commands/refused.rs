@@ -1,18 +1,18 @@
-//! The Redis commands that are refused, with the reason and an alternative.
+//! The Redis commands that are refused, each with a reason and a suggested alternative.
 
 use crate::real::redis::word::is;
 
-/// Commands that are refused for the same reason.
+/// A group of commands that are refused for the same reason.
 #[derive(Clone, Copy, Debug)]
 pub struct Refusal {
     pub names: &'static [&'static str],
-    /// The reason, as a phrase that follows the name of the command.
+    /// The reason, as a phrase that follows the command name.
     pub why: &'static str,
     pub instead: &'static str,
 }
 
 const ONE_TRUTH: &str =
-    "needs a single node that decides, but here every node accepts writes, so two clients could both succeed";
+    "needs a single node to decide, but here every node accepts writes, so two clients could both succeed";
 
 pub const TABLE: &[Refusal] = &[
     Refusal {
@@ -51,7 +51,7 @@ pub const TABLE: &[Refusal] = &[
             "BRPOPLPUSH",
         ],
         why: "works on a list, whose order cannot be merged, so two clients could take the same element",
-        instead: "use a set, or a hash with the time as its field; keep queues elsewhere",
+        instead: "use a set, or a hash with timestamps as fields; keep queues elsewhere",
     },
     Refusal {
         names: &[
@@ -101,7 +101,7 @@ pub const TABLE: &[Refusal] = &[
             "GEORADIUS_RO",
             "GEORADIUSBYMEMBER_RO",
         ],
-        why: "works on sorted sets, which do not exist here",
+        why: "works on sorted sets, which are not supported",
         instead: "use a hash with the scores as values, and sort in the client",
     },
     Refusal {
@@ -139,7 +139,7 @@ pub const TABLE: &[Refusal] = &[
             "MONITOR",
         ],
         why: "relies on messages between clients, which nodes do not forward",
-        instead: "poll the keys, or use another system for messages",
+        instead: "poll the keys, or use a separate messaging system",
     },
     Refusal {
         names: &[
@@ -173,13 +173,13 @@ pub const TABLE: &[Refusal] = &[
             "HGETEX",
             "HSETEX",
         ],
-        why: "concerns the lifetime of a single field, but here only whole keys expire",
-        instead: "use a key for each field, or EXPIRE for the whole hash",
+        why: "involves per-field expiry, but here only whole keys expire",
+        instead: "use one key per field, or EXPIRE the whole hash",
     },
     Refusal {
         names: &["SORT", "SORT_RO", "LCS"],
         why: "processes many values at once",
-        instead: "read the values, and process them in the client",
+        instead: "read the values and process them in the client",
     },
     Refusal {
         names: &["MOVE", "SWAPDB"],
@@ -199,12 +199,12 @@ pub const TABLE: &[Refusal] = &[
     Refusal {
         names: &["SAVE", "BGSAVE", "BGREWRITEAOF", "LASTSAVE"],
         why: "saves a snapshot, but here the log already contains every write",
-        instead: "leave the command out; for a backup, run `kvnode backup`",
+        instead: "omit the command; for a backup, run `kvnode backup`",
     },
     Refusal {
         names: &["LATENCY", "LOLWUT"],
         why: "describes a Redis server",
-        instead: "use INFO, whose section `Durations` shows how long requests take",
+        instead: "use INFO, whose `Durations` section shows request latencies",
     },
     Refusal {
         names: &[
@@ -223,13 +223,13 @@ pub const TABLE: &[Refusal] = &[
     },
 ];
 
-/// Returns the entry that refuses the command called `name`, or `None` if the command is not refused.
+/// Returns the refusal entry for the command `name`, or `None` if the command is not refused.
 pub fn find(name: &str) -> Option<&'static Refusal> {
     TABLE.iter().find(|refusal| refusal.names.contains(&name))
 }
 
-/// The commands that have subcommands. Each row contains the name of the command, the subcommands that exist only in
-/// Redis, and what to do instead.
+/// The commands that have subcommands. Each row contains the command name, its Redis-only subcommands, and the
+/// suggested alternative.
 const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "ACL",
@@ -263,7 +263,7 @@ const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
             "SETSLOT",
             "SLAVES",
         ],
-        "KV.CLUSTER shows and changes the members",
+        "use KV.CLUSTER to view and change membership",
     ),
     ("COMMAND", &["GETKEYSANDFLAGS"], "use COMMAND GETKEYS"),
     ("CONFIG", &["REWRITE"], "change node.toml"),
@@ -273,12 +273,12 @@ const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
     ("SLOWLOG", &[], ""),
 ];
 
-/// Returns whether the command has subcommands, one of which is `HELP`.
+/// Returns whether the command has subcommands (which always include `HELP`).
 pub fn has_subcommands(name: &[u8]) -> bool {
     SUBCOMMANDS.iter().any(|row| is(name, row.0))
 }
 
-/// Returns what to do instead of a subcommand that exists only in Redis, or `None` for any other subcommand.
+/// Returns the suggested alternative to a Redis-only subcommand, or `None` for any other subcommand.
 pub fn instead_of(name: &str, verb: &str) -> Option<&'static str> {
     let (_, verbs, instead) = SUBCOMMANDS.iter().find(|row| row.0 == name)?;
     verbs.contains(&verb).then_some(instead)

@@ -1,4 +1,4 @@
-//! Commands on all keys, and commands that list the members of a set or the fields of a hash.
+//! Commands that operate on the entire keyspace, and commands that list the members of a set or the fields of a hash.
 
 use std::borrow::ToOwned;
 use std::string::{String, ToString};
@@ -23,29 +23,28 @@ use crate::real::redis::view::shown;
 use crate::real::redis::word::{SYNTAX, integer, is};
 use crate::real::redis::{chance, glob, reply};
 
-/// The maximum number of keys in the reply to `KEYS`.
+/// The maximum number of keys that `KEYS` returns.
 const KEYS_MAX: usize = 1_000_000;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("SCAN", -2, "readonly", NONE, scan).but(
-        "Lists the keys of the whole cluster. `COUNT` is a minimum, because a call returns whole slots.",
+        "Lists keys across the entire cluster. `COUNT` is a minimum, because a call returns whole slots.",
     ),
     Spec::new("SSCAN", -3, "readonly", ONE, |args| scan_members(args, false))
         .but("Returns everything in one call."),
     Spec::new("HSCAN", -3, "readonly", ONE, |args| scan_members(args, true))
         .but("Returns everything in one call."),
-    Spec::new("KEYS", 2, "readonly", NONE, keys).but("Lists the keys of the whole cluster, up to a million."),
+    Spec::new("KEYS", 2, "readonly", NONE, keys)
+        .but("Lists keys across the entire cluster, up to a million."),
     Spec::new("DBSIZE", 1, "readonly", NONE, |_| Ok(dbsize()))
-        .but("Counts the keys of the whole cluster by listing them, which takes time."),
-    Spec::new("RANDOMKEY", 1, "readonly", NONE, |_| Ok(randomkey()))
-        .but("Not all keys are equally likely."),
-    Spec::new("FLUSHDB", -1, "write", NONE, flush).but(
-        "Deletes the keys of the whole cluster one by one. Keys that are written in the meantime may survive.",
-    ),
+        .but("Counts keys across the entire cluster by listing them, which can be slow."),
+    Spec::new("RANDOMKEY", 1, "readonly", NONE, |_| Ok(randomkey())).but("Not all keys are equally likely."),
+    Spec::new("FLUSHDB", -1, "write", NONE, flush)
+        .but("Deletes every key in the cluster, one by one. Keys written in the meantime may survive."),
     Spec::new("FLUSHALL", -1, "write", NONE, flush).but("See `FLUSHDB`."),
 ];
 
-/// The options of `SCAN`, `SSCAN` and `HSCAN`.
+/// The options for `SCAN`, `SSCAN` and `HSCAN`.
 struct Filter {
     pattern: Option<Vec<u8>>,
     count: usize,
@@ -90,7 +89,7 @@ impl Filter {
     }
 }
 
-/// Returns the name of a type, as in the reply to `TYPE`.
+/// Returns the name of a type, as reported by `TYPE`.
 fn type_of(holds: Holds) -> &'static str {
     match holds {
         Holds::Plain | Holds::Leaf(Kind::Counter | Kind::Register) => "string",
@@ -160,7 +159,7 @@ fn dbsize() -> Action {
     })
 }
 
-/// Returns an action that lists the first keys from a random slot onwards, and replies with one of them.
+/// Returns an action that lists the first few keys starting from a random slot and replies with one of them.
 fn randomkey() -> Action {
     over_all(async |node| {
         let slot = chance::pick((0..SLOTS).collect(), 1).pop().unwrap_or(0);
@@ -178,7 +177,7 @@ fn randomkey() -> Action {
     })
 }
 
-/// The prefix of the error that `FLUSHDB` returns if it fails after it has deleted some of the keys.
+/// The prefix of the error that `FLUSHDB` returns if it fails after deleting some of the keys.
 const SOME_DELETED: &str = "UNKNOWN some keys were deleted; the rest:";
 
 fn flush(args: &[&[u8]]) -> Result<Action, String> {

@@ -1,4 +1,4 @@
-//! Commands that run scripts.
+//! Scripting commands.
 
 use std::borrow::ToOwned;
 use std::string::String;
@@ -22,8 +22,8 @@ use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
-const ONE_KEY: &str = "A script can use one key, which must begin with `strong:`, and only commands on strings. It \
-                       runs as a single change to this key. Errors do not contain the hash of the script.";
+const ONE_KEY: &str = "A script can use one key, which must begin with `strong:`, and only string commands. It \
+                       runs as a single change to that key. Errors do not include the script's hash.";
 
 pub const TABLE: &[Spec] = &[
     Spec::strong("EVAL", -3, "write noscript movablekeys", NONE, |args, strong| {
@@ -40,10 +40,10 @@ pub const TABLE: &[Spec] = &[
     })
     .differs(ONE_KEY),
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
-        .differs("`DEBUG` does not exist. Scripts end by themselves, so `KILL` never finds one."),
+        .differs("`DEBUG` is not supported. Scripts always terminate, so `KILL` never finds one."),
 ];
 
-/// Parses the number of keys, the keys and the arguments, and runs the script that `find` returns.
+/// Parses the key count, keys and arguments, then runs the script that `find` returns.
 fn run(
     args: &[&[u8]],
     strong: &StrongPrefixes,
@@ -64,7 +64,7 @@ fn run(
         let code = find(&node).ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
         let reply = change(&node, &key, None, |mut copy| {
             let (code, args) = (code.clone(), args.clone());
-            // The script runs on another thread, so that the node continues to serve other clients.
+            // The script runs on a separate thread so that the node can keep serving other clients.
             let run = move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy));
             async { spawn_blocking(run).await.map_err(|_| "ERR the script crashed")? }
         });
@@ -96,7 +96,7 @@ fn script(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, Vec::new(), async move |node| {
         let scripts = &node.server.scripts;
         let known = |hash: &Bytes| Value::Integer(scripts.find(hash).is_some().into());
-        // All users share the scripts.
+        // The script cache is shared by all users.
         let may_load = node.user.right >= Right::Write;
         if verb == "LOAD" && !may_load || verb == "FLUSH" && !(may_load && node.user.prefixes.is_empty()) {
             return Err(node.user.refusal(&std::format!("SCRIPT|{verb}")));

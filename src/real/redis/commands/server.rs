@@ -1,4 +1,4 @@
-//! Commands that return information about the server.
+//! Server information commands.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -18,9 +18,9 @@ use crate::real::redis::{info, parameters};
 pub const TABLE: &[Spec] = &[
     Spec::new("INFO", -1, "loading stale", NONE, info)
         .differs("Returns some of the Redis sections, with additional lines, plus `Node`, `Durations` and `Facts`. \
-                  Describes the first member of the process, unless a further argument names another member."),
+                  Describes the first member of the process, unless an extra argument names another member."),
     Spec { run: Run::Table, ..Spec::new("COMMAND", -1, "loading stale", NONE, |_| Ok(Action::okay())) }
-        .differs("Lists the commands that exist here, without categories, tips and key specifications."),
+        .differs("Lists the supported commands, without categories, tips or key specifications."),
     Spec::new("CONFIG", -2, "admin noscript loading stale", NONE, config).differs(
         "`SET` accepts only the current value; other values must be set in `node.toml`. `RESETSTAT` resets nothing.",
     ),

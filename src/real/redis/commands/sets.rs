@@ -1,4 +1,4 @@
-//! Commands on sets.
+//! Set commands.
 
 use std::borrow::ToOwned;
 use std::string::String;
@@ -22,13 +22,12 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is};
 use crate::real::redis::{chance, reply};
 
-/// The maximum number of times that `SPOP` chooses members. It chooses again if another client has taken a chosen
-/// member.
+/// The maximum number of attempts that `SPOP` makes. It retries if another client has already removed a chosen member.
 const ATTEMPTS: usize = 4;
 
-const MERGED: &str = "An addition wins over a concurrent removal. The number in the reply comes from one replica: \
+const MERGED: &str = "An addition wins over a concurrent removal. The returned count comes from a single replica: \
                       if two clients make the same change at the same moment, both can be told that they made it.";
-const SEVERAL: &str = "The keys are read separately, not at a single moment.";
+const SEVERAL: &str = "The keys are read separately, not atomically.";
 const STORE: &str = "The keys are read separately, and the result is written afterwards.";
 
 pub const TABLE: &[Spec] = &[
@@ -49,8 +48,8 @@ pub const TABLE: &[Spec] = &[
     }),
     Spec::new("SRANDMEMBER", -2, "readonly", ONE, srandmember),
     Spec::new("SPOP", -2, "write fast", ONE, spop)
-        .but("Two clients that contact different nodes at the same moment can get the same member."),
-    Spec::new("SMOVE", 4, "write fast", TWO, smove).but("For a moment, the member is in both sets."),
+        .but("Concurrent clients on different nodes can get the same member."),
+    Spec::new("SMOVE", 4, "write fast", TWO, smove).but("The member is briefly in both sets."),
     Spec::new("SINTER", -2, "readonly", ALL, |keys| Ok(combine(keys, inter))).but(SEVERAL),
     Spec::new("SUNION", -2, "readonly", ALL, |keys| Ok(combine(keys, union))).but(SEVERAL),
     Spec::new("SDIFF", -2, "readonly", ALL, |keys| Ok(combine(keys, diff))).but(SEVERAL),
@@ -111,8 +110,7 @@ fn spop(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
-/// Removes up to `count` random members, and returns the removed members. Members that another client removed first are
-/// not returned.
+/// Removes up to `count` random members and returns them. Members that another client removed first are not returned.
 async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, String> {
     let mut taken = Vec::new();
     for _ in 0..ATTEMPTS {
@@ -130,7 +128,7 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
             match outcome {
                 Outcome::Written { result: 0, .. } => {}
                 Outcome::Written { .. } => taken.push(member),
-                // Even after a failure, the members taken so far are returned, because they are no longer in the set.
+                // Even after a failure, the members popped so far are returned, because they are no longer in the set.
                 _ if !taken.is_empty() => return Ok(taken),
                 failure => return Err(reply::error(&failure)),
             }
@@ -144,7 +142,7 @@ fn smove(args: &[&[u8]]) -> Result<Action, String> {
     let touches = vec![Touch::write(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
         let held = node.read_all(&[from.clone(), to.clone()]).await?;
-        // As in Redis, the type of the second key matters only if the first key exists.
+        // As in Redis, the second key's type matters only if the first key exists.
         if !held[0].exists() {
             return Ok(Value::Integer(0));
         }
@@ -153,8 +151,8 @@ fn smove(args: &[&[u8]]) -> Result<Action, String> {
             return Ok(Value::Integer(0));
         }
         if from != to {
-            // The member is added to the new set before it is removed from the old set. A failure may therefore leave
-            // the member in both sets, but the member is never lost.
+            // The member is added to the new set before it is removed from the old one, so a failure may leave it in
+            // both sets but can never lose it.
             node.edit(&to, vec![edit(None, Update::Add(member.clone()))]).await?;
             node.edit(&from, vec![edit(None, Update::TakeOut(member))]).await?;
         }
@@ -162,7 +160,7 @@ fn smove(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
-/// Combines the members of several sets. The members of each set are sorted.
+/// A function that combines several sets, each given as a sorted list of members.
 type Combine = fn(Vec<Vec<Bytes>>) -> Vec<Bytes>;
 
 fn inter(mut sets: Vec<Vec<Bytes>>) -> Vec<Bytes> {

@@ -1,4 +1,4 @@
-//! Commands on strings.
+//! String commands.
 
 use std::borrow::ToOwned;
 use std::collections::HashSet;
@@ -23,11 +23,11 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted};
 use crate::ring::strong::StrongPrefixes;
 
-const RACE: &str = "If two clients use different nodes at the same moment, both can get the same answer, and one \
-                    change can be lost. (Keys that begin with `strong:` are exact.)";
+const RACE: &str = "If two clients use different nodes at the same time, both can get the same reply, and one \
+                    change can be lost. (Keys that begin with `strong:` are not affected.)";
 const ONLY_STRONG: &str = "Only for keys that begin with `strong:`.";
-/// The maximum number of attempts to change a register. An attempt fails if another client changes the register in the
-/// meantime.
+/// The maximum number of attempts to update a register. An attempt fails if another client modifies the register
+/// concurrently.
 pub const ATTEMPTS: usize = 100;
 
 pub const TABLE: &[Spec] = &[
@@ -52,11 +52,11 @@ pub const TABLE: &[Spec] = &[
     Spec::new("GETDEL", 2, "write fast", ONE, getdel).but(RACE),
     Spec::new("APPEND", 3, "write denyoom fast", ONE, append).but(RACE),
     Spec::new("SETRANGE", 4, "write denyoom", ONE, setrange)
-        .differs("The string can be as long as `limits.value_max` allows. Otherwise, see `APPEND`."),
+        .differs("The string length is limited by `limits.value_max`. Otherwise, see `APPEND`."),
     Spec::new("INCRBYFLOAT", 3, "write denyoom fast", ONE, incrbyfloat)
         .differs(
-            "Sums are exact, whereas Redis can be wrong in the last digits. Numbers can have up to 38 digits before \
-             the decimal point, and hexadecimal numbers must be whole. Otherwise, see `APPEND`.",
+            "Sums are exact, whereas Redis may round the last few digits. Numbers can have up to 38 digits before \
+             the decimal point, and hexadecimal numbers must be integers. Otherwise, see `APPEND`.",
         ),
     Spec::new("STRLEN", 2, "readonly fast", ONE, |args| {
         Ok(show_text(args[0], |text| Value::Integer(text.len() as i64)))
@@ -69,9 +69,9 @@ fn put(key: &[u8], value: &[u8], expiry: Expiry) -> Request {
     request(key, Command::Put { value: Bytes::new(value), context: None, expiry })
 }
 
-/// Returns a request that writes a value only if the key, which must be strong, does not have one yet.
+/// Returns a request that writes a value only if the key does not exist yet. The key must be strong.
 fn create(key: &[u8], value: &[u8], expiry: Expiry) -> Request {
-    // A key without a value has revision 0. If the key turns out not to be strong, the node refuses this context.
+    // A key without a value has revision 0. If the key turns out not to be strong, the node rejects this context.
     let context = Some(Bytes::from("0"));
     request(key, Command::Put { value: Bytes::new(value), context, expiry })
 }
@@ -108,8 +108,8 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     Ok(Action::ask(Shape::Set, vec![put(args[0], args[1], expiry)]))
 }
 
-/// Returns an action that writes a register only if its existence matches `exists`. With `gets`, the reply is the old
-/// value.
+/// Returns an action that writes a register only if it exists (or, if `exists` is false, only if it does not). With
+/// `gets`, the reply is the old value.
 fn set_if(key: &[u8], value: &[u8], expiry: Expiry, exists: bool, gets: bool) -> Action {
     let value = Bytes::new(value);
     modify(key, expiry, move |old| {
@@ -144,7 +144,7 @@ pub fn condition(key: &[u8], strong: &StrongPrefixes) -> Result<(), String> {
 }
 
 fn mget(keys: &[&[u8]]) -> Result<Action, String> {
-    // As in Redis, a key with a value of another type is treated as missing.
+    // As in Redis, a key that holds the wrong type is treated as missing.
     let show = Show::new(|held| Ok(held.text().ok().flatten().map_or(Value::Null, Value::Bulk)));
     Ok(Action::ask(Shape::Each(show), keys.iter().map(|key| get(key)).collect()))
 }
@@ -153,7 +153,7 @@ fn mset(pairs: &[&[u8]]) -> Result<Action, String> {
     if !pairs.len().is_multiple_of(2) {
         return Err(wrong_number("mset"));
     }
-    // The requests run at the same time, so if a key is given more than once, only its last value is sent.
+    // The requests run concurrently, so if a key is given more than once, only its last value is sent.
     let mut seen = HashSet::new();
     let last = pairs.chunks(2).rev().filter(|pair| seen.insert(pair[0]));
     let mut puts: Vec<Request> = last.map(|pair| put(pair[0], pair[1], Expiry::Never)).collect();
@@ -161,8 +161,8 @@ fn mset(pairs: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::ask(Shape::Set, puts))
 }
 
-/// Returns an action that reads a string, passes it to `show`, and replies with the result. If the key does not exist,
-/// the string is empty.
+/// Returns an action that reads a string, passes it to `show` and replies with the result. A missing key is treated as
+/// an empty string.
 fn show_text(key: &[u8], show: impl Fn(Bytes) -> Value + Send + Sync + 'static) -> Action {
     Action::look(key, Show::new(move |held| Ok(show(held.text()?.unwrap_or_default()))))
 }
@@ -183,9 +183,9 @@ fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end { &[] } else { &text[start as usize..=end as usize] }
 }
 
-/// Returns an action that reads a string, and passes it to `step`, which returns the string to write (if any) and the
-/// reply. The write uses the context of the read. If the key is a register that another client has changed in the
-/// meantime, the action starts over.
+/// Returns a read-modify-write action on a string. `step` takes the current string and returns the string to write (if
+/// any) and the reply. The write carries the context from the read. If the key is a register and another client
+/// modifies it concurrently, the action is retried.
 fn modify(
     key: &[u8],
     expiry: Expiry,
@@ -207,10 +207,10 @@ fn modify(
     }))
 }
 
-/// The error for a command that gave up after [`ATTEMPTS`] attempts to change a register.
-pub const BUSY: &str = "OVERLOADED other clients keep changing this key: try again later";
+/// The error returned when a command gives up after [`ATTEMPTS`] attempts to update a register.
+pub const BUSY: &str = "OVERLOADED too much contention on this key: try again later";
 
-/// Returns an action that writes a value and replies with the old value.
+/// Returns an action that writes a value and replies with the previous value.
 fn exchange(key: &[u8], next: &[u8], expiry: Expiry) -> Action {
     let next = Bytes::new(next);
     modify(key, expiry, move |old| Ok((Some(next.clone()), old.map_or(Value::Null, Value::Bulk))))
@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_the_same_as_in_redis() {
+    fn ranges_behave_as_in_redis() {
         for (start, end, expected) in [
             (0, 3, "This"),
             (-3, -1, "ing"),

@@ -1,6 +1,6 @@
-//! Runs a script in a new Lua state. The libraries `string`, `table` and `math` are available, as are `redis.call`,
+//! Runs a script in a fresh Lua state. The `string`, `table` and `math` libraries are available, as are `redis.call`,
 //! `redis.pcall`, `redis.error_reply`, `redis.status_reply` and `redis.sha1hex`. Scripts have no access to files or to
-//! the clock, and their memory and their number of instructions are limited.
+//! the clock, and their memory use and instruction count are limited.
 
 use std::cell::RefCell;
 use std::format;
@@ -19,15 +19,15 @@ use crate::real::redis::script::scripts::sha1_hex;
 
 const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
-/// The maximum depth of nested tables in a reply.
+/// The maximum nesting depth of tables in a reply.
 const DEPTH_MAX: usize = 8;
-/// The functions that are removed from the basic library because they could read files, print to the node's output,
-/// load bytecode (which Lua does not verify), or evade the instruction limit. (The limit raises an error, which `pcall`
-/// would catch. It does not apply to coroutines or finalizers.)
+/// The functions removed from the base library because they could read files, write to the node's output, load bytecode
+/// (which Lua does not verify) or bypass the instruction limit. (The limit raises an error, which `pcall` would catch,
+/// and it does not apply to coroutines or finalizers.)
 const REMOVED: [&str; 9] =
     ["dofile", "loadfile", "load", "loadstring", "print", "pcall", "xpcall", "coroutine", "newproxy"];
 
-/// Runs `code` on `one`, a copy of a register that the script may change, and returns the reply.
+/// Runs `code` on `one`, a mutable copy of a register, and returns the reply.
 pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, String> {
     execute(code, args, one).map_err(|error| {
         let text = match &error {
@@ -39,7 +39,7 @@ pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, Strin
             return format!("ERR Error compiling script (new function): {text}");
         }
         let text = text.strip_prefix("runtime error: ").unwrap_or(text);
-        // Errors from commands already begin with a code, so `ERR` is not added to them.
+        // Command errors already start with an error code, so they are not prefixed with `ERR`.
         let has_code =
             text.split(' ').next().is_some_and(|word| word.len() > 2 && word == word.to_uppercase());
         if has_code { text.to_string() } else { format!("ERR {text}") }
@@ -52,7 +52,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
     lua.set_hook(
         HookTriggers::new().every_nth_instruction(INSTRUCTIONS_MAX),
         |_, _| -> mlua::Result<VmState> {
-            Err(Error::runtime(format!("the script has run more than {INSTRUCTIONS_MAX} instructions")))
+            Err(Error::runtime(format!("the script executed more than {INSTRUCTIONS_MAX} instructions")))
         },
     )?;
     let globals = lua.globals();
@@ -82,7 +82,7 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
     })
 }
 
-/// Returns an argument of a command as bytes.
+/// Converts a Lua value to a command argument.
 fn word(value: &LuaValue) -> Result<Vec<u8>, String> {
     match value {
         LuaValue::String(text) => Ok(text.as_bytes().to_vec()),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_reads_and_changes_its_key() {
+    fn a_script_can_read_and_modify_its_key() {
         let release =
             "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])";
         assert_eq!(eval(release, Some("me"), &["me"]), (Ok(Value::Integer(1)), None));

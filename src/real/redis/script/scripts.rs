@@ -10,7 +10,7 @@ use sha1::{Digest, Sha1};
 use crate::base::bytes::Bytes;
 use crate::real::hex;
 
-/// The maximum number of scripts. Clients resend a script that the node has forgotten.
+/// The maximum number of cached scripts. If a script has been evicted, the client resends it.
 const SCRIPTS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
@@ -19,12 +19,12 @@ pub struct Scripts(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     by_hash: HashMap<String, Bytes>,
-    /// The hashes, oldest first.
+    /// The script hashes, oldest first.
     order: VecDeque<String>,
 }
 
 impl Scripts {
-    /// Remembers a script, and returns its hash.
+    /// Caches a script and returns its hash.
     pub fn add(&self, code: &Bytes) -> String {
         let hash = sha1_hex(code);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -39,7 +39,7 @@ impl Scripts {
         hash
     }
 
-    /// Returns the script with this hash, which may be in upper or lower case.
+    /// Looks up a script by its hash, ignoring case.
     pub fn find(&self, hash: &[u8]) -> Option<Bytes> {
         let hash = String::from_utf8_lossy(hash).to_ascii_lowercase();
         self.0.lock().unwrap_or_else(PoisonError::into_inner).by_hash.get(&hash).cloned()
@@ -61,7 +61,7 @@ mod tests {
     use std::format;
 
     #[test]
-    fn the_oldest_script_is_forgotten_first() {
+    fn the_oldest_script_is_evicted_first() {
         let scripts = Scripts::default();
         let hash = scripts.add(&"return 1".into());
         assert_eq!(hash, "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");

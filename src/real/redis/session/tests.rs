@@ -1,4 +1,4 @@
-//! Tests for sessions. The tests play the role of the node.
+//! Session tests. Each test plays the role of the node.
 
 use super::*;
 use crate::base::few::Few;
@@ -36,7 +36,7 @@ impl Bench {
         Bench { session, outlet, answers }
     }
 
-    /// Removes and returns the requests that have reached the node.
+    /// Drains the requests that have reached the node.
     fn asked(&mut self) -> Vec<(Request, Ticket)> {
         let take = || self.outlet.take();
         let events = std::iter::from_fn(take).map(|event| match event {
@@ -66,14 +66,14 @@ impl Bench {
 }
 
 #[test]
-fn replies_are_sent_in_the_order_of_the_commands() {
+fn replies_are_sent_in_command_order() {
     let mut bench = Bench::new();
     let input = b"GET a\r\nPING\r\nGET b\r\nGET un";
     assert_eq!(bench.session.feed(input, 0), 20);
     let mut asked = bench.asked();
     assert_eq!(asked.len(), 2);
     bench.deliver(asked.pop().expect("b").1, "vb");
-    assert_eq!(bench.output(), "", "the first reply is still missing");
+    assert_eq!(bench.output(), "", "the first reply is still pending");
     bench.deliver(asked.pop().expect("a").1, "va");
     assert_eq!(bench.output(), "$2\r\nva\r\n+PONG\r\n$2\r\nvb\r\n");
 }
@@ -105,9 +105,9 @@ fn a_deep_pipeline_or_a_slow_reader_delays_further_input() {
     assert_eq!(bench.session.feed(b"GET k\r\n", OUTPUT_MAX - 1), 7);
 }
 
-/// Caching libraries read, write and delete thousands of keys with one command.
+/// Caching libraries read, write and delete thousands of keys in a single command.
 #[tokio::test]
-async fn a_command_with_many_keys_sends_its_requests_in_groups() {
+async fn a_command_with_many_keys_sends_its_requests_in_batches() {
     let mut bench = Bench::new();
     let keys: Vec<String> = (0..3000).map(|number| format!("k{number}")).collect();
     let input = format!("MGET {}\r\nPING\r\n", keys.join(" "));
@@ -123,13 +123,13 @@ async fn a_command_with_many_keys_sends_its_requests_in_groups() {
             asked += 1;
         }
     }
-    let (seq, part, answer) = bench.answers.recv().await.expect("the command has a reply");
+    let (seq, part, answer) = bench.answers.recv().await.expect("the command must get a reply");
     bench.session.answer(seq, part, answer);
     assert_eq!(bench.output(), format!("*3000\r\n{}+PONG\r\n", "$-1\r\n".repeat(3000)));
 }
 
 #[test]
-fn a_full_inbox_causes_overloaded_errors_at_once() {
+fn a_full_inbox_causes_immediate_overloaded_errors() {
     let mut bench = Bench::new();
     let (replies, _kept) = unbounded_channel();
     let fill = || Event::Info { ticket: Ticket { seq: 0, part: 0, replies: replies.clone() } };
@@ -139,14 +139,14 @@ fn a_full_inbox_causes_overloaded_errors_at_once() {
         bench.output(),
         "-OVERLOADED too much work is waiting; try again later, or try another node\r\n"
     );
-    assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must be free again");
+    assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must have been released");
     assert_eq!(bench.session.open, 0);
 }
 
-/// Two hundred pipelines of a hundred commands contain more commands in total than the inbox can hold. Even so, no
-/// command is refused, and each pipeline proceeds as its own responses arrive.
+/// Two hundred pipelines of a hundred commands each exceed the inbox's capacity. Even so, no command is rejected, and
+/// each pipeline advances as its own responses arrive.
 #[test]
-fn many_deep_pipelines_all_finish_without_a_refusal() {
+fn many_deep_pipelines_complete_with_no_rejected_requests() {
     const COMMANDS: usize = 100;
     let (inbox, mut outlet) = inbox::new();
     let line = b"GET k\r\n";
@@ -174,7 +174,7 @@ fn many_deep_pipelines_all_finish_without_a_refusal() {
 }
 
 #[test]
-fn a_closed_connection_frees_its_share() {
+fn a_closed_connection_releases_its_share_of_the_inbox() {
     let (inbox, mut outlet) = inbox::new();
     let mut leave = || {
         let (mut session, _answers) = connection(&inbox);
@@ -207,7 +207,7 @@ fn kv_defaults_returns_the_current_options() {
 }
 
 #[test]
-fn impossible_defaults_are_refused_and_change_nothing() {
+fn unsatisfiable_defaults_are_rejected_and_have_no_effect() {
     let mut bench = Bench::new();
     for (line, field) in
         [("R 4", "r"), ("R 0", "r"), ("W 4", "w"), ("PR 5", "pr"), ("DW 4", "dw"), ("ZONES 4", "zones")]
@@ -215,20 +215,20 @@ fn impossible_defaults_are_refused_and_change_nothing() {
         bench.session.feed(format!("KV.DEFAULTS TIMEOUT 9 {line}\r\n").as_bytes(), 0);
         let output = bench.output();
         assert!(output.starts_with(&format!("-ERR {field} = ")), "{line}: {output}");
-        assert!(output.contains(" is not possible") && output.contains("; allowed: "), "{line}: {output}");
+        assert!(output.contains(" is not valid") && output.contains("; allowed: "), "{line}: {output}");
     }
     bench.session.feed(b"KV.DEFAULTS\r\n", 0);
-    assert_eq!(bench.output(), "*0\r\n", "a refused command must not change the defaults");
-    // The layout specifies more replicas than the configuration of this node does.
+    assert_eq!(bench.output(), "*0\r\n", "a rejected command must not change the defaults");
+    // The layout specifies more replicas than this node's configuration does.
     bench.outlet.set_replicas(5);
     bench.session.feed(b"KV.DEFAULTS R 5\r\nKV.DEFAULTS R 6\r\n", 0);
     let output = bench.output();
     assert!(output.starts_with("*2\r\n$1\r\nr\r\n$1\r\n5\r\n"), "{output}");
-    assert!(output.contains("-ERR r = 6 is not possible with n = 5; allowed: 1 to 5, one, "), "{output}");
+    assert!(output.contains("-ERR r = 6 is not valid with n = 5; allowed: 1 to 5, one, "), "{output}");
 }
 
 #[test]
-fn an_error_says_whether_an_inherited_option_caused_it() {
+fn an_error_indicates_whether_an_inherited_option_caused_it() {
     use crate::quorum::need::Knob;
     use crate::quorum::tally::Impossible;
     let mut bench = Bench::new();
@@ -270,8 +270,7 @@ fn a_protocol_error_closes_the_connection_after_earlier_replies() {
 }
 
 impl Bench {
-    /// Answers the next request, and returns the key of that request. If the request is a read, the answer is the value
-    /// `v`.
+    /// Answers the next request and returns its key. Reads are answered with the value `v`.
     async fn next(&mut self) -> Bytes {
         loop {
             match self.outlet.take() {
@@ -302,9 +301,9 @@ impl Bench {
         }
     }
 
-    /// Waits for the next response, and passes it to the session.
+    /// Waits for the next response and passes it to the session.
     async fn hear(&mut self) {
-        let (seq, part, answer) = self.answers.recv().await.expect("the session keeps a sender");
+        let (seq, part, answer) = self.answers.recv().await.expect("the session holds a sender");
         self.session.answer(seq, part, answer);
     }
 }
@@ -414,7 +413,7 @@ fn guarded() -> Bench {
 }
 
 #[test]
-fn a_client_without_a_password_can_only_introduce_itself() {
+fn an_unauthenticated_client_can_only_send_handshake_commands() {
     let mut bench = guarded();
     bench.session.feed(b"GET k\r\nPING\r\nACL WHOAMI\r\nKV.WITH R 1 DO GET k\r\nMULTI\r\n", 0);
     assert_eq!(bench.output(), "-NOAUTH Authentication required.\r\n".repeat(5));
@@ -457,20 +456,20 @@ fn a_user_can_send_only_permitted_commands() {
 }
 
 #[test]
-fn a_client_without_a_password_cannot_fill_the_memory() {
+fn an_unauthenticated_client_cannot_exhaust_memory() {
     let mut bench = guarded();
     let long = format!("*2\r\n$4\r\nAUTH\r\n$1000000\r\n{}", "x".repeat(100));
     bench.session.feed(long.as_bytes(), 0);
     assert_eq!(bench.output(), "-ERR Protocol error: unauthenticated bulk length\r\n");
     assert!(bench.session.is_closing());
     let mut bench = guarded();
-    assert_eq!(bench.session.feed(b"GET k\r\n", STRANGER_MAX), 0, "the client does not read its replies");
+    assert_eq!(bench.session.feed(b"GET k\r\n", STRANGER_MAX), 0, "the client is not reading its replies");
     bench.session.feed(format!("AUTH default\r\n{long}").as_bytes(), 0);
     assert!(!bench.session.is_closing());
 }
 
 #[test]
-fn a_conditional_write_needs_a_prefix_that_the_cluster_has() {
+fn a_conditional_write_requires_a_configured_strong_prefix() {
     let mut bench = Bench::new();
     bench.outlet.set_strong(StrongPrefixes::new(["lock:".into()]));
     bench.session.feed(b"SET cfg:k v NX\r\nSET lock:k v NX\r\n", 0);
@@ -480,7 +479,7 @@ fn a_conditional_write_needs_a_prefix_that_the_cluster_has() {
     assert_eq!(asked.iter().map(|(request, _)| &*request.key).collect::<Vec<_>>(), [b"lock:k"]);
 }
 
-/// The node receives a single read and a single write, which contains all changes.
+/// The node receives a single read and a single write containing all the changes.
 #[tokio::test]
 async fn a_transaction_on_one_strong_key_is_a_single_change() {
     let mut bench = Bench::new();
@@ -495,7 +494,7 @@ async fn a_transaction_on_one_strong_key_is_a_single_change() {
     assert!(bench.asked().is_empty());
 }
 
-/// Between `WATCH` and `EXEC`, another client changes the key, so the context of the second read differs.
+/// Another client modifies the key between `WATCH` and `EXEC`, so the second read returns a different context.
 #[tokio::test]
 async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     let mut bench = Bench::new();
@@ -517,14 +516,14 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     bench.hear().await;
     let refused = "-ERR WATCH inside MULTI is not allowed";
     assert_eq!(bench.output(), format!("+OK\r\n+OK\r\n+QUEUED\r\n{refused}\r\n*-1\r\n"));
-    // The transaction has ended the effect of `WATCH`.
+    // The transaction has cleared the `WATCH`.
     bench.session.feed(b"WATCH strong:a\r\nMULTI\r\nSET strong:b x\r\n", 0);
     bench.next().await;
     bench.hear().await;
     bench.session.feed(b"EXEC\r\n", 0);
     bench.hear().await;
     let told = bench.output();
-    assert!(told.contains("-UNSUPPORTED nothing was done: a transaction that watches 'strong:a'"), "{told}");
+    assert!(told.contains("-UNSUPPORTED nothing was run: a transaction that watches 'strong:a'"), "{told}");
     assert!(bench.asked().is_empty());
 }
 

@@ -1,4 +1,4 @@
-//! [`Connection`]: sends requests to a node, and measures how long the replies take.
+//! [`Connection`]: sends requests to a node and measures their latency.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,29 +21,29 @@ use crate::real::tools::bench::tally::Tally;
 use crate::real::tools::inquiry::{command, log_in};
 use crate::real::tools::remote::Remote;
 
-/// The maximum time that a node may take to accept a connection.
+/// The connection timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The maximum time to wait for the last replies after the end of the run.
+/// The maximum time to wait for the last replies after the run ends.
 const GRACE: Duration = Duration::from_secs(5);
-/// The delay before the benchmark reconnects after it has lost a connection.
+/// The delay before reconnecting after a connection is lost.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The minimum free space in the buffer for replies before each read, in bytes.
+/// The minimum free space in the reply buffer before each read, in bytes.
 const READ_BYTES: usize = 16 << 10;
-/// The number of positions in [`Run::filler`] at which a value can begin.
+/// The number of offsets in [`Run::filler`] at which a value can start.
 const STARTS: usize = 4096;
 
-/// The state that all connections of a run share.
+/// The state shared by all connections in a run.
 #[derive(Debug)]
 pub struct Run {
     pub nodes: Vec<Remote>,
-    /// The maximum number of unanswered requests on each connection.
+    /// The maximum number of outstanding requests per connection.
     pub depth: usize,
-    /// The number of requests that are due per second; `None` if each reply triggers the next request.
+    /// The target rate in requests per second, or `None` if each reply triggers the next request.
     pub rate: Option<u64>,
     pub begin: Instant,
     pub end: Instant,
     pub value_bytes: usize,
-    /// Random bytes, from which the values are taken.
+    /// Random bytes from which values are sliced.
     filler: Vec<u8>,
     /// Wakes each connection when one of its requests is due.
     ticks: Vec<Notify>,
@@ -73,14 +73,14 @@ impl Run {
         }
     }
 
-    /// Returns the time at which the request with this number is due.
+    /// Returns the time at which request `number` is due.
     fn due(&self, number: u64, rate: u64) -> Instant {
         let nanos = u128::from(number) * 1_000_000_000 / u128::from(rate);
         self.begin + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
     /// Wakes the connections whenever their requests are due, until the end of the run. This needs its own thread,
-    /// because the timers of the runtime are up to a millisecond late.
+    /// because the runtime's timers fire up to a millisecond late.
     pub fn keep_time(&self) {
         let Some(rate) = self.rate else { return };
         for (number, tick) in (0..).zip(self.ticks.iter().cycle()) {
@@ -95,19 +95,19 @@ impl Run {
     }
 }
 
-/// A request that has not been answered yet.
+/// An outstanding request.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     what: What,
     key: u64,
-    /// The time at which the request was due or, without a rate, was sent.
+    /// When the request was due or, if no rate is set, when it was sent.
     since: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum What {
     LogIn,
-    /// The first half of a [`Kind::Modify`].
+    /// The read phase of a [`Kind::Modify`].
     ReadToModify,
     Last(Kind),
 }
@@ -115,13 +115,13 @@ enum What {
 #[derive(Debug)]
 pub struct Connection {
     run: Arc<Run>,
-    /// The number of the next request. The requests of all connections are numbered in the order in which they are due.
+    /// The sequence number of the next request. Requests are numbered by due time across all connections.
     next: u64,
-    /// The number of the node to connect to.
+    /// The index of the node to connect to.
     node: usize,
     requests: Requests,
     has_ended: bool,
-    /// The unanswered requests, oldest first. Replies arrive in the same order.
+    /// The outstanding requests, oldest first. Replies arrive in the same order.
     open: VecDeque<Open>,
     output: Vec<u8>,
     input: Vec<u8>,
@@ -143,7 +143,7 @@ impl Connection {
         }
     }
 
-    /// Sends requests until the end of the run. After a failure, connects to the next node.
+    /// Sends requests until the end of the run. On error, fails over to the next node.
     pub async fn run(mut self) {
         let deadline = (self.run.end + GRACE).into();
         while !self.has_ended {
@@ -194,7 +194,7 @@ impl Connection {
         }
     }
 
-    /// Sends the requests that are due, unless too many earlier requests are unanswered.
+    /// Sends the requests that are due, unless too many are already outstanding.
     fn send_due(&mut self) {
         let connections = self.run.ticks.len() as u64;
         while !self.has_ended && self.open.len() < self.run.depth {
@@ -216,7 +216,7 @@ impl Connection {
         }
     }
 
-    /// Counts the requests that were due before the end of the run, but were not sent.
+    /// Counts the requests that were due before the end of the run but were never sent.
     fn end(&mut self) {
         self.has_ended = true;
         let Some(rate) = self.run.rate else { return };
@@ -248,7 +248,7 @@ impl Connection {
     fn take_replies(&mut self) -> io::Result<()> {
         let (now, mut input, mut taken) = (Instant::now(), mem::take(&mut self.input), 0);
         while let Some((reply, length)) = reply::first(&input[taken..])? {
-            let open = self.open.pop_front().ok_or_else(|| io::Error::other("a reply without a request"))?;
+            let open = self.open.pop_front().ok_or_else(|| io::Error::other("unsolicited reply"))?;
             self.take(open, reply, now);
             taken += length;
         }

@@ -1,5 +1,5 @@
-//! The requests that the benchmark sends. The mixes A to D and F are those of YCSB (Cooper et al., "Benchmarking Cloud
-//! Serving Systems with YCSB", 2010).
+//! The benchmark workloads. Mixes A to D and F are taken from YCSB (Cooper et al., "Benchmarking Cloud Serving Systems
+//! with YCSB", 2010).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,29 +10,29 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rand_distr::Zipf;
 
-/// The exponent of Zipf's law in YCSB.
+/// The Zipf exponent used by YCSB.
 const ZIPF_EXPONENT: f64 = 0.99;
 
-/// The mix of requests. (The comments are also the descriptions in the help.)
+/// The request mix. (The comments double as the help text.)
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Mix {
     /// Writes to random keys.
     Set,
     /// Reads of random keys.
     Get,
-    /// YCSB A: half reads and half writes; most requests use a few popular keys.
+    /// YCSB A: 50% reads and 50% writes, skewed towards a few hot keys.
     A,
-    /// YCSB B: 95% reads and 5% writes; most requests use a few popular keys.
+    /// YCSB B: 95% reads and 5% writes, skewed towards a few hot keys.
     B,
-    /// YCSB C: only reads, most of them of a few popular keys.
+    /// YCSB C: read-only, skewed towards a few hot keys.
     C,
-    /// YCSB D: 95% reads, most of them of the newest keys, and 5% writes to new keys.
+    /// YCSB D: 95% reads, skewed towards the newest keys, and 5% inserts.
     D,
-    /// YCSB F: half plain reads, half read-modify-writes (a read, then a write to the same key).
+    /// YCSB F: 50% reads and 50% read-modify-writes (a read, then a write to the same key).
     F,
 }
 
-/// The kind of a request. The latencies of each kind are measured separately.
+/// The request type. Latencies are measured separately for each type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Read,
@@ -41,18 +41,18 @@ pub enum Kind {
     Modify,
 }
 
-/// How the key of a request is chosen.
+/// How a request's key is chosen.
 #[derive(Clone, Copy, Debug)]
 enum Choice {
     Uniform,
-    /// A few keys receive most of the requests.
+    /// A few hot keys receive most of the requests.
     Popular,
-    /// The newest keys receive most of the reads, and each write adds a key.
+    /// The newest keys receive most of the reads, and each write inserts a new key.
     Newest,
 }
 
 impl Mix {
-    /// Returns the percentage of reads, the kind of all other requests, and the rule that chooses the keys.
+    /// Returns the percentage of reads, the type of the remaining requests, and the key distribution.
     fn recipe(self) -> (u32, Kind, Choice) {
         match self {
             Mix::Set => (0, Kind::Write, Choice::Uniform),
@@ -65,37 +65,37 @@ impl Mix {
         }
     }
 
-    /// Returns whether the mix contains reads, and therefore needs existing keys.
+    /// Returns whether the mix includes reads and therefore needs preloaded keys.
     pub fn reads(self) -> bool {
         self.recipe().0 > 0
     }
 }
 
-/// An endless sequence of requests, or a sequence that writes each key once.
+/// An infinite sequence of requests, or a sequence that writes each key once.
 #[derive(Clone, Debug)]
 pub struct Requests {
-    /// `None` if the sequence writes each key once.
+    /// The request mix, or `None` if the sequence writes each key once.
     mix: Option<Mix>,
     keys: u64,
-    /// The number of keys that have been written. All connections share this number.
+    /// The number of keys written so far, shared by all connections.
     written: Arc<AtomicU64>,
     ranks: Zipf<f64>,
     draws: SmallRng,
 }
 
 impl Requests {
-    /// Returns a sequence that writes each of `keys` keys once.
+    /// Returns a sequence that writes each key once. `keys` is the number of keys.
     pub fn load(keys: u64) -> Requests {
-        let ranks = Zipf::new(keys as f64, ZIPF_EXPONENT).expect("there is a key, and the exponent is valid");
+        let ranks = Zipf::new(keys as f64, ZIPF_EXPONENT).expect("the key count and the exponent are valid");
         Requests { mix: None, keys, written: Arc::default(), ranks, draws: SmallRng::seed_from_u64(0) }
     }
 
-    /// Returns an endless sequence of the requests in `mix`.
+    /// Returns an infinite sequence of requests following `mix`.
     pub fn endless(mix: Mix, keys: u64) -> Requests {
         Requests { mix: Some(mix), written: Arc::new(AtomicU64::new(keys)), ..Requests::load(keys) }
     }
 
-    /// Returns the sequence for the connection with this number. The sequences of different connections differ, but
+    /// Returns the sequence for the connection with this number. Each connection gets a different sequence, and
     /// together they write each new key once.
     pub fn of_connection(&self, number: u64) -> Requests {
         Requests { draws: SmallRng::seed_from_u64(number), ..self.clone() }
@@ -107,7 +107,7 @@ impl Requests {
     }
 }
 
-/// Yields the kind of each request and the number of its key.
+/// Yields each request's kind and key number.
 impl Iterator for Requests {
     type Item = (Kind, u64);
 
@@ -129,7 +129,7 @@ impl Iterator for Requests {
 }
 
 impl Requests {
-    /// Draws a number below `keys` according to Zipf's law.
+    /// Draws a number below `keys` from a Zipf distribution.
     fn rank(&mut self) -> u64 {
         (self.ranks.sample(&mut self.draws) as u64).clamp(1, self.keys) - 1
     }
@@ -155,9 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn each_mix_has_its_share_of_reads_and_its_popular_keys() {
+    fn each_mix_has_the_expected_read_ratio_and_key_skew() {
         const DRAWS: usize = 20_000;
-        // The first ten of 1000 keys receive about 40% of the requests under Zipf's law, and 1% otherwise.
+        // Out of 1000 keys, the first ten receive about 40% of the requests under a Zipf distribution, and 1%
+        // otherwise.
         let shares = [
             (Mix::Set, 0..=0, 0..=2),
             (Mix::Get, 100..=100, 0..=2),
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn mix_d_adds_keys_and_reads_the_newest() {
+    fn mix_d_inserts_keys_and_reads_the_newest_ones() {
         let (mut newest, mut recent, mut reads) = (999, 0, 0);
         for (kind, key) in Requests::endless(Mix::D, 1000).take(20_000) {
             match kind {

@@ -1,8 +1,8 @@
-//! `kvnode bench`: measures the throughput and the latency of a running cluster, or of any Redis server.
+//! `kvnode bench`: measures the throughput and latency of a running cluster, or of any Redis server.
 //!
-//! By default, each connection sends its next request as soon as it has a reply. A slow server therefore also slows
-//! down the benchmark, and the results do not include the requests that the server would have delayed. With a fixed
-//! rate, each request has a time at which it is due, and its latency is measured from that time.
+//! By default, each connection sends its next request as soon as it gets a reply (a closed loop). A slow server
+//! therefore throttles the benchmark, and the results omit the requests that it would have delayed. At a fixed rate,
+//! each request has a due time, and its latency is measured from that time.
 
 pub mod connection;
 pub mod mix;
@@ -31,34 +31,34 @@ use crate::real::tools::bench::tally::Tally;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
-/// The interval between two progress checks.
+/// The interval between progress checks.
 const GLANCE: Duration = Duration::from_millis(100);
-/// The maximum time for writing the initial values before the measurement.
+/// The time limit for loading the initial values before measurement starts.
 const LOADING: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The nodes over which the connections are distributed.
+    /// The nodes to spread the connections across.
     pub nodes: Vec<Remote>,
     pub mix: Mix,
     pub connections: u64,
-    /// The maximum number of unanswered requests on each connection.
+    /// The maximum number of outstanding requests per connection.
     pub pipeline: usize,
-    /// The total number of requests per second; `None` for as many as possible.
+    /// The target rate in requests per second across all connections, or `None` for no limit.
     pub rate: Option<u64>,
     pub duration: Duration,
     pub keys: u64,
     pub value_bytes: usize,
     pub threads: u64,
-    /// Whether the keys already exist.
+    /// Whether the keys have already been loaded.
     pub is_loaded: bool,
 }
 
-/// Carries out `plan`, and returns the text to print.
+/// Runs `plan` and returns the text to print.
 pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
     let runtime = runtime()?;
     for node in &plan.nodes {
-        // This request reveals wrong addresses and missing passwords.
+        // This request catches a wrong address or a missing password early.
         runtime
             .block_on(ask(node, "ECHO ready"))
             .map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")))?;
@@ -97,7 +97,7 @@ fn settings(plan: &Plan) -> Map<String, Value> {
     fields
 }
 
-/// Sends `requests` as `plan` describes. Returns the results, and the duration in seconds.
+/// Sends `requests` according to `plan`. Returns the results and the elapsed time in seconds.
 fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally, f64)> {
     let shape = (plan.connections, plan.pipeline);
     let run = Run::new(&plan.nodes, shape, plan.rate, plan.duration, (plan.value_bytes, &mut requests));
@@ -134,7 +134,7 @@ fn measure(plan: &Plan, mut requests: Requests, what: &str) -> io::Result<(Tally
     Ok((all, seconds))
 }
 
-/// Runs the connections with these numbers on this thread.
+/// Runs the given connections on the current thread.
 fn drive(run: &Arc<Run>, requests: &Requests, numbers: impl Iterator<Item = u64>) -> io::Result<Tally> {
     let (tally, tasks) = (Rc::new(RefCell::new(Tally::default())), LocalSet::new());
     for number in numbers {

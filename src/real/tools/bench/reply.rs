@@ -1,4 +1,4 @@
-//! Parses the kinds of Redis replies that the benchmark needs.
+//! Parses the subset of Redis replies that the benchmark needs.
 
 use std::io;
 
@@ -6,15 +6,15 @@ use std::io;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reply<'a> {
     Done,
-    /// The key has no value.
+    /// The key does not exist.
     Missing,
-    /// An error, with its first word.
+    /// An error reply. Holds the first word of the message.
     Error(&'a str),
 }
 
 /// Returns the first reply in `input` and its length. Returns `None` if the reply is incomplete.
 pub fn first(input: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
-    let broken = || io::Error::other("this is not a reply from a Redis server");
+    let broken = || io::Error::other("the response is not a valid Redis reply");
     let Some(end) = input.iter().position(|&byte| byte == b'\n') else { return Ok(None) };
     let line = input[..end].strip_suffix(b"\r").ok_or_else(broken)?;
     let line = str::from_utf8(line).map_err(|_| broken())?;

@@ -10,20 +10,20 @@ use serde_json::{Map, Value, json};
 
 use crate::real::tools::bench::mix::Kind;
 
-/// The names of the kinds of requests, in the order of [`Kind`].
+/// The names of the request kinds, in the order of [`Kind`].
 const KINDS: [&str; 3] = ["read", "write", "modify"];
-/// The number of significant digits of the recorded latencies.
+/// The number of significant digits in the recorded latencies.
 const DIGITS: u8 = 3;
 
 #[derive(Clone, Debug)]
 pub struct Tally {
     /// The latencies of the successful requests of each kind, in nanoseconds.
     latencies: [Histogram<u64>; KINDS.len()],
-    /// The number of failed requests for each first word of an error.
+    /// The number of failed requests, grouped by the first word of the error.
     pub errors: BTreeMap<String, u64>,
-    /// The number of reads that found no value.
+    /// The number of reads of missing keys.
     pub missing: u64,
-    /// The number of requests that were due, but were never sent because too many earlier requests were unanswered.
+    /// The number of requests that were due but never sent, because too many were already outstanding.
     pub unsent: u64,
 }
 
@@ -37,10 +37,10 @@ impl Default for Tally {
 impl Tally {
     pub fn succeeded(&mut self, kind: Kind, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        self.latencies[kind as usize].record(nanos).expect("the histogram grows as necessary");
+        self.latencies[kind as usize].record(nanos).expect("the histogram resizes automatically");
     }
 
-    /// Counts `count` requests that failed with an error that begins with `word`.
+    /// Records `count` failed requests whose error starts with `word`.
     pub fn failed(&mut self, word: &str, count: u64) {
         match self.errors.get_mut(word) {
             Some(before) => *before += count,
@@ -51,7 +51,7 @@ impl Tally {
 
     pub fn add(&mut self, other: &Tally) {
         for (mine, others) in self.latencies.iter_mut().zip(&other.latencies) {
-            mine.add(others).expect("histograms of the same form can be added");
+            mine.add(others).expect("histograms with the same settings can be merged");
         }
         other.errors.iter().for_each(|(word, &count)| self.failed(word, count));
         self.missing += other.missing;
@@ -63,7 +63,7 @@ impl Tally {
         self.latencies.iter().map(Histogram::len).sum()
     }
 
-    /// Returns the histogram of each kind that occurred.
+    /// Returns the histogram for each request type that occurred.
     fn kinds(&self) -> impl Iterator<Item = (&'static str, &Histogram<u64>)> {
         KINDS.into_iter().zip(&self.latencies).filter(|(_, latencies)| !latencies.is_empty())
     }
@@ -103,16 +103,16 @@ impl Tally {
             out += &row(name, [count.0, count.1, mean, at(0.5), at(0.9), at(0.99), at(0.999), max]);
         }
         out +=
-            &format!("\n{:.0} requests per second in {seconds:.1} s\n", self.operations() as f64 / seconds);
+            &format!("\n{:.0} requests per second over {seconds:.1} s\n", self.operations() as f64 / seconds);
         for (word, count) in &self.errors {
             out += &format!("requests that failed with {word}: {count}\n");
         }
         if self.missing > 0 {
-            out += &format!("reads that found no value: {}\n", self.missing);
+            out += &format!("reads of missing keys: {}\n", self.missing);
         }
         if self.unsent > 0 {
             out += &format!(
-                "requests that were due but not sent: {} (too many earlier requests were unanswered; lower --rate, \
+                "requests that were due but not sent: {} (too many requests were already outstanding; lower --rate, \
                  or raise --connections or --pipeline)\n",
                 self.unsent
             );
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tallies_add_up() {
+    fn merging_tallies_sums_their_counts() {
         let (mut one, mut two) = (Tally::default(), Tally::default());
         one.succeeded(Kind::Read, Duration::from_millis(1));
         two.succeeded(Kind::Read, Duration::from_millis(3));

@@ -1,7 +1,7 @@
 //! Actors: the number of actors in a clock does not grow over time. No matter how often a node is restarted, a key's
-//! clock contains at most two actors of that node: its regular actor, and the spare actor that the node uses while it
-//! cannot determine what it lost in a crash. Two groups of actors are not counted: the actors that nodes use when they
-//! act as stand-ins, and the actors of nodes whose disks a fault has damaged.
+//! clock contains at most two actors for that node: its regular actor, and the spare actor that the node uses while it
+//! cannot determine what it lost in a crash. Each table repair allows two more. Two groups of actors are not counted:
+//! the actors that nodes use as stand-ins, and the actors of nodes whose disks have been damaged by a fault.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -12,7 +12,7 @@ use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
 use crate::sim::judge::stable::host_of;
 
-/// The maximum number of actors that a node may have in one clock.
+/// The maximum number of actors that one life of a node may have in a clock.
 const ACTORS_MAX: usize = 2;
 
 pub fn check(probe: &Probe, ghost: &Ghost) -> Check {
@@ -24,25 +24,25 @@ pub fn check(probe: &Probe, ghost: &Ghost) -> Check {
         for actor in held.clock().actors().into_iter().filter(|actor| !actor.is_guest()) {
             *actors.entry(actor.node).or_default() += 1;
         }
-        actors.retain(|&node, _| host_of(node).is_some_and(|host| !ghost.had_bad_disk(host)));
+        let allowed = |node| Some(ACTORS_MAX * ghost.lives(host_of(node)?)?);
+        actors.retain(|&node, _| allowed(node).is_some());
         most = actors.values().copied().max().unwrap_or(0).max(most);
-        for (node, count) in actors.into_iter().filter(|(_, count)| *count > ACTORS_MAX) {
-            let text = || format!("the clock of {name:?} has {count} actors of {node}: {}", held.clock());
+        for (node, count) in actors.into_iter().filter(|&(node, count)| Some(count) > allowed(node)) {
+            let text = || format!("the clock of {name:?} has {count} actors for {node}: {}", held.clock());
             findings.add(|| Finding::new("too-many", text()).key(name).on([node]));
         }
     }
-    findings.conclude("actors", format!("at most {most} actors of one node in a clock"))
+    findings.conclude("actors", format!("at most {most} actors per node in any clock"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::{Instant, WallTime};
+    use crate::base::time::WallTime;
     use crate::causal::dot::Actor;
     use crate::sim::judge::check::sample::Sample;
-    use crate::sim::judge::ghost::{Harm, Losses};
 
-    /// Checks a key to which each of these actors has written once.
+    /// Runs the check on a key that has been written once by each of the given actors.
     fn checked(actors: &[Actor], ghost: &Ghost) -> Check {
         let mut sample = Sample::default();
         for &actor in actors {
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_two_actors_of_one_node_in_a_clock_are_found() {
+    fn more_than_two_actors_per_node_in_a_clock_are_detected() {
         let quiet = Ghost::default();
         let life = |node, chance| Actor::of_life(NodeId(node), chance);
         let usual = [life(1, 1), life(1, 1).spare(), life(2, 1), life(3, 1)];
@@ -63,9 +63,14 @@ mod tests {
         assert!(checked(&[&usual[..], &guests].concat(), &quiet).ok, "stand-ins must not be counted");
         let renewed = [&usual[..], &[life(1, 2)]].concat();
         let check = checked(&renewed, &quiet);
-        assert!(!check.ok && check.detail.contains("has 3 actors of n1"), "{check:?}");
+        assert!(!check.ok && check.detail.contains("has 3 actors for n1"), "{check:?}");
         let mut harmed = Ghost::default();
-        harmed.note(Harm { at: Instant(1), node: 0, forgets: false }, Losses::default());
-        assert!(checked(&renewed, &harmed).ok, "a node with a damaged disk begins a new life");
+        harmed.note_bad_disk(0);
+        assert!(checked(&renewed, &harmed).ok, "a node with a damaged disk starts a new life");
+        let mut repaired = Ghost::default();
+        repaired.note_renewal(0);
+        assert!(checked(&renewed, &repaired).ok, "a repair starts one new life");
+        let twice = [&renewed[..], &[life(1, 2).spare(), life(1, 3)]].concat();
+        assert!(!checked(&twice, &repaired).ok, "one repair does not excuse a second new life");
     }
 }

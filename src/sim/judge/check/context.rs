@@ -5,18 +5,18 @@
 //! This rule is recursive, so the check needs only the history, and does not have to trust the node that issued the
 //! context:
 //!
-//! - If a write carried a context, the context of its response covers the write itself and what the carried context
-//!   covers, and nothing else. This also holds for each attempt at a retried request.
-//! - The context of the response to an edit covers only the edit, because the response shows the client nothing else.
-//! - A write without a context replaces what its coordinator has. The context of its response covers that data and the
-//!   write itself.
-//! - The context of the response to a read covers the writes that the queried replicas have seen. These include at
-//!   least the writes of the values in the response.
+//! - If a write carried a context, its response context covers exactly the write itself and whatever the carried
+//!   context covers. This also holds for each attempt of a retried request.
+//! - An edit's response context covers only the edit, because the response reveals nothing else to the client.
+//! - A write without a context replaces the data that its coordinator holds. Its response context covers that data and
+//!   the write itself.
+//! - A read's response context covers the writes that the queried replicas have seen. These include at least the writes
+//!   that produced the returned values.
 //!
-//! The history does not show which writes the replicas have seen, so the last two cases cannot be checked exactly. But
-//! even in these cases, the context must cover neither writes that began after the response nor more dots of unknown
-//! origin than there were writes of unknown outcome. The [`visibility`](super::visibility) check examines whether a
-//! read returns the values that its context covers.
+//! The history does not show which writes the replicas have seen, so the last two cases cannot be checked exactly. Even
+//! so, the context must cover neither writes that started after the response nor more dots of unknown origin than there
+//! were writes of unknown outcome. The [`visibility`](super::visibility) check verifies that a read returns the values
+//! that its context covers.
 
 use std::format;
 use std::string::String;
@@ -35,8 +35,8 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
     let mut contexts = 0;
     for operations in by_key(history).into_values() {
         let dots = Dots::of(&operations);
-        // Some dots belong to no write in the history: the deletion of a counter has more than one dot, and nodes
-        // delete expired values on their own.
+        // Some dots belong to no write in the history: deleting a counter uses more than one dot, and nodes delete
+        // expired values automatically.
         let has_more = operations.iter().any(|one| one.kind.is_edit() || one.lifetime.is_some());
         for operation in operations {
             let (End::Found { context, .. } | End::Written { context, .. }) = &operation.result else {
@@ -47,7 +47,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
             }
             contexts += 1;
             let Ok(clock) = open(cluster, &operation.key, context) else {
-                let text = || format!("{operation} got an invalid context");
+                let text = || format!("{operation} returned an invalid context");
                 findings.add(|| Finding::new("forged", text()).by(operation));
                 continue;
             };
@@ -58,10 +58,10 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
             }
         }
     }
-    findings.conclude("context", format!("{contexts} contexts, each covering what its client was told"))
+    findings.conclude("context", format!("{contexts} contexts, each covering what its client has seen"))
 }
 
-/// Compares the context of the response to a write with the context that the write carried.
+/// Compares a write's response context with the context that the write carried.
 fn wrong_dot(cluster: ClusterId, write: &Operation, clock: &Clock, dots: &Dots) -> Option<Finding> {
     let own = write.dot()?;
     let given = match &write.context {
@@ -69,7 +69,7 @@ fn wrong_dot(cluster: ClusterId, write: &Operation, clock: &Clock, dots: &Dots) 
         None => write.kind.is_edit().then_some(Clock::EMPTY),
     };
     let finding =
-        |kind, text: String| Finding::new(kind, format!("{write} got a context that {text}")).by(write);
+        |kind, text: String| Finding::new(kind, format!("{write} returned a context that {text}")).by(write);
     if let Some(dot) = given.as_ref().and_then(|given| dots.beyond(clock, given).find(|dot| *dot != own)) {
         return Some(finding(
             "covers-too-much",
@@ -81,17 +81,17 @@ fn wrong_dot(cluster: ClusterId, write: &Operation, clock: &Clock, dots: &Dots) 
     lost.map(|dot| finding("covers-too-little", format!("does not cover {dot}")))
 }
 
-/// Returns a finding if the context of a response covers writes that did not exist when the context was issued.
+/// Returns a finding if a response context covers writes that did not exist when the context was issued.
 fn unwritten(operation: &Operation, clock: &Clock, dots: &Dots, has_more: bool) -> Option<Finding> {
     let end = operation.end.unwrap_or(Instant(u64::MAX));
     if let Some((_, later)) = dots.latest(clock).filter(|(began, _)| *began > end) {
-        let text = format!("{operation} got a context that covers a later write: {later}");
+        let text = format!("{operation} returned a context that covers a later write: {later}");
         return Some(Finding::new("from-the-future", text).by(operation).by(later));
     }
     let (anonymous, unknown) = (dots.anonymous(clock), dots.unknown(end));
     (anonymous > unknown && !has_more).then(|| {
         let text = format!(
-            "{operation} got a context that covers more unacknowledged writes ({anonymous}) than there were ({unknown})"
+            "{operation} returned a context covering more unacknowledged writes ({anonymous}) than exist ({unknown})"
         );
         Finding::new("never-written", text).by(operation)
     })
@@ -112,9 +112,8 @@ mod tests {
         clock
     }
 
-    /// Returns what the check finds in a history of three acknowledged writes and a read. The context of the last write
-    /// covers only the first write. The context of the response to operation `at` covers the writes with these
-    /// `counters`.
+    /// Returns the kind of finding for a history of three acknowledged writes and a read. The last write's context
+    /// covers only the first write. The response context of operation `at` covers the writes with the given `counters`.
     fn kind(at: usize, counters: &[u64]) -> Option<&'static str> {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_covers_what_its_client_was_told_and_nothing_else() {
+    fn a_context_covers_exactly_what_its_client_has_seen() {
         for (at, counters, expected) in [
             (0, &[1][..], None),
             (1, &[2], None),
@@ -176,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_context_is_found() {
+    fn an_invalid_context_is_detected() {
         let mut sample = Sample::default();
         sample.read().result =
             End::Found { values: std::vec![], context: Bytes::from("forged"), sources: Default::default() };

@@ -1,5 +1,5 @@
-//! Convergence: at the end of the run, all replicas of a key have equal siblings, and all nodes agree on which nodes
-//! are the key's replicas.
+//! Convergence: at the end of the run, all replicas of a key have identical siblings, and all nodes agree on the key's
+//! replica set.
 
 use std::format;
 use std::string::{String, ToString};
@@ -10,7 +10,7 @@ use crate::base::id::{Names, NodeId};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::probe::{Key, Probe};
 
-/// Checks that all nodes are running, and that each key has `replicas` replicas, all with equal data.
+/// Checks that all nodes are running, and that each key has `replicas` replicas, all with identical data.
 pub fn check(replicas: usize, probe: &Probe) -> Check {
     let mut findings = Findings::default();
     for down in &probe.down {
@@ -39,7 +39,7 @@ pub fn check(replicas: usize, probe: &Probe) -> Check {
             }),
         }
     }
-    findings.conclude("converge", format!("{} keys, equal on all their replicas", probe.keys.len()))
+    findings.conclude("converge", format!("{} keys, identical on all replicas", probe.keys.len()))
 }
 
 fn compare(name: &Bytes, key: &Key, findings: &mut Findings) {
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_replicas_have_converged() {
+    fn identical_replicas_pass_the_check() {
         assert!(check(3, &sample()).ok);
     }
 

@@ -1,10 +1,8 @@
-//! [`Dense`] numbers the known writes to a key without gaps, separately for each actor. The known writes are the
-//! acknowledged writes and the writes that the context of a read has revealed, because later reads must observe both
-//! kinds.
+//! [`Dense`] numbers the known writes to a key consecutively for each actor. A write is known if it was acknowledged or
+//! revealed by a read's context; later reads must observe both kinds.
 //!
-//! The counters that nodes assign have gaps, at least after each restart of a node. Because of these gaps, a clock
-//! assembled from individual dots would have to store each dot separately. This would be slow, because the checks
-//! compare many such clocks.
+//! The counters that nodes assign have gaps, at least after each restart, so a clock built from individual dots would
+//! have to store each dot separately. That would be slow, because the checks compare many such clocks.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -15,8 +13,8 @@ use crate::causal::context;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::world::operation::{End, Operation};
 
-/// Returns the successful reads, each with the clock in its response. A history without contexts does not show what its
-/// reads observed.
+/// Returns the successful reads, each with its response clock. A history without contexts does not show what its reads
+/// observed.
 pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a Operation, Clock)> {
     let seen = |&operation: &&'a Operation| match &operation.result {
         End::Found { context, .. } if !context.is_empty() => {
@@ -54,14 +52,13 @@ impl Dense {
         all
     }
 
-    /// Returns the number of known writes by the dot's actor up to this dot.
+    /// Returns the number of known writes by the dot's actor, up to and including this dot.
     fn count(&self, dot: Dot) -> u64 {
         let counters = self.0.get(&dot.actor);
         counters.map_or(0, |counters| counters.partition_point(|&counter| counter <= dot.counter) as u64)
     }
 
-    /// Renumbers the dot of a known write: the new counter is the number of known writes by the same actor up to this
-    /// dot.
+    /// Renumbers the dot of a known write. The new counter is the write's rank among its actor's known writes.
     pub fn dot(&self, dot: Dot) -> Dot {
         Dot { counter: self.count(dot).max(1), ..dot }
     }
@@ -70,7 +67,7 @@ impl Dense {
     pub fn clock(&self, clock: &Clock) -> Clock {
         let mut dense = Clock::EMPTY;
         if clock.floor() > 0 {
-            // A clock with a floor also covers writes by actors for which it has no entry.
+            // A clock with a floor also covers writes by actors that it does not list.
             for (&actor, counters) in &self.0 {
                 let covered = counters.partition_point(|&counter| counter <= clock.contiguous(actor));
                 if covered > 0 {
@@ -114,7 +111,7 @@ mod tests {
 
     /// A read may miss a write of unknown outcome, unless an earlier read has revealed it.
     #[test]
-    fn a_write_of_unknown_outcome_counts_from_the_first_read_that_shows_it() {
+    fn a_write_of_unknown_outcome_counts_once_a_read_has_observed_it() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let both = sample.write(Kind::Put, None);

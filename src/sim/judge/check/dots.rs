@@ -14,15 +14,15 @@ use crate::sim::world::operation::{Class, End, Operation};
 
 /// The writes to one key.
 pub struct Dots<'a> {
-    /// The acknowledged writes of each actor, sorted by counter. If several attempts at a request were acknowledged
-    /// with the same dot, this dot appears only once.
+    /// The acknowledged writes of each actor, sorted by counter. A dot acknowledged for several attempts of the same
+    /// request appears only once.
     acknowledged: BTreeMap<Actor, Vec<Named<'a>>>,
-    /// The sorted start times of the writes that may have a dot that appears in no response. These writes are attempts
-    /// of unknown outcome and writes with two rounds.
+    /// The sorted start times of writes that may have a dot that no response reported: attempts with an unknown
+    /// outcome, and two-round writes.
     unknown: Vec<Instant>,
 }
 
-/// Returns how many dots with counters up to `counter` an actor has assigned, as far as the history shows. `before`
+/// Returns how many dots with counters up to `counter` an actor has assigned, according to the history. `before`
 /// contains the actor's acknowledged writes with lower counters.
 fn assigned(before: &[Named], counter: u64) -> u64 {
     let in_series = |counter| Dot { counter, ..Dot::default() }.in_series();
@@ -36,12 +36,12 @@ fn assigned(before: &[Named], counter: u64) -> u64 {
 #[derive(Clone, Copy)]
 struct Named<'a> {
     counter: u64,
-    /// The time at which the first attempt at the request began.
+    /// The start time of the request's first attempt.
     began: Instant,
     write: &'a Operation,
-    /// The index of the write that began last among the actor's writes with this or a lower counter.
+    /// The index of the write that started last, among the actor's writes up to this counter.
     latest: usize,
-    /// The number of dots that the actor has assigned up to this dot, as far as the history shows.
+    /// The number of dots that the actor has assigned up to this dot, according to the history.
     assigned: u64,
 }
 
@@ -60,12 +60,12 @@ impl<'a> Dots<'a> {
                 Some(Dot { actor, counter }) => {
                     let named = Named { counter, began, write, latest: 0, assigned: 0 };
                     dots.acknowledged.entry(actor).or_default().push(named);
-                    // The dot of the first round appears in no response.
+                    // The first round's dot does not appear in any response.
                     let is_second = matches!(write.result, End::Written { rounds: 2.., .. });
                     dots.unknown.extend(is_second.then_some(write.start));
                 }
                 None if write.class() == Class::Unknown => {
-                    // A plain write may have had two rounds, and therefore two dots.
+                    // A plain write may have taken two rounds, and therefore two dots.
                     let rounds = if write.context.is_none() && !write.kind.is_edit() { 2 } else { 1 };
                     dots.unknown.extend(std::iter::repeat_n(write.start, rounds));
                 }
@@ -88,13 +88,13 @@ impl<'a> Dots<'a> {
 
     /// Returns, for each actor, the dot up to which `clock` covers all writes.
     fn covered<'s>(&'s self, clock: &'s Clock) -> impl Iterator<Item = Dot> + 's {
-        // A clock with a floor also covers writes by actors for which it has no entry.
+        // A clock with a floor also covers writes by actors that it does not list.
         let below = self.acknowledged.keys().filter(|_| clock.floor() > 0);
         let below = below.map(|&actor| Dot { actor, counter: clock.contiguous(actor) });
         clock.entries().iter().filter(|_| clock.floor() == 0).copied().chain(below)
     }
 
-    /// Returns the acknowledged write that began last among those that `clock` covers, and the time at which it began.
+    /// Returns the most recently started acknowledged write that `clock` covers, and its start time.
     pub fn latest(&self, clock: &Clock) -> Option<(Instant, &'a Operation)> {
         let entries = self.covered(clock).filter_map(|Dot { actor, counter }| {
             let of_actor = self.acknowledged.get(&actor)?;
@@ -105,9 +105,9 @@ impl<'a> Dots<'a> {
         entries.chain(single).map(|named| (named.began, named.write)).max_by_key(|(began, _)| *began)
     }
 
-    /// Returns the number of dots that `clock` covers and that certainly belong to no acknowledged write. If a node
-    /// restarted, the last dots that it assigned before the restart are not counted, because the history does not show
-    /// how many there were.
+    /// Returns the number of dots covered by `clock` that definitely do not belong to an acknowledged write. The last
+    /// dots that a node assigned before a restart are not counted, because the history does not show how many there
+    /// were.
     pub fn anonymous(&self, clock: &Clock) -> u64 {
         let entries = clock.entries().iter().map(|&Dot { actor, counter }| {
             let of_actor = self.acknowledged.get(&actor).map_or(&[][..], Vec::as_slice);
@@ -118,15 +118,15 @@ impl<'a> Dots<'a> {
         entries.sum::<u64>() + single.count() as u64
     }
 
-    /// Returns the maximum number of anonymous dots that can belong to writes that began at or before `end`.
+    /// Returns the maximum number of anonymous dots that can belong to writes that started at or before `end`.
     pub fn unknown(&self, end: Instant) -> u64 {
         self.unknown.partition_point(|began| *began <= end) as u64
     }
 
-    /// Returns whether the clock may cover a write of unknown outcome that began at or before `end`.
+    /// Returns whether the clock may cover a write of unknown outcome that started at or before `end`.
     pub fn may_cover_unknown(&self, clock: &Clock, end: Instant) -> bool {
-        // If a node has started several times, the history does not show how many dots, if any, its actor assigned
-        // after each start. So the clock may cover a write of unknown outcome by this actor.
+        // If a node has restarted, the history does not show how many dots, if any, its actor assigned in each
+        // incarnation. The clock may therefore cover a write of unknown outcome by this actor.
         let may_hide = |last: &Dot| {
             let first = self.acknowledged.get(&last.actor).and_then(|named| named.first());
             first.is_none_or(|first| {
@@ -138,7 +138,7 @@ impl<'a> Dots<'a> {
         self.anonymous(clock) > 0 || (self.unknown(end) > 0 && has_entry())
     }
 
-    /// Returns the dots of the acknowledged writes that `clock` covers but `other` does not cover.
+    /// Returns the dots of the acknowledged writes that `clock` covers but `other` does not.
     pub fn beyond<'s>(&'s self, clock: &'s Clock, other: &'s Clock) -> impl Iterator<Item = Dot> + 's {
         let entries = self.covered(clock).flat_map(|Dot { actor, counter }| {
             let of_actor = self.acknowledged.get(&actor).map_or(&[][..], Vec::as_slice);

@@ -1,29 +1,28 @@
 //! Durability: no acknowledged write is lost.
 //!
-//! The version of an acknowledged write may be missing at the end of the run only if it was replaced by another write
-//! that could have seen it. This check has two parts. The replicas' clocks must cover the dot of every acknowledged
-//! write. The replicas must also have the version of every such write, unless another write to the key may have
-//! replaced this version:
+//! An acknowledged write's version may be missing at the end of the run only if it was replaced by a write that could
+//! have seen it. The check has two parts. The replicas' clocks must cover the dot of every acknowledged write, and the
+//! replicas must hold its version unless another write to the key may have replaced it:
 //!
 //! - A write with a context replaces the versions that the context covers.
-//! - A write without a context replaces everything that its coordinator has. The context of its response covers the
-//!   replaced versions. If such a write got no response, it may have replaced anything.
+//! - A write without a context replaces everything that its coordinator holds. Its response context covers the replaced
+//!   versions. If such a write received no response, it may have replaced anything.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with that dot also replaces the
-//! acknowledged version. So the acknowledged version may also be missing if the contexts of later writes cover
+//! acknowledged version. The acknowledged version may therefore also be missing if the contexts of later writes cover
 //! everything that a read of its value observed. It may also be missing if another request wrote to the key without a
-//! context, because such a write can replace a version that no client has read. This is a weakness of the check: such a
-//! write excuses the loss of more versions than it could have replaced.
+//! context, because such a write can replace a version that no client has read. This is a limitation of the check: such
+//! a write excuses the loss of more versions than it could have replaced.
 //!
 //! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, the loss is counted but is not a finding,
 //! because a fault destroyed the last copy.
 //!
-//! Sweeps remove tombstones. For this reason, a tombstone need not be present if the floor of the replicas' clocks is
-//! above the series of the delete. If a sweep removes a tombstone too early and the deleted value returns, the
-//! [`visibility`](super::visibility) check finds this value.
+//! Sweeps remove tombstones, so a tombstone may be absent if the floor of the replicas' clocks is above the delete's
+//! series. If a sweep removes a tombstone too early and the deleted value reappears, the
+//! [`visibility`](super::visibility) check detects it.
 //!
-//! Nodes delete expired values, so the versions of values that expire need not be present. The
-//! [`visibility`](super::visibility) check examines whether a value disappeared too early.
+//! Nodes delete expired values, so versions with an expiry may be absent. The [`visibility`](super::visibility) check
+//! detects values that disappear too early.
 //!
 //! For edits of convergent types, and for deletes of edited keys, only the clock is checked here;
 //! [`types`](super::types) checks the values.
@@ -48,7 +47,7 @@ use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The kind of finding that reports two requests with the same dot. Not even the loss of a disk can explain this.
+/// The finding kind for two requests with the same dot, which not even a lost disk can explain.
 const TWICE: &str = "same-dot";
 
 /// Checks the nodes' final data against the history.
@@ -80,7 +79,7 @@ pub fn check(cluster: ClusterId, history: &[Operation], probe: &Probe, ghost: &G
 }
 
 /// Checks the writes to one key against the merged data of its replicas. Returns the number of acknowledged writes. A
-/// write that remains only in hints is late, not lost.
+/// write that exists only in hints is delayed, not lost.
 fn check_key(
     cluster: ClusterId,
     key: &Bytes,
@@ -93,8 +92,8 @@ fn check_key(
     let mut acknowledged = 0;
     let mut dots: BTreeMap<Dot, &Operation> = BTreeMap::new();
     let mut known = None;
-    // A write to a register replaces the current version, whatever its client has seen. The `types` check examines the
-    // values of edited keys.
+    // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
+    // examines the values of edited keys.
     let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_edit());
     for &write in &writes {
         let End::Written { dot, .. } = write.result else { continue };
@@ -112,7 +111,7 @@ fn check_key(
         } else if !held.holds(dot) && !replaces_all && !is_swept && write.lifetime.is_none() {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes));
             if !known.to_another(dot) && !known.by_another_try(cluster, write, operations) {
-                let why = || format!("lost; it was not replaced by any write that could have known {dot}");
+                let why = || format!("lost; it was not replaced by any write that could have seen {dot}");
                 judge(write, "dropped", &why);
             }
         }
@@ -122,10 +121,10 @@ fn check_key(
 
 /// What the writes to a key could have seen when they replaced earlier versions.
 struct Known {
-    /// Everything that is covered by the contexts that writes carried.
+    /// The union of the contexts that the writes carried.
     told: Clock,
-    /// The dot of each acknowledged write without a context, and the clock in the context of the response. This clock
-    /// covers the writes that the coordinator had seen.
+    /// The dot of each acknowledged write without a context, and the clock in its response context, which covers the
+    /// writes that the coordinator had seen.
     found: Vec<(Dot, Clock)>,
     /// Whether there was a write with neither a context nor a response. Such a write may have replaced anything.
     anything: bool,
@@ -145,8 +144,8 @@ impl Known {
         known
     }
 
-    /// Returns whether the version of another attempt at the same request may have been replaced. `write` is the
-    /// acknowledged attempt.
+    /// Returns whether a version written by a different attempt of the same request may have been replaced. `write` is
+    /// the acknowledged attempt.
     fn by_another_try(&self, cluster: ClusterId, write: &Operation, operations: &[&Operation]) -> bool {
         let is_try = |one: &&&Operation| one.request == write.request && one.class() != Class::Rejected;
         let tries = operations.iter().filter(is_try);
@@ -157,7 +156,7 @@ impl Known {
             return false;
         }
         let is_read = |read: &&Operation| match &read.result {
-            // A delete cannot be recognised by its value, because it has no value.
+            // A delete has no value, so it cannot be identified by one.
             End::Found { values, context, .. }
                 if read.end > Some(first) && write.put().is_none_or(|value| values.contains(value)) =>
             {
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_is_held_or_was_knowingly_replaced_is_not_lost() {
+    fn a_write_that_is_still_stored_or_was_knowingly_replaced_is_not_lost() {
         let mut sample = Sample::default();
         let context = sample.write(Kind::Put, Some(&Clock::EMPTY));
         sample.write(Kind::Put, Some(&context));
@@ -198,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_no_replica_knows_is_lost() {
+    fn a_write_that_no_replica_has_seen_is_lost() {
         let mut sample = Sample::default();
         let before = sample.held.clone();
         sample.write(Kind::Put, None);
@@ -216,19 +215,19 @@ mod tests {
         // The store drops the first version, although the second write had not seen it.
         sample.replace_held(&first);
         let check = checked(&sample);
-        assert!(!check.ok && check.detail.contains("could have known"), "{check:?}");
+        assert!(!check.ok && check.detail.contains("could have seen"), "{check:?}");
     }
 
     #[test]
-    fn two_writes_with_the_same_dot_are_found() {
+    fn two_writes_with_the_same_dot_are_detected() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         sample.history.push(sample.history[0].clone());
         assert!(!checked(&sample).ok);
     }
 
-    /// Checks histories in which a client read and replaced the version of a request's first attempt. The acknowledged
-    /// version of the second attempt disappeared at the same time.
+    /// Checks histories in which a client read and replaced the version from a request's first attempt, and the
+    /// acknowledged version from the second attempt disappeared along with it.
     fn replaced_between_tries(kind: Kind) {
         let mut sample = Sample::default();
         let first = sample.write(kind, Some(&Clock::EMPTY));
@@ -239,7 +238,7 @@ mod tests {
         only_second.record(sample.history[3].dot().expect("the write was acknowledged"));
         assert!(second.descends(&only_second));
         sample.replace_held(&only_second);
-        assert!(!checked(&sample).ok, "these are two requests");
+        assert!(!checked(&sample).ok, "the writes are separate requests");
         sample.history[0].result = End::Unknown;
         sample.history[3].value = sample.history[0].value.clone();
         let request = Some(crate::base::id::RequestId { client: 1, number: 1 });
@@ -247,7 +246,7 @@ mod tests {
         let check = checked(&sample);
         assert!(check.ok, "{check:?}");
         sample.history.remove(1);
-        assert!(!checked(&sample).ok, "no client had read it");
+        assert!(!checked(&sample).ok, "no client had read the value");
     }
 
     #[test]

@@ -10,33 +10,33 @@ use crate::base::id::NodeId;
 use crate::base::time::Instant;
 use crate::sim::world::operation::{Kind, Operation};
 
-/// The maximum number of findings that the summary of a check contains.
+/// The maximum number of findings in a check's summary.
 const SHOWN: usize = 3;
-/// The maximum number of findings that a check keeps. Further findings are only counted.
+/// The maximum number of findings that a check keeps. Additional findings are counted but not stored.
 const KEPT: usize = 100;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Finding {
     /// The name of the check that produced the finding.
     pub check: &'static str,
-    /// A short, stable name for what is wrong. Each check has its own kinds of findings.
+    /// A short, stable identifier for the problem. Each check defines its own kinds.
     pub kind: &'static str,
     pub key: Option<Bytes>,
     /// The operation that reveals the problem, followed by the operations that explain it.
     pub operations: Vec<Involved>,
     pub nodes: Vec<NodeId>,
     pub at: Option<Instant>,
-    /// The whole finding as a sentence.
+    /// The complete finding, as a sentence.
     pub text: String,
 }
 
-/// An operation in a finding. A client has only one operation at a time, so the client and the start time identify the
-/// operation.
+/// An operation involved in a finding. A client runs one operation at a time, so the client and start time identify it
+/// uniquely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Involved {
     pub client: u32,
     pub kind: Kind,
-    /// The number of the coordinator. The first node has number 1.
+    /// The coordinator's node number, starting from 1.
     pub node: u32,
     pub start: Instant,
 }
@@ -47,7 +47,7 @@ impl Finding {
         Finding { check: "", kind, key, operations, nodes, at, text }
     }
 
-    /// Adds an operation. The first operation determines the key, the node and the time, unless these are already set.
+    /// Adds an operation. The first operation determines the key, the node and the time, unless they are already set.
     pub fn by(mut self, operation: &Operation) -> Finding {
         let Operation { client, kind, node, start, end, ref key, .. } = *operation;
         if self.operations.is_empty() {
@@ -70,7 +70,7 @@ impl Finding {
         self
     }
 
-    /// Adds the node on the host with this number. The first host has number 0.
+    /// Adds the node on the host with the given zero-based index.
     pub fn on_host(self, host: usize) -> Finding {
         self.on([NodeId(host as u64 + 1)])
     }
@@ -79,28 +79,28 @@ impl Finding {
         Finding { at: Some(at), ..self }
     }
 
-    /// Turns a description of a wrong value into the finding that `read` found this value.
+    /// Converts a description of an incorrect value into a finding stating that `read` returned the value.
     pub fn found_by(self, read: &Operation) -> Finding {
         let found = Finding::new(self.kind, format!("{read} found {}", self.text)).by(read);
         Finding { operations: [found.operations, self.operations].concat(), ..found }
     }
 
-    /// Turns a description of a wrong value into the finding that the replicas of `key` hold this value at the end of
-    /// the run.
+    /// Converts a description of an incorrect value into a finding stating that the replicas of `key` hold the value at
+    /// the end of the run.
     pub fn held_in(self, key: &Bytes) -> Finding {
         let text = format!("{} holds {}", key.escape_ascii(), self.text);
         Finding { key: Some(key.clone()), text, nodes: Vec::new(), at: None, ..self }
     }
 }
 
-/// The outcome of one check.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     pub name: &'static str,
     pub ok: bool,
     /// What was examined or, if the check failed, what was found.
     pub detail: String,
-    /// The first findings of a failed check.
+    /// The first few findings of a failed check.
     pub findings: Vec<Finding>,
     /// The total number of findings, including those that were not kept.
     pub count: u64,
@@ -111,13 +111,13 @@ impl Check {
         Check { name, ok: true, detail, findings: Vec::new(), count: 0 }
     }
 
-    /// Returns a failed check whose detail consists of these `reasons`.
+    /// Returns a failed check with the given `reasons` as its detail.
     pub fn failed(name: &'static str, reasons: &[String], findings: Vec<Finding>) -> Check {
         Check { name, ok: false, detail: reasons.join("; "), count: findings.len() as u64, findings }
     }
 }
 
-/// What a check has found so far.
+/// A check's findings so far.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Findings {
     kept: Vec<Finding>,
@@ -132,7 +132,7 @@ impl Findings {
         self.count += 1;
     }
 
-    /// Returns the outcome of the check. If nothing was found, the outcome's detail is `looked_at`.
+    /// Returns the result of the check. If there are no findings, its detail is `looked_at`.
     pub fn conclude(self, name: &'static str, looked_at: String) -> Check {
         let Findings { kept: mut findings, count } = self;
         if count == 0 {
@@ -149,7 +149,7 @@ impl Findings {
     }
 }
 
-/// Returns what the failed checks found, one string for each check.
+/// Returns one description for each failed check.
 pub fn failed(checks: &[Check]) -> Vec<String> {
     checks.iter().filter(|check| !check.ok).map(|check| format!("{}: {}", check.name, check.detail)).collect()
 }
@@ -164,7 +164,7 @@ mod tests {
     use crate::sim::judge::check::sample::Sample;
 
     #[test]
-    fn a_check_lists_its_first_findings_and_counts_all() {
+    fn a_check_lists_its_first_findings_but_counts_them_all() {
         let mut findings = Findings::default();
         (0..KEPT + 5).for_each(|number| findings.add(|| Finding::new("odd", format!("odd {number}"))));
         let check = findings.conclude("numbers", "nothing odd".into());
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_read_that_shows_a_fault_determines_the_key_the_node_and_the_time() {
+    fn a_finding_takes_its_key_node_and_time_from_the_offending_read() {
         let mut sample = Sample::default();
         sample.edit(Kind::Incr, "1");
         sample.read();

@@ -4,6 +4,7 @@ use std::vec::Vec;
 
 use crate::base::id::ClusterId;
 use crate::sim::judge::check::judgement::{Held, Judgement};
+use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::check::{linear, session, siblings};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::Operation;
@@ -12,7 +13,7 @@ pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) ->
     match guarantee {
         Guarantee::Linearizable => linear::judge(cluster, history),
         Guarantee::Siblings => {
-            let check = siblings::check(cluster, history);
+            let check = siblings::check(cluster, history, Quorums::Overlap);
             Judgement { guarantee, held: if check.ok { Held::Holds } else { Held::Broken }, check }
         }
         _ => session::judge(guarantee, cluster, history),

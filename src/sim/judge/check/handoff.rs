@@ -1,10 +1,10 @@
 //! Sloppy quorums: what a read may miss, and for how long.
 //!
-//! A write may be acknowledged with the help of hints on other nodes. These hints take the place of copies on the
-//! replicas. While a node that has such a write is down, cut off or slow, reads may miss the write. But once all faults
-//! have ended and every node has learned through gossip which nodes keep hints, a read must again observe all
-//! acknowledged writes, even if no hint has been delivered yet. The same holds for a write without a context, which
-//! replaces the versions of all acknowledged writes.
+//! A write may be acknowledged using hints on other nodes, which substitute for copies on the replicas. While a node
+//! that has such a write is down, cut off or slow, reads may miss the write. However, once all faults have ended and
+//! every node has learned through gossip which nodes hold hints, a read must again observe all acknowledged writes,
+//! even if no hint has been delivered yet. The same holds for a write without a context, which replaces the versions of
+//! all acknowledged writes.
 
 use std::vec::Vec;
 
@@ -17,7 +17,7 @@ use crate::sim::world::World;
 use crate::sim::world::fault::spans;
 use crate::sim::world::operation::{End, Operation};
 
-/// Checks the operations that no fault can have affected.
+/// Checks the operations that cannot have been affected by a fault.
 pub fn check(world: &World, ghost: &Ghost) -> Check {
     let scenario = world.scenario();
     let troubles: Vec<(Instant, Instant)> = spans(world.faults(), world.effects(), world.now()).collect();
@@ -25,9 +25,9 @@ pub fn check(world: &World, ghost: &Ghost) -> Check {
     check_calm(cluster, world.history(), n, within, &troubles, ghost)
 }
 
-/// Checks the operations that no fault can have affected. `troubles` contains the start and end times of each fault. A
-/// fault cannot have affected an operation that ended before the fault began, or that began more than `within` after
-/// the fault ended. Gossip takes at most `within` to spread news to all nodes.
+/// Checks the operations that cannot have been affected by a fault: those that completed before the fault started, or
+/// started more than `within` after it ended. `troubles` contains the start and end times of each fault, and `within`
+/// is the longest that gossip takes to reach all nodes.
 fn check_calm(
     cluster: ClusterId,
     history: &[Operation],
@@ -56,8 +56,8 @@ mod tests {
 
     const WITHIN: Duration = Duration(1_000);
 
-    /// Returns a history in which a read begins at 5,000 ns and misses a write. One replica and one stand-in
-    /// acknowledged the write.
+    /// Returns a history in which a read starting at 5,000 ns misses a write acknowledged by one replica and one
+    /// stand-in.
     fn missed() -> Sample {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
@@ -80,10 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn a_read_long_after_a_fault_knows_writes_that_only_a_stand_in_has() {
+    fn a_read_long_after_a_fault_observes_writes_that_only_a_stand_in_has() {
         let (missed, quiet) = (missed(), Ghost::default());
         assert!(!passes(&missed, &[], &quiet));
-        assert!(!passes(&missed, &[(100, 3_999), (5_006, 9_000)], &quiet), "the faults were long over");
+        assert!(!passes(&missed, &[(100, 3_999), (5_006, 9_000)], &quiet), "no recent faults");
         let mut known = Sample::default();
         known.write(Kind::Put, None);
         known.write(Kind::Put, None);
@@ -93,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn a_read_may_miss_a_write_that_it_cannot_have_heard_of() {
+    fn a_read_may_miss_a_write_that_it_could_not_have_known_about() {
         let (missed, quiet) = (missed(), Ghost::default());
         assert!(passes(&missed, &[(100, 4_001)], &quiet), "a fault has just ended");
-        assert!(passes(&missed, &[(5_003, 9_000)], &quiet), "a fault began during the read");
+        assert!(passes(&missed, &[(5_003, 9_000)], &quiet), "a fault started during the read");
         let mut early = missed.clone();
         (early.history[2].start, early.history[2].end) = (Instant(900), Some(Instant(905)));
-        assert!(passes(&early, &[], &quiet), "the news of the hint is still spreading");
+        assert!(passes(&early, &[], &quiet), "news of the hint is still spreading");
         let mut unheard = missed.clone();
         let End::Found { sources, .. } = &mut unheard.history[2].result else { panic!("not a read") };
         sources.unheard = 1;

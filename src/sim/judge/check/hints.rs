@@ -20,7 +20,7 @@ mod tests {
     use crate::sim::judge::check::sample::{REPLICAS, Sample};
 
     #[test]
-    fn a_hint_that_remains_is_found() {
+    fn a_leftover_hint_is_detected() {
         let mut probe = Sample::default().probe();
         assert!(check(&probe).ok);
         probe.hints.insert(REPLICAS[1], 7);

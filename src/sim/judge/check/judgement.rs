@@ -28,7 +28,7 @@ impl fmt::Display for Held {
 pub struct Judgement {
     pub guarantee: Guarantee,
     pub held: Held,
-    /// What was examined, what broke the guarantee, or why the judgement is undecided.
+    /// What was examined, what violated the guarantee, or why the judgement is undecided.
     pub check: Check,
 }
 

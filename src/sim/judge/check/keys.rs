@@ -13,7 +13,7 @@ use crate::causal::dot::Dot;
 use crate::sim::judge::check::dense::{self, Dense};
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// Groups operations by key. The operations on each key stay in the order of the history.
+/// Groups operations by key, preserving history order within each key.
 pub fn by_key<'a>(
     history: impl IntoIterator<Item = &'a Operation>,
 ) -> BTreeMap<&'a Bytes, Vec<&'a Operation>> {
@@ -32,14 +32,14 @@ pub fn by_key<'a>(
 /// counted ([`Dense`]).
 #[derive(Debug, Default)]
 pub struct Answers<'a> {
-    /// Acknowledged writes, each with its end time and its dot, sorted by end time.
+    /// The acknowledged writes, each with its end time and dot, sorted by end time.
     pub writes: Vec<(Instant, Dot, &'a Operation)>,
-    /// Reads, sorted by start time, each with a clock that covers the writes that the read observed. A read observes a
-    /// write if the context of its response covers the write's dot.
+    /// Reads, sorted by start time, each with a clock covering the writes it observed. A read observes a write if its
+    /// response context covers the write's dot.
     pub reads: Vec<(&'a Operation, Clock)>,
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
-    /// so it replaces everything that its coordinator has. Plain writes that overlap another write in time are left
-    /// out, because the other write may have replaced their versions before they ended.
+    /// so it replaces everything that its coordinator holds. Plain writes that are concurrent with another write are
+    /// omitted, because the other write may have replaced their versions before they completed.
     pub plain: Vec<(&'a Operation, Clock)>,
 }
 
@@ -70,7 +70,7 @@ impl<'a> Answers<'a> {
 
 /// Returns the start times of the writes that did not overlap another write and were not retried.
 fn alone(operations: &[&Operation]) -> BTreeSet<Instant> {
-    // The response to a retry does not show what the first attempt replaced, so retried writes are left out.
+    // The response to a retry does not show what the first attempt replaced, so retried writes are omitted.
     let mut tries = BTreeMap::new();
     for request in operations.iter().filter_map(|operation| operation.request) {
         *tries.entry(request).or_insert(0) += 1;

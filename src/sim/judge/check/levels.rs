@@ -1,10 +1,10 @@
 //! Consistency levels: with W, PW, DW and `zones`, a client specifies how many nodes must acknowledge a write, and how
 //! many replicas must have the write on disk. Each acknowledgement must report at least these numbers. With R, PR and
-//! `zones`, a client specifies how many replicas must have the result of a read on disk. Each response to a read must
-//! report at least this number.
+//! `zones`, a client specifies how many replicas must have a read's result on disk. Each read response must report at
+//! least this number.
 //!
-//! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is really on
-//! the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
+//! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
+//! on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
 
 use std::format;
 use std::string::String;
@@ -17,16 +17,16 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::scenario::{Asked, Scenario};
 use crate::sim::world::operation::{End, Operation};
 
-/// Checks every acknowledged write and every successful read of the scenario's clients.
+/// Checks every acknowledged write and every successful read issued by the scenario's clients.
 pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
-    // Levels such as `quorum` and `all` depend on the number of replicas that exist, which can be lower than N.
+    // Levels such as `quorum` and `all` depend on the actual number of replicas, which can be less than N.
     let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[0].clone() };
     // Clients are numbered group by group.
     let groups = scenario.clients.iter().map(|plan| {
-        // While the layout changes, the number of zones that a client requests applies only to the newest layout. But
-        // the coordinator counts the replicas that have the write separately for each layout, and reports the smallest
-        // count, which may be lower than the number of zones. So the requested number of zones is ignored.
+        // During a layout change, the requested zone count applies only to the newest layout. However, the coordinator
+        // counts the replicas that have the write separately for each layout and reports the smallest count, which may
+        // be less than the zone count. The zone count is therefore ignored.
         let zones = if scenario.changes_layout() { Some(0) } else { plan.options.zones };
         let options = Options { zones, ..plan.options.clone() };
         let asked = Asked::of(&options, &config);
@@ -34,14 +34,14 @@ pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
             return (plan.count, asked);
         }
         // Also, one of these layouts may have no replica in the client's zone. A local quorum then requires nothing
-        // under that layout. So this check ignores local quorums, except in the required number of acknowledgements.
+        // under that layout, so this check ignores local quorums, except in the required number of acknowledgements.
         let at_least = Asked::of(&without_local_quorums(&options, &config), &config);
         (plan.count, Asked { acks: asked.acks, ..at_least })
     });
     let asked: Vec<Asked> =
         groups.flat_map(|(count, asked)| std::iter::repeat_n(asked, count as usize)).collect();
     let (mut reads, mut writes) = (0u64, 0u64);
-    // The levels that a client requests have no effect on registers.
+    // Consistency levels have no effect on registers.
     for operation in history.iter().filter(|operation| !operation.is_strong) {
         let Some(asked) = asked.get(operation.client as usize) else { continue };
         match operation.result {
@@ -53,10 +53,10 @@ pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
             findings.add(|| Finding::new(kind, format!("{operation}: {why}")).by(operation));
         }
     }
-    findings.conclude("levels", format!("{writes} writes and {reads} reads, each as requested"))
+    findings.conclude("levels", format!("{writes} writes and {reads} reads, all at the requested level"))
 }
 
-/// Returns the same options, but with 0 in place of each local quorum.
+/// Returns the options with each local quorum replaced by 0.
 fn without_local_quorums(options: &Options, config: &Config) -> Options {
     let free = |level| if level == Level::LocalQuorum { Level::Count(0) } else { level };
     let all = options.resolve(&config.consistency);
@@ -67,25 +67,24 @@ fn without_local_quorums(options: &Options, config: &Config) -> Options {
     Consistency { r: free(all.r), pr: free(all.pr), w: free(all.w), pw: free(all.pw), dw, ..all }.into()
 }
 
-/// Returns the kind and the text of a finding if the result reports less than the client requested.
+/// Returns the kind and text of a finding if the result falls short of the consistency level that the client requested.
 fn short(result: &End, asked: &Asked) -> Option<(&'static str, String)> {
     match result {
         End::Written { acks, .. } if *acks < asked.acks => {
-            let text = format!("nodes that acknowledged it: {acks}, requested: {}", asked.acks);
+            let text = format!("acknowledgements: {acks}, requested: {}", asked.acks);
             Some(("too-few-nodes", text))
         }
         End::Written { durable, .. } if *durable < asked.disks => {
-            let text = format!("replicas that have it on disk: {durable}, requested: {}", asked.disks);
+            let text = format!("replicas with the write on disk: {durable}, requested: {}", asked.disks);
             Some(("too-few-disks", text))
         }
         End::Written { hints, durable, .. } if durable + hints < asked.copies => {
-            let text =
-                format!("nodes that have it on disk: {}, requested: {}", durable + hints, asked.copies);
+            let text = format!("nodes with a copy on disk: {}, requested: {}", durable + hints, asked.copies);
             Some(("too-few-disks", text))
         }
         End::Found { sources, .. } if sources.replicas < asked.sources => {
             let (replicas, asked) = (sources.replicas, asked.sources);
-            let text = format!("replicas that have the result on disk: {replicas}, requested: {asked}");
+            let text = format!("replicas with the result on disk: {replicas}, requested: {asked}");
             Some(("too-few-sources", text))
         }
         _ => None,
@@ -100,8 +99,8 @@ mod tests {
     use crate::sim::world::operation::Kind;
     use std::vec;
 
-    /// Checks one write by `client`. `said` contains the numbers that the coordinator reports: acknowledgements,
-    /// replicas with the write on disk, and hints.
+    /// Checks one write by `client`. `said` contains the counts reported by the coordinator: acknowledgements, replicas
+    /// with the write on disk, and hints.
     fn checked(clients: &str, client: u32, said: (u8, u8, u8)) -> Check {
         let text = format!("[cluster]\nnodes = 3\n[run]\nduration = \"9s\"\n{clients}");
         let mut sample = Sample::default();
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acknowledgement_that_reports_too_little_is_found() {
+    fn an_insufficient_acknowledgement_is_detected() {
         for (clients, least) in [
             ("", (2, 2, 0)),
             ("", (2, 1, 1)),
@@ -138,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_from_too_few_replicas_is_found() {
+    fn a_read_from_too_few_replicas_is_detected() {
         for (clients, least) in [
             ("consistency = \"quorum\"", 2),
             ("consistency = \"quorum\"\nr = 3", 3),
@@ -170,13 +169,10 @@ mod tests {
     }
 
     #[test]
-    fn each_client_gets_what_its_own_group_requests() {
+    fn each_client_is_checked_against_the_level_of_its_own_group() {
         let clients = "[[clients]]\ncount = 2\nw = 1\n[[clients]]\nw = 3";
         assert!(checked(clients, 1, (1, 1, 0)).ok);
         let check = checked(clients, 2, (2, 2, 0));
-        assert!(
-            !check.ok && check.detail.contains("nodes that acknowledged it: 2, requested: 3"),
-            "{check:?}"
-        );
+        assert!(!check.ok && check.detail.contains("acknowledgements: 2, requested: 3"), "{check:?}");
     }
 }

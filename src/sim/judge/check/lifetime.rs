@@ -1,4 +1,4 @@
-//! Lifetimes: no read returns a value that expired before the read began.
+//! Lifetimes: no read returns a value that expired before the read started.
 //!
 //! Until a value expires, [`visibility`](super::visibility) requires reads to return it, like any other value.
 
@@ -9,7 +9,7 @@ use crate::base::bytes::Bytes;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::operation::{End, Operation};
 
-/// Checks all reads. Returns `None` if the history contains no values that expire.
+/// Checks all reads. Returns `None` if the history contains no expiring values.
 pub fn check(history: &[Operation]) -> Option<Check> {
     let puts = history.iter().filter_map(|put| Some((put.put()?, (put, put.lifetime?))));
     let puts: BTreeMap<&Bytes, _> = puts.collect();
@@ -19,7 +19,7 @@ pub fn check(history: &[Operation]) -> Option<Check> {
         for (put, lifetime) in values.iter().filter_map(|value| puts.get(value)) {
             returned += 1;
             if lifetime.over_from_ns <= read.start.0 {
-                let text = || format!("{read} found a value that had expired: {put}");
+                let text = || format!("{read} returned an expired value: {put}");
                 findings.add(|| Finding::new("expired", text()).by(read).by(put));
             }
         }
@@ -48,10 +48,6 @@ mod tests {
             assert_eq!(check(&sample.history).map(|check| check.ok), Some(ok));
         }
         sample.history[0].lifetime = Some(Lifetime::new(start, None));
-        assert_eq!(
-            check(&sample.history).map(|check| check.ok),
-            Some(true),
-            "clocks can be wrong by any amount"
-        );
+        assert_eq!(check(&sample.history).map(|check| check.ok), Some(true), "clock error is unbounded");
     }
 }

@@ -1,11 +1,11 @@
-//! Linearizability of each key: the operations on the key can be put in an order in which a single copy could have
-//! executed them with the same results. In this order, each operation precedes all operations that began after its end
-//! (Herlihy, Wing: "Linearizability: A Correctness Condition for Concurrent Objects", 1990). Linearizability is a
-//! property of each individual object, so keys are judged one by one.
+//! Per-key linearizability: the operations on a key can be arranged in an order in which a single copy could have
+//! executed them with the same results, and in which each operation precedes every operation that started after it
+//! completed (Herlihy, Wing: "Linearizability: A Correctness Condition for Concurrent Objects", 1990). Linearizability
+//! is a local property, so keys are judged independently.
 //!
 //! [`copy`] defines the behaviour of a single copy of an ordinary key, [`register`] that of a strong key, and
 //! [`search`] looks for such an order. An operation of unknown outcome may have taken effect at any time after its
-//! start, or never. All attempts at a request count as one operation ([`attempts`]).
+//! start, or never. All attempts of a request count as one operation ([`attempts`]).
 //!
 //! `tests/sim/second_opinion.rs` compares the verdicts on strong keys with those of an independent checker.
 
@@ -33,10 +33,10 @@ use crate::sim::world::operation::{End, Operation};
 /// The maximum number of configurations that the search stores for one key. A search that reaches this limit uses about
 /// 200 MB of memory.
 const PLACES_MAX: usize = 4 << 20;
-/// The corresponding limit for the register check, which is part of every run.
+/// The configuration limit for the register check, which is part of every run.
 const REGISTER_PLACES_MAX: usize = 1 << 18;
 
-/// Checks that every register is linearizable, whatever happens in the cluster.
+/// Checks that every register is linearizable, regardless of what happens in the cluster.
 pub fn of_registers(cluster: ClusterId, history: &[Operation]) -> Check {
     let judgement = judge_some(cluster, history, REGISTER_PLACES_MAX, |operation| operation.is_strong);
     let detail = judgement.check.detail.clone();
@@ -85,7 +85,7 @@ fn judge_some(
     Judgement::of(Guarantee::Linearizable, broken, undecided, looked_at)
 }
 
-/// Searches for an order of the operations on a key. Also returns the number of operations that must be in this order.
+/// Searches for a linearization of the operations on a key. Also returns the number of operations that it must include.
 fn answer(cluster: ClusterId, operations: &[&Operation], places_max: usize) -> (Answer, usize) {
     if register::is_meant(operations) {
         let (mut register, spans) = register::read(cluster, operations);
@@ -95,8 +95,8 @@ fn answer(cluster: ClusterId, operations: &[&Operation], places_max: usize) -> (
     (search::search(&mut copy, &spans, places_max), spans.len())
 }
 
-/// Returns the first operation whose end makes an order impossible. Later operations cannot make an order possible
-/// again, so a binary search finds the first such operation.
+/// Returns the first operation whose completion leaves no valid order. Later operations cannot restore a valid order,
+/// so a binary search suffices.
 fn first_without_order<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> &'a Operation {
     let mut ended: Vec<&Operation> = operations.iter().copied().filter(|one| one.end.is_some()).collect();
     ended.sort_by_key(|operation| operation.end);
@@ -126,7 +126,7 @@ fn unexplained(operation: &Operation) -> Finding {
     Finding::new("no-order", text).by(operation)
 }
 
-/// Returns the beginning of a value. In a simulation, this part identifies the client that wrote the value.
+/// Returns the prefix of a value, which in a simulation identifies the client that wrote it.
 fn shown(value: &[u8]) -> String {
     let text = value[..value.len().min(16)].escape_ascii().to_string();
     if value.len() > 16 { format!("{text}…") } else { text }
@@ -135,7 +135,7 @@ fn shown(value: &[u8]) -> String {
 fn too_hard(key: &Bytes, answer: Answer) -> String {
     let why = match answer {
         Answer::TooConcurrent { open } => {
-            format!("{open} operations were open at once, more than {}", search::OPEN_MAX)
+            format!("{open} operations were in flight concurrently; the limit is {}", search::OPEN_MAX)
         }
         _ => format!("more than {PLACES_MAX} configurations to search"),
     };

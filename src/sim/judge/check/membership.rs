@@ -1,5 +1,5 @@
-//! Membership: news of each failure and each return reaches all nodes within the number of gossip rounds that the
-//! scenario allows. Also, no running and reachable node is ever declared down.
+//! Membership: news of every node failure and return reaches all nodes within the number of gossip rounds that the
+//! scenario allows. In addition, no running, reachable node is ever declared down.
 
 use std::format;
 use std::string::String;
@@ -9,7 +9,7 @@ use crate::base::time::Duration;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::membership::Membership;
 
-/// Checks that no undisturbed node was declared down. News takes at most `within` to reach all nodes.
+/// Checks that no undisturbed node was declared down. `within` is the maximum time for news to reach all nodes.
 pub fn convictions(membership: &Membership, within: Duration) -> Check {
     let mut findings = Findings::default();
     for wrong in membership.wrong(within) {
@@ -26,7 +26,7 @@ pub fn convictions(membership: &Membership, within: Duration) -> Check {
     findings.conclude("convictions", format!("no undisturbed node was declared down; {excused} excused"))
 }
 
-/// Checks that all news reached all nodes within `rounds_max` gossip rounds. `every` is the duration of a round.
+/// Checks that all news reached all nodes within `rounds_max` gossip rounds. `every` is the gossip interval.
 pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check {
     let mut findings = Findings::default();
     let mut told: Vec<String> = Vec::new();
@@ -37,7 +37,7 @@ pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check
             None if !news.missed.is_empty() => findings.add(|| {
                 let (count, one) = (news.missed.len(), news.missed[0] + 1);
                 let text = format!(
-                    "{name} was over before all nodes heard of it; nodes that missed it: {count}, including n{one}"
+                    "{name} ended before all nodes learned of it; nodes that missed it: {count}, including n{one}"
                 );
                 finding("news-missed", text)
             }),
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn news_that_spreads_in_time_passes() {
+    fn news_that_spreads_quickly_enough_passes() {
         let check = check_of(failure());
         let told = "1000 nodes (log2: 10); \
                     the failure of n7 was noticed after 50ns, and known to all nodes 4 rounds later";
@@ -89,12 +89,12 @@ mod tests {
     }
 
     #[test]
-    fn news_that_is_late_or_lost_is_found() {
+    fn late_or_lost_news_is_detected() {
         for (news, told) in [
             (News { all: None, ..failure() }, "never reached all nodes"),
             (
                 News { all: None, missed: std::vec![1], ..failure() },
-                "was over before all nodes heard of it; nodes that missed it: 1, including n2",
+                "ended before all nodes learned of it; nodes that missed it: 1, including n2",
             ),
             (News { all: Some(Instant(210)), ..failure() }, "took 6 rounds"),
         ] {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_node_that_is_declared_down_is_found() {
+    fn declaring_a_running_node_down_is_detected() {
         let convicted =
             |undisturbed| Conviction { by: 1, node: 2, at: Instant(500), undisturbed: Duration(undisturbed) };
         let convictions_of = |convicted| {

@@ -10,8 +10,7 @@ use crate::base::site::Site;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::probe::{Key, Probe};
 
-/// Checks that each key has `replicas` replicas, and that these replicas are in enough zones. `sites` maps each node to
-/// its site.
+/// Checks that each key has `replicas` replicas and that they span enough zones. `sites` maps each node to its site.
 pub fn check(replicas: usize, sites: &BTreeMap<NodeId, Site>, probe: &Probe) -> Check {
     let mut findings = Findings::default();
     let there_are = sites.values().map(|site| &site.zone).collect::<BTreeSet<&Zone>>().len();
@@ -20,7 +19,7 @@ pub fn check(replicas: usize, sites: &BTreeMap<NodeId, Site>, probe: &Probe) -> 
         let layouts = key.replicas.iter().map(|nodes| ("in the layout", nodes.clone()));
         for (whose, nodes) in layouts.chain([("on disk", holders(key))]) {
             let found = spread(&nodes, sites);
-            // A key that was never written is on no disk.
+            // A key that was never written is not on any disk.
             if found != wanted && !(whose == "on disk" && nodes.is_empty()) {
                 findings.add(|| {
                     let text = format!(
@@ -46,8 +45,7 @@ fn holders(key: &Key) -> Vec<NodeId> {
     holds.map(|(node, _)| *node).collect()
 }
 
-/// Returns the number of distinct nodes, and the number of distinct zones that they span. Nodes that share a host count
-/// as one.
+/// Returns the number of distinct nodes and the number of zones they span. Nodes that share a host count as one.
 fn spread(nodes: &[NodeId], sites: &BTreeMap<NodeId, Site>) -> (usize, usize) {
     let shared = |node| sites.get(node).filter(|site| site.host.is_some());
     let distinct: BTreeSet<_> = nodes.iter().map(|node| shared(node).ok_or(node)).collect();
@@ -81,14 +79,14 @@ mod tests {
     }
 
     #[test]
-    fn replicas_in_as_many_zones_as_possible_pass() {
+    fn replicas_spread_across_as_many_zones_as_possible_pass() {
         assert!(placed(["a", "b", "c", "d"], |_| ()).ok);
         assert!(placed(["a", "b", "a", "b"], |_| ()).ok);
         assert!(placed(["a", "a", "a", "a"], |_| ()).ok);
     }
 
     #[test]
-    fn every_bad_placement_is_found() {
+    fn every_bad_placement_is_detected() {
         let [first, second, _] = REPLICAS;
         for (check, told) in [
             (placed(["a", "b", "b", "c"], |_| ()), "in the layout"),

@@ -1,5 +1,5 @@
 //! Provenance: every value that a client reads, or that a node stores at the end of the run, was previously written to
-//! the same key. This write must not have been rejected, because "rejected" means that nothing was applied.
+//! the same key. That write must not have been rejected, because "rejected" means that nothing was applied.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -12,7 +12,7 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::probe::Probe;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// Checks the values that clients read.
+/// Checks the provenance of the values that clients read.
 pub fn check(history: &[Operation]) -> Check {
     let (puts, edited) = (puts(history), edited(history));
     let mut findings = Findings::default();
@@ -29,7 +29,7 @@ pub fn check(history: &[Operation]) -> Check {
     findings.conclude("provenance", format!("{values} values read, each written earlier"))
 }
 
-/// Checks the values that nodes store at the end of the run.
+/// Checks the values stored on the nodes at the end of the run.
 pub fn held(history: &[Operation], probe: &Probe) -> Check {
     let (keys, edited) = (by_key(history), edited(history));
     let mut findings = Findings::default();
@@ -52,8 +52,8 @@ pub fn held(history: &[Operation], probe: &Probe) -> Check {
     findings.conclude("held", format!("{values} values held at the end, each written earlier"))
 }
 
-/// Returns, for each value, the put that wrote it. If there were several attempts, returns the first attempt that was
-/// not rejected.
+/// Maps each value to the put that wrote it. If there were several attempts, the first one that was not rejected is
+/// used.
 fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
     let mut puts: Map<&Bytes, &Operation> = Map::default();
     for operation in history {
@@ -66,13 +66,13 @@ fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
     puts
 }
 
-/// Returns the keys that were edited. The [`types`](super::types) check examines the values of these keys.
+/// Returns the keys that received edits. Their values are verified by the [`types`](super::types) check.
 fn edited(history: &[Operation]) -> BTreeSet<&Bytes> {
     history.iter().filter(|operation| operation.kind.is_edit()).map(|operation| &operation.key).collect()
 }
 
-/// Returns a finding if `value`, which was found under `key` at `end`, has the wrong origin. `put` is the put that
-/// wrote the value; `None` if there is no such put.
+/// Returns a finding if `value`, found under `key` at `end`, has invalid provenance. `put` is the put that wrote the
+/// value, or `None` if there is none.
 fn wrong(value: &Bytes, put: Option<&Operation>, key: &Bytes, end: Instant) -> Option<Finding> {
     let value = value.escape_ascii();
     let Some(put) = put else {
@@ -80,7 +80,7 @@ fn wrong(value: &Bytes, put: Option<&Operation>, key: &Bytes, end: Instant) -> O
     };
     let (kind, why) = match put {
         _ if put.key != *key => ("another-key", "which was written to another key"),
-        _ if put.start > end => ("from-the-future", "which was written only later"),
+        _ if put.start > end => ("from-the-future", "which was not written until later"),
         _ if put.class() == Class::Rejected => ("rejected", "whose write was rejected"),
         _ => return None,
     };
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rejected_attempt_neither_excuses_nor_accuses_the_others() {
+    fn a_value_is_valid_unless_every_attempt_to_write_it_was_rejected() {
         let mut sample = sample();
         let mut refused = sample.history[0].clone();
         refused.result = End::Rejected(None);
@@ -118,18 +118,18 @@ mod tests {
     }
 
     #[test]
-    fn a_written_value_may_be_read_and_held() {
+    fn a_written_value_may_be_read_and_stored() {
         let sample = sample();
         assert!(check(&sample.history).ok);
         assert!(held(&sample.history, &sample.probe()).ok);
     }
 
     #[test]
-    fn every_value_with_a_wrong_origin_is_found() {
+    fn every_value_with_invalid_provenance_is_detected() {
         for (check, told) in [
             (broken(|ops| ops[0].value = Some(Bytes::from("other"))), "never written"),
             (broken(|ops| ops[0].key = Bytes::from("other")), "another key"),
-            (broken(|ops| ops[0].start = Instant(1000)), "only later"),
+            (broken(|ops| ops[0].start = Instant(1000)), "until later"),
             (broken(|ops| ops[0].result = End::Rejected(None)), "write was rejected"),
         ] {
             assert!(!check.ok && check.detail.contains(told), "{check:?}");
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_value_that_was_never_written_is_found() {
+    fn a_stored_value_that_was_never_written_is_detected() {
         let mut sample = sample();
         let probe = sample.probe();
         sample.history.clear();

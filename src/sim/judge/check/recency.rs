@@ -1,22 +1,19 @@
-//! Recency of quorums: if the number of replicas that replied to a read and the number of replicas that acknowledged an
-//! earlier write add up to more than N, at least one replica took part in both operations. So the read must observe the
-//! write.
+//! Quorum recency: if the replicas that responded to a read and those that acknowledged an earlier write add up to more
+//! than N, at least one replica participated in both operations. The read must therefore observe the write.
 //!
-//! The same holds for two reads: the versions that a read returns are on the disks of all replicas that are counted in
-//! the response. If enough replicas take part, at least one of these replicas replies to the next read. If too few
-//! replicas take part, a write of unknown outcome may be read once and then be missing from later reads, until repair
-//! copies it to the other replicas.
+//! The same holds for two reads: the versions that a read returns are on disk on every replica counted in the response.
+//! If enough replicas participate, at least one of them also responds to the next read. If too few do, a write of
+//! unknown outcome may be read once and then vanish from later reads until repair copies it to the other replicas.
 //!
-//! A plain write (a write without a context) must observe the same writes as a read that begins at the same time. It
-//! replaces the versions of all writes that were acknowledged before it began, so the context of its response covers
-//! these writes.
+//! A plain write (a write without a context) must observe the same writes as a read that starts at the same time. It
+//! replaces the versions of all writes that were acknowledged before it started, so its response context covers those
+//! writes.
 //!
-//! Stand-ins do not count here. The [`handoff`](super::handoff) check examines what a read may miss if stand-ins took
-//! the place of replicas.
+//! Stand-ins do not count here. The [`handoff`](super::handoff) check examines what a read may miss when stand-ins
+//! substitute for replicas.
 //!
-//! A read observes a write if the context of its response covers the write's dot. The response need not contain the
-//! written value, because a later write may have replaced it. The guarantee that clients read their own writes is a
-//! special case of recency.
+//! A read observes a write if its response context covers the write's dot. The response need not contain the written
+//! value, because a later write may have replaced it. The read-your-writes guarantee is a special case of recency.
 
 use std::format;
 use std::vec::Vec;
@@ -29,21 +26,21 @@ use crate::sim::judge::check::keys::{Answers, by_key};
 use crate::sim::scenario::Scenario;
 use crate::sim::world::operation::{End, Operation};
 
-/// What is known about the replicas that took part in each operation.
+/// What is known about the replicas that participated in each operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quorums {
     /// Any two operations have a replica in common.
     Overlap,
-    /// Each key has `n` replicas, and each response reports how many of them took part.
+    /// Each key has `n` replicas, and each response reports how many of them participated.
     Of { n: u8 },
-    /// Like `Of`, but stand-ins count as well, and an operation must observe a write only if the write ended more than
-    /// `within` before the operation began.
+    /// Like `Of`, but stand-ins count as well, and an operation must observe a write only if the write completed more
+    /// than `within` before the operation started.
     Seats { n: u8, within: Duration },
 }
 
 impl Quorums {
-    /// Returns the quorums of a scenario's clients. If all of these quorums are strict, they overlap even while the
-    /// layout changes.
+    /// Returns the quorums used by a scenario's clients. If they are all strict, they overlap even during a layout
+    /// change.
     pub fn of_clients(scenario: &Scenario) -> Quorums {
         match scenario.changes_layout() && scenario.is_strict() {
             true => Quorums::Overlap,
@@ -58,25 +55,25 @@ impl Quorums {
         }
     }
 
-    /// Returns whether `operation` must observe `write`. This is the case if the write ended more than `within()`
-    /// before the operation began, and the two operations have a replica in common.
+    /// Returns whether `operation` must observe `write`, that is, whether the write completed more than `within()`
+    /// before the operation started and the two have a replica in common.
     pub fn is_known(self, write: &Operation, operation: &Operation) -> bool {
         write.end.is_some_and(|end| end + self.within() < operation.start)
             && self.known_to(write) + self.of(operation) > self.n()
     }
 
-    /// Returns the time that may pass after the end of an operation before later operations must observe what that
-    /// operation wrote or observed.
+    /// Returns the grace period between an operation's completion and the point at which later operations must observe
+    /// what it wrote or observed.
     fn within(self) -> Duration {
         if let Quorums::Seats { within, .. } = self { within } else { Duration::ZERO }
     }
 
-    /// Returns the number of replicas that took part in a successful operation.
+    /// Returns the number of replicas that participated in a successful operation.
     fn of(self, operation: &Operation) -> u8 {
         match (self, &operation.result) {
             (Quorums::Overlap, _) => 1,
             (_, End::Found { sources, .. }) => sources.replicas,
-            // Stand-ins may have taken part in the first round, so no replicas are counted.
+            // Stand-ins may have participated in the first round, so no replicas are counted.
             (_, End::Written { rounds: 2.., .. }) => 0,
             (_, End::Written { durable, .. }) => *durable,
             _ => 0,
@@ -94,12 +91,12 @@ impl Quorums {
     }
 }
 
-/// Checks all reads and plain writes.
+/// Checks the recency of all reads and plain writes.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
     check_some("recency", cluster, history, quorums, |_| true)
 }
 
-/// Checks the reads and plain writes for which `counts` returns true, and reports the outcome under `name`.
+/// Checks the reads and plain writes for which `counts` returns true, and reports the result under `name`.
 pub fn check_some(
     name: &'static str,
     cluster: ClusterId,
@@ -123,7 +120,7 @@ pub fn check_some(
     findings.conclude(name, looked_at)
 }
 
-/// What an operation had written or observed when it ended.
+/// What an operation had written or observed by the time it completed.
 struct Ended<'a> {
     at: Instant,
     replicas: u8,
@@ -143,8 +140,8 @@ fn check_key(answers: &Answers, knowing: &[(&Operation, &Clock)], quorums: Quoru
     });
     let mut ended: Vec<Ended> = writes.chain(reads).collect();
     ended.sort_by_key(|ended| ended.at);
-    // For each number of replicas, `required` covers everything that any earlier operation with at least that many
-    // replicas wrote or observed. `knowing` and `ended` are sorted by time, so the requirements only grow.
+    // For each replica count, `required` covers everything that any earlier operation with at least that many replicas
+    // wrote or observed. `knowing` and `ended` are sorted by time, so the requirements grow monotonically.
     let n = usize::from(quorums.n());
     let mut required = std::vec![Clock::EMPTY; n + 1];
     let mut next = ended.iter().peekable();
@@ -180,7 +177,7 @@ mod tests {
     use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::{End, Kind};
 
-    /// In a sample, two of the three replicas take part in each write and in each read.
+    /// In the sample history, two of the three replicas participate in each read and write.
     const QUORUMS: Quorums = Quorums::Of { n: 3 };
 
     fn set_replicas(operation: &mut Operation, count: u8) {
@@ -202,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_knows_all_acknowledged_writes_passes() {
+    fn a_read_that_observes_all_acknowledged_writes_passes() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         sample.read();
@@ -213,13 +210,13 @@ mod tests {
     }
 
     #[test]
-    fn a_read_that_misses_an_acknowledged_write_is_found() {
+    fn a_read_that_misses_an_acknowledged_write_is_detected() {
         let check = check(CLUSTER, &stale().history, QUORUMS);
         assert!(!check.ok && check.detail.contains("but not all of {+n1/0:2}"), "{check:?}");
     }
 
     #[test]
-    fn a_read_need_not_know_a_write_that_ended_after_its_start() {
+    fn a_read_need_not_observe_a_write_that_completed_after_it_started() {
         let mut sample = stale();
         let end = sample.history[1].end.expect("the write was acknowledged");
         sample.history[2].start = end;
@@ -228,10 +225,10 @@ mod tests {
         assert!(!check(CLUSTER, &sample.history, QUORUMS).ok);
     }
 
-    /// The second write was never acknowledged. But the first read returned the value of this write, so the second read
-    /// must return the value as well.
+    /// The second write was never acknowledged, but the first read returned its value, so the second read must return
+    /// that value too.
     #[test]
-    fn a_read_that_knows_less_than_an_earlier_read_is_found() {
+    fn a_read_that_observes_less_than_an_earlier_read_is_detected() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let earlier = sample.held.clone();
@@ -248,9 +245,9 @@ mod tests {
         assert!(!check(CLUSTER, &sample.history, Quorums::Overlap).ok, "quorums always overlap");
     }
 
-    /// A stand-in took the place of a replica, either for the read or for the write.
+    /// A stand-in took the place of a replica in either the read or the write.
     #[test]
-    fn a_read_need_not_know_a_write_without_a_replica_in_common() {
+    fn a_read_need_not_observe_a_write_without_a_replica_in_common() {
         let mut by_read = stale();
         set_replicas(&mut by_read.history[2], 1);
         assert!(check(CLUSTER, &by_read.history, QUORUMS).ok);
@@ -258,6 +255,6 @@ mod tests {
         set_replicas(&mut by_write.history[1], 1);
         assert!(check(CLUSTER, &by_write.history, QUORUMS).ok);
         set_replicas(&mut by_write.history[2], 3);
-        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "the read asked every replica");
+        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "the read queried every replica");
     }
 }

@@ -1,7 +1,7 @@
-//! Results of increments: where quorums overlap, the value that an increment returns includes all increments that were
-//! acknowledged earlier, each exactly once. It may also include concurrent increments.
+//! Increment results: where quorums overlap, the value that an increment returns includes every previously acknowledged
+//! increment exactly once. It may also include concurrent increments.
 //!
-//! A counter that generates unique numbers depends on this guarantee: without it, two successive increments could
+//! A counter used to generate unique numbers depends on this guarantee: without it, two successive increments could
 //! return the same number.
 
 use std::format;
@@ -17,7 +17,7 @@ pub fn check(history: &[Operation], quorums: Quorums, counts: impl Fn(&Operation
     let keys = types::keys(history);
     let (mut findings, mut results) = (Findings::default(), 0);
     for key in keys.values() {
-        // Retried increments are skipped, because the returned result may be that of an earlier attempt.
+        // Retried increments are skipped, because the result may come from an earlier attempt.
         let once = key.of_kind(Kind::Incr).filter(|edit| edit.tries == 1);
         let acknowledged: Vec<_> = once.filter_map(|edit| Some((edit, edit.acknowledged?))).collect();
         for (edit, (_, operation, result)) in acknowledged.into_iter().filter(|one| counts(one.1.1)) {
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_that_lacks_an_earlier_increment_is_found() {
+    fn a_result_that_omits_an_earlier_increment_is_detected() {
         assert!(passes(&counted(35)));
         for wrong in [30, 5, 65, 40] {
             assert!(!passes(&counted(wrong)), "{wrong}");
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_may_lack_an_increment_that_was_not_acknowledged_earlier() {
+    fn a_result_may_omit_an_increment_that_was_not_acknowledged_earlier() {
         let mut concurrent = counted(30);
         concurrent.history[1].start = concurrent.history[0].end.expect("the write was acknowledged");
         assert!(passes(&concurrent));
@@ -79,6 +79,6 @@ mod tests {
         let mut apart = counted(30);
         let End::Written { durable, .. } = &mut apart.history[0].result else { panic!("not a write") };
         *durable = 1;
-        assert!(passes(&apart), "no replica took part in both");
+        assert!(passes(&apart), "no replica took part in both increments");
     }
 }

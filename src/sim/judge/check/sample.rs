@@ -1,4 +1,4 @@
-//! A fabricated history of one key, and the data of its replicas, for testing the checks.
+//! A synthetic single-key history and the corresponding replica data, for testing the checks.
 
 use std::format;
 use std::vec;
@@ -24,7 +24,7 @@ const KEY: &str = "k";
 #[derive(Clone, Debug, Default)]
 pub struct Sample {
     pub history: Vec<Operation>,
-    /// The data that every replica has.
+    /// The data stored on every replica.
     pub held: Siblings,
 }
 
@@ -77,7 +77,7 @@ impl Sample {
         self.history.last_mut().expect("just pushed").request = id;
     }
 
-    /// Adds a read that finds the replicas' current data.
+    /// Adds a read that returns the replicas' current data.
     pub fn read(&mut self) -> &mut Operation {
         let context = seal(CLUSTER, KEY.as_bytes(), self.held.clock());
         let view = self.held.holds_all().first().and_then(|holds| self.held.view(*holds));
@@ -115,7 +115,7 @@ impl Sample {
         }
     }
 
-    /// Adds an operation that begins 10 ns after the start of the previous operation.
+    /// Adds an operation that starts 10 ns after the start of the previous one.
     fn push(&mut self, kind: Kind, value: Option<Bytes>, context: Option<Bytes>, result: End) {
         let start = Instant(self.history.len() as u64 * 10);
         let (key, end) = (Bytes::from(KEY), Some(Instant(start.0 + 5)));

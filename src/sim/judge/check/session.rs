@@ -1,18 +1,18 @@
 //! The four session guarantees (Terry et al.: "Session Guarantees for Weakly Consistent Replicated Data", 1994) and
 //! causal consistency (Ahamad et al.: "Causal Memory", 1995). Each client is a session.
 //!
-//! A read *observes* the writes that the context of its response covers, so nothing is inferred from values. Each
-//! guarantee defines which writes a read must observe:
+//! A read *observes* the writes that its response context covers, so nothing is inferred from values. Each guarantee
+//! defines which writes a read must observe:
 //!
-//! - *read your writes*: the earlier acknowledged writes to the key in the read's own session;
-//! - *monotonic reads*: what earlier reads of the key in the read's own session observed;
-//! - *monotonic writes*: if the read observes a write to the key, the read must also observe the earlier writes to the
-//!   key in the session of that write;
-//! - *writes follow reads*: if the read observes a write to the key, the read must also observe what the earlier reads
-//!   of the key in the session of that write observed;
-//! - *causal*: the acknowledged writes to the key in the read's causal past, and what the reads of the key in that past
-//!   observed. The causal past spans all keys: it consists of the earlier steps of the read's session, the causal pasts
-//!   of the writes that those steps observed, and so on.
+//! - *read your writes*: its own session's earlier acknowledged writes to the key;
+//! - *monotonic reads*: everything that its own session's earlier reads of the key observed;
+//! - *monotonic writes*: for each write to the key that it observes, the earlier writes to the key in that write's
+//!   session;
+//! - *writes follow reads*: for each write to the key that it observes, everything observed by earlier reads of the key
+//!   in that write's session;
+//! - *causal*: the acknowledged writes to the key in the read's causal past, and everything observed by reads of the
+//!   key in that past. The causal past spans all keys: it consists of the earlier steps of the read's session, the
+//!   causal pasts of the writes that those steps observed, and so on.
 //!
 //! Causal consistency implies the other four guarantees, each of which considers only one key at a time. A write of
 //! unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read observed it.
@@ -36,7 +36,7 @@ use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, End, Operation};
 
 /// Causal consistency is decided only if the number of sessions times the number of steps is at most this limit. The
-/// judge stores one number for each pair of a write and a session.
+/// judge stores one number per write and session.
 const PASTS_MAX: usize = 1 << 28;
 
 pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) -> Judgement {
@@ -51,8 +51,7 @@ pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) ->
         Guarantee::ReadYourWrites | Guarantee::MonotonicReads => order.own(guarantee, &mut broken),
         Guarantee::MonotonicWrites | Guarantee::WritesFollowReads => order.others(guarantee, &mut broken),
         Guarantee::Causal if order.sessions * order.steps.len() > PASTS_MAX => {
-            let text =
-                || format!("{} sessions with {} steps are too many", order.sessions, order.steps.len());
+            let text = || format!("too large: {} sessions with {} steps", order.sessions, order.steps.len());
             undecided.add(|| Finding::new("too-large", text()));
         }
         Guarantee::Causal => order.causal(&mut broken),
@@ -62,7 +61,7 @@ pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) ->
     Judgement::of(guarantee, broken, undecided, looked_at)
 }
 
-/// An operation that reveals what it observed or wrote.
+/// An operation whose response shows what it observed or wrote.
 struct Step<'a> {
     operation: &'a Operation,
     session: usize,
@@ -71,23 +70,23 @@ struct Step<'a> {
 }
 
 enum What {
-    /// What the read observed.
+    /// A read, with the clock that it observed.
     Read(Clock),
-    /// The dot of the write, if it is known.
+    /// A write, with its dot if known.
     Write(Option<Dot>),
 }
 
-/// What a session has done with a key up to and including one of its steps.
+/// What a session has done to a key up to and including one of its steps.
 #[derive(Clone, Default)]
 struct Done {
     step: usize,
     /// The session's acknowledged writes.
     written: Clock,
-    /// What the session's reads observed.
+    /// The writes that the session's reads observed.
     read: Clock,
 }
 
-/// A write with a known dot, and what came before it in its session.
+/// A write with a known dot, and what preceded it in its session.
 type Named<'a> = (Dot, &'a Operation, Clock);
 
 struct Order<'a> {
@@ -95,7 +94,7 @@ struct Order<'a> {
     keys: usize,
     /// The steps, sorted by start time. This is also their order within each session.
     steps: Vec<Step<'a>>,
-    /// Operations that succeeded but do not reveal what they observed or wrote.
+    /// Successful operations whose responses do not show what they observed or wrote.
     mute: Vec<&'a Operation>,
 }
 
@@ -141,7 +140,8 @@ impl<'a> Order<'a> {
         self.steps.iter().filter(|step| matches!(step.what, What::Read(_))).count()
     }
 
-    /// Checks *read your writes* or *monotonic reads*: a read must observe what its own session wrote or read before.
+    /// Checks *read your writes* or *monotonic reads*: a read must observe what its own session previously wrote or
+    /// read.
     fn own(&self, guarantee: Guarantee, findings: &mut Findings) {
         let mut done: BTreeMap<(usize, usize), Done> = BTreeMap::new();
         for step in &self.steps {
@@ -154,7 +154,7 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Checks *monotonic writes* or *writes follow reads*: a read must observe what came before the writes that it
+    /// Checks *monotonic writes* or *writes follow reads*: a read must observe what preceded the writes that it
     /// observes.
     fn others(&self, guarantee: Guarantee, findings: &mut Findings) {
         let mut done: BTreeMap<(usize, usize), Done> = BTreeMap::new();
@@ -173,8 +173,8 @@ impl<'a> Order<'a> {
             let (What::Read(seen), Some(end)) = (&step.what, step.operation.end) else { continue };
             for of_session in writes[step.key].values() {
                 let begun = of_session.partition_point(|(_, write, _)| write.start <= end);
-                // The set of earlier operations grows in the course of a session, so only the last write that the read
-                // observes has to be examined.
+                // The set of earlier operations grows over the course of a session, so only the last write that the
+                // read observes needs to be examined.
                 let known = of_session[..begun].iter().rfind(|(dot, ..)| seen.covers(*dot));
                 if let Some((dot, write, before)) = known {
                     let told = || format!("that came before {dot}, {write}");
@@ -184,8 +184,8 @@ impl<'a> Order<'a> {
         }
     }
 
-    /// Checks causal consistency. Visits writes at their start and reads at their end, so that each step comes after
-    /// its causes.
+    /// Checks causal consistency. Visits writes when they start and reads when they complete, so that each step comes
+    /// after its causes.
     fn causal(&self, findings: &mut Findings) {
         let mut walk: Vec<(u64, usize)> = Vec::with_capacity(self.steps.len());
         for (number, step) in self.steps.iter().enumerate() {
@@ -193,8 +193,8 @@ impl<'a> Order<'a> {
             let end = step.operation.end.map_or(u64::MAX, |end| end.0);
             walk.push((if is_read { end } else { step.operation.start.0 }, number));
         }
-        // A write often starts at the moment the previous read in its session ends. In this case, the read comes first,
-        // because it has the lower number.
+        // A write often starts at the moment the previous read in its session completes. The read then sorts first,
+        // because it has the lower index.
         walk.sort_unstable();
         let mut past = Past::new(self);
         for (_, number) in walk {
@@ -213,15 +213,15 @@ impl Done {
     }
 }
 
-/// The causal past of each session during the walk through the steps.
+/// Tracks each session's causal past while the steps are traversed.
 struct Past<'a> {
     order: &'a Order<'a>,
     /// The steps of session `b` with numbers below `sessions[a][b]` are in the causal past of session `a`. Steps are
     /// numbered across all sessions.
     sessions: Vec<Vec<usize>>,
-    /// For each key, the writes with a known dot, each with its causal past. This past includes the write itself.
+    /// For each key, the writes with a known dot, each with its causal past, which includes the write itself.
     writes: Vec<BTreeMap<Dot, Vec<usize>>>,
-    /// For each key and session, what the session had done with the key after each of its steps on the key.
+    /// For each key and session, what the session had done to the key as of each of its steps on that key.
     done: Vec<BTreeMap<usize, Vec<Done>>>,
     /// For each session and key, what the session's reads observed. Only the writes that a read adds to this clock are
     /// examined.
@@ -258,8 +258,8 @@ impl<'a> Past<'a> {
         }
     }
 
-    /// Adds the causal pasts of the writes that the read observes to the causal past of the read's session. Writes that
-    /// the session had already observed are skipped.
+    /// Merges the causal pasts of the writes that the read observes into that of the read's session, skipping writes
+    /// that the session has already observed.
     fn learn(&mut self, step: &Step, seen: &Clock) {
         let met = self.met.entry((step.session, step.key)).or_default();
         let own = &mut self.sessions[step.session];
@@ -303,10 +303,10 @@ impl Findings {
         required: &Clock,
         why: impl FnOnce() -> String,
     ) {
-        debug_assert!(read.class() == Class::Ok, "only a read with a response observes anything");
+        debug_assert!(read.class() == Class::Ok, "only a successful read can observe writes");
         if !seen.descends(required) {
             self.add(|| {
-                let text = format!("{read} knows {seen}, but not all of {required} {}", why());
+                let text = format!("{read} observed {seen}, but not all of {required} {}", why());
                 Finding::new("stale-read", text).by(read)
             });
         }

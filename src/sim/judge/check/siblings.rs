@@ -1,24 +1,24 @@
-//! Siblings: only versions from truly concurrent writes are siblings, and a replaced version never comes back.
+//! Siblings: only versions from truly concurrent writes are siblings, and a replaced version never reappears.
 //!
-//! If the context of a response covers the dot of a write, the response must not contain a version that the write
-//! replaced ([`writes`](super::writes)). The same holds for the data of the replicas at the end of the run.
+//! If a response context covers a write's dot, the response must not contain a version that the write replaced
+//! ([`writes`](super::writes)). The same holds for the replicas' data at the end of the run.
 //!
-//! A write *has seen* an earlier version if the write's context covers the version's dot. A write has also seen an
-//! earlier version if the response that supplied the write's context contained this version, or contained a later
-//! version whose write had seen it. The version of a write must never appear beside a version that the write has seen,
-//! even if the write got no response.
+//! A write *has seen* an earlier version if its context covers that version's dot, or if the response that supplied its
+//! context contained either that version or a later one whose write had seen it. A write's version must never appear
+//! alongside a version that the write has seen, even if the write received no response.
 //!
-//! What a write has seen is computed only when a response contains a version that the write may have replaced. This
-//! saves time, because most replaced versions are never read again. Speed matters, because many clones of the
-//! simulation are checked during a run.
+//! What a write has seen is computed lazily, only when a response contains a version that the write may have replaced.
+//! This saves time, because most replaced versions are never read again, and many clones of the simulation are checked
+//! during a run.
 //!
-//! A write with neither a context nor a response proves nothing, because it is unknown what the write replaced.
+//! A write with neither a context nor a response proves nothing, because there is no way to know what it replaced.
 //!
-//! A request that was retried may have a second, unknown dot. A write that replaces the version with the known dot also
-//! replaces the version with the unknown dot, so neither version may appear afterwards. The store promises this only
-//! for writes with a context, and only as long as it remembers the request. So retried requests without a context are
-//! not checked. Retried requests with a context are also skipped if later requests to the key may have made the store
-//! forget them.
+//! A retried request may have a second, unknown dot. A write that replaces the version with the known dot also replaces
+//! the version with the unknown dot, so neither version may appear afterwards. The store guarantees this only for
+//! writes with a context, and only as long as it remembers the request. Retried requests without a context are
+//! therefore not checked. Retried requests with a context are also skipped if later requests to the key may have caused
+//! the store to forget them. Finally, only a replica that has both attempts knows that they belong together, so a read
+//! may return the first attempt's version unless it overlaps the replicas that acknowledged the retry.
 
 use core::cell::LazyCell;
 use std::format;
@@ -30,12 +30,13 @@ use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::check::writes::{Write, Writes, keys};
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{End, Operation};
 
-/// Checks the values that clients read.
-pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
+/// Checks the siblings that reads returned.
+pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
     let mut findings = Findings::default();
     let (mut values, mut reads, mut most) = (0, 0, 0);
     for key in keys(cluster, history).values() {
@@ -49,7 +50,8 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
             let shown: Vec<usize> = found.iter().filter_map(|value| key.putter(value)).collect();
             let clock = LazyCell::new(|| context::open(cluster, &read.key, context).unwrap_or_default());
             let end = read.end.unwrap_or(Instant(u64::MAX));
-            key.judge(&shown, end, &clock, &mut |wrong| findings.add(|| wrong.found_by(read)));
+            let is_exempt = |write: &Write| write.is_retried && !quorums.is_known(write.operation, read);
+            key.judge(&shown, &is_exempt, end, &clock, &mut |wrong| findings.add(|| wrong.found_by(read)));
         }
     }
     let looked_at = format!(
@@ -59,7 +61,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
     findings.conclude("siblings", looked_at)
 }
 
-/// Checks the values that nodes store at the end of the run.
+/// Checks the values stored on the nodes at the end of the run.
 pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
     let keys = keys(cluster, history);
     let mut findings = Findings::default();
@@ -71,7 +73,9 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
         let writes = standing()
             .filter_map(|version| key.by_dot(version.dot).or_else(|| key.putter(version.value.as_ref()?)));
         let (shown, clock): (Vec<usize>, _) = (writes.collect(), LazyCell::new(|| held.clock().clone()));
-        key.judge(&shown, Instant(u64::MAX), &clock, &mut |wrong| findings.add(|| wrong.held_in(name)));
+        key.judge(&shown, &|_| false, Instant(u64::MAX), &clock, &mut |wrong| {
+            findings.add(|| wrong.held_in(name));
+        });
     }
     let looked_at =
         format!("{values} values held at the end, none of them replaced earlier; at most {most} siblings");
@@ -79,11 +83,12 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
 }
 
 impl Writes<'_> {
-    /// Checks the versions in `shown`, which a response at `end` contained as siblings. `clock` is the clock in the
-    /// context of that response.
+    /// Checks the versions in `shown`, which were returned as siblings in a response at `end`. `clock` is the clock in
+    /// that response's context.
     fn judge<F: FnOnce() -> Clock>(
         &self,
         shown: &[usize],
+        is_exempt: &dyn Fn(&Write) -> bool,
         end: Instant,
         clock: &LazyCell<Clock, F>,
         found: &mut dyn FnMut(Finding),
@@ -94,14 +99,14 @@ impl Writes<'_> {
         };
         for &number in shown {
             let write = &self.writes[number];
-            let Some(dot) = write.dot else { continue };
+            let Some(dot) = write.dot.filter(|_| !is_exempt(write)) else { continue };
             let replacers = self.replacers(number, dot).iter().map(|by| self.writes[*by].operation);
             let known = replacers
                 .take_while(|by| by.start < end)
                 .find(|by| by.dot().is_some_and(|by| clock.covers(by)));
             let mut others = shown.iter().copied().filter(|other| *other != number);
             // A write with two rounds or several attempts may have created several versions with the same value, so the
-            // version shown might not be the one whose dot is known.
+            // returned version might not be the one whose dot is known.
             let is_it = |other: &Write| {
                 let is_anonymous_retry = other.is_retried && other.operation.context.is_none();
                 let is_certain = !other.is_again && !is_anonymous_retry;
@@ -115,11 +120,11 @@ impl Writes<'_> {
                 (is_it(write) && self.has_seen(write, dot)) || has_read()
             });
             if let Some(by) = known {
-                let text = format!("{}, although it knows the write that replaced it: {by}", name(write));
+                let text = format!("{}, although it covers the write that replaced it: {by}", name(write));
                 found(Finding::new("returned", text).by(write.operation).by(by));
             } else if let Some(by) = beside {
                 let by = self.writes[by].operation;
-                let text = format!("{} beside a write that had seen it: {by}", name(write));
+                let text = format!("{} alongside a write that had seen it: {by}", name(write));
                 found(Finding::new("false-sibling", text).by(write.operation).by(by));
             }
         }
@@ -144,7 +149,7 @@ mod tests {
         sample
     }
 
-    /// Returns the same history as [`beside`], except that the context of the second write covers the first write.
+    /// Returns the same history as [`beside`], except that the second write's context covers the first.
     fn risen() -> Sample {
         let mut sample = beside();
         if let End::Written { context, .. } = sample.history[0].result.clone() {
@@ -156,40 +161,43 @@ mod tests {
     #[test]
     fn concurrent_versions_may_be_siblings() {
         let sample = beside();
-        let (read, held) = (check(CLUSTER, &sample.history), held(CLUSTER, &sample.history, &sample.probe()));
+        let (read, held) = (
+            check(CLUSTER, &sample.history, Quorums::Overlap),
+            held(CLUSTER, &sample.history, &sample.probe()),
+        );
         assert!(read.ok && read.detail.contains("1 reads found siblings, at most 2"), "{read:?}");
         assert!(held.ok && held.detail.contains("at most 2 siblings"), "{held:?}");
     }
 
     #[test]
-    fn a_version_beside_a_write_that_had_seen_it_is_found_in_reads_and_in_final_data() {
+    fn a_false_sibling_is_detected_in_reads_and_in_final_data() {
         let sample = risen();
-        let read = check(CLUSTER, &sample.history);
+        let read = check(CLUSTER, &sample.history, Quorums::Overlap);
         assert!(
             !read.ok
                 && read.detail.contains("get k")
-                && read.detail.contains("knows the write that replaced it"),
+                && read.detail.contains("covers the write that replaced it"),
             "{read:?}"
         );
         let held = held(CLUSTER, &sample.history, &sample.probe());
         assert!(!held.ok && held.detail.contains("k holds v0") && !held.detail.contains("get k"), "{held:?}");
     }
 
-    /// The context of the second write covers the first write. So their versions must not be siblings, even though the
-    /// second write got no response.
+    /// The second write's context covers the first write, so their versions must not be siblings, even though the
+    /// second write received no response.
     #[test]
     fn a_write_without_a_response_is_not_a_sibling_of_a_version_it_had_seen() {
         let mut sample = risen();
         sample.history[1].result = End::Unknown;
-        let read = check(CLUSTER, &sample.history);
-        assert!(!read.ok && read.detail.contains("v0 beside a write that had seen it: put k"), "{read:?}");
+        let read = check(CLUSTER, &sample.history, Quorums::Overlap);
+        assert!(!read.ok && read.detail.contains("v0 alongside a write that had seen it: put k"), "{read:?}");
         assert!(!held(CLUSTER, &sample.history, &sample.probe()).ok);
     }
 
-    /// A retried request has created two versions. The write that replaced the acknowledged version appears beside the
-    /// other version.
+    /// A retried request created two versions. A later write replaced the acknowledged one, but appears as a sibling of
+    /// the other.
     #[test]
-    fn a_second_version_of_a_replaced_request_is_found_while_the_store_remembers_the_request() {
+    fn a_second_version_of_a_replaced_request_is_detected_while_the_store_remembers_the_request() {
         let mut sample = risen();
         let request = Some(RequestId { client: 1, number: 1 });
         let mut first = sample.history[0].clone();
@@ -206,41 +214,41 @@ mod tests {
                 other.value = Some(Bytes::from(format!("other{number}").as_str()));
                 sample.history.push(other);
             }
-            check(CLUSTER, &sample.history)
+            check(CLUSTER, &sample.history, Quorums::Overlap)
         };
         let told = Some(Bytes::default());
         let found = named(told.clone(), DONE_MAX as u64 - 2);
-        assert!(!found.ok && found.detail.contains("knows the write that replaced it"), "{found:?}");
+        assert!(!found.ok && found.detail.contains("covers the write that replaced it"), "{found:?}");
         assert!(named(told, DONE_MAX as u64 - 1).ok, "the store may have forgotten the request");
         assert!(named(None, 0).ok, "what the write replaced depends on its coordinator");
     }
 
     #[test]
-    fn a_value_that_is_shown_twice_is_found() {
+    fn a_value_returned_twice_is_detected() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, Some(&Clock::EMPTY));
         let End::Found { values, .. } = &mut sample.read().result else { panic!("not a read") };
         values.extend(values.clone());
-        let check = check(CLUSTER, &sample.history);
+        let check = check(CLUSTER, &sample.history, Quorums::Overlap);
         assert!(!check.ok && check.detail.contains("twice"), "{check:?}");
     }
 
     #[test]
-    fn a_deleted_value_that_comes_back_is_found() {
+    fn a_resurrected_value_is_detected() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let alive = sample.held.clone();
         sample.write(Kind::Delete, None);
         let mut risen = sample.clone();
         sample.read();
-        assert!(check(CLUSTER, &sample.history).ok);
+        assert!(check(CLUSTER, &sample.history, Quorums::Overlap).ok);
         // The read observes the delete, but still returns the value.
         risen.read();
         let value = alive.versions()[0].value.clone();
         if let End::Found { values, .. } = &mut risen.history[2].result {
             values.extend(value);
         }
-        let check = check(CLUSTER, &risen.history);
+        let check = check(CLUSTER, &risen.history, Quorums::Overlap);
         assert!(!check.ok && check.detail.contains("del k"), "{check:?}");
     }
 }

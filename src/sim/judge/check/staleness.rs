@@ -1,8 +1,8 @@
-//! Staleness of reads. A read is stale if its context does not cover every write that was acknowledged before the read
-//! started. Its staleness is measured in two ways: as the number of missing writes, and as the time since the first of
-//! these writes was acknowledged.
+//! Read staleness. A read is stale if its context does not cover every write that was acknowledged before the read
+//! started. Staleness is measured both as the number of missed writes and as the time since the first of them was
+//! acknowledged.
 //!
-//! Where R + W > N, no read is stale ([`recency`](super::recency)). With smaller quorums, reads may be stale, but fewer
+//! When R + W > N, no read is stale ([`recency`](super::recency)). With smaller quorums, reads may be stale, but fewer
 //! nodes need to respond.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::causal::dot::Actor;
 use crate::sim::judge::check::keys::{Answers, by_key};
 use crate::sim::world::operation::Operation;
 
-/// What one read missed.
+/// The staleness of one read: the acknowledged writes that it missed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Missed {
     /// The number of acknowledged writes that the read missed.
@@ -23,7 +23,7 @@ pub struct Missed {
     pub since: Duration,
 }
 
-/// Returns what each read missed, grouped by key. Reads without a context are left out.
+/// Returns what each read missed, grouped by key. Reads without a context are omitted.
 pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
     let mut missed = Vec::new();
     for operations in by_key(history).into_values() {
@@ -33,8 +33,8 @@ pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
 }
 
 fn of_key(answers: &Answers, missed: &mut Vec<Missed>) {
-    // The context of nearly every read covers all writes by each actor up to that actor's highest acknowledged counter.
-    // Only the remaining reads are compared dot by dot.
+    // Nearly every read's context covers all writes by each actor up to that actor's highest acknowledged counter. Only
+    // the remaining reads are compared dot by dot.
     let (mut highest, mut count) = (BTreeMap::<Actor, u64>::new(), 0);
     for (read, seen) in &answers.reads {
         while let Some((_, dot, _)) = answers.writes.get(count).filter(|write| write.0 < read.start) {
@@ -62,7 +62,7 @@ mod tests {
     use crate::sim::world::operation::Kind;
 
     #[test]
-    fn a_read_misses_what_was_acknowledged_before_it_started() {
+    fn staleness_counts_only_writes_acknowledged_before_the_read_started() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let earlier = sample.held.clone();
@@ -71,10 +71,10 @@ mod tests {
         sample.read();
         sample.held = earlier;
         sample.read();
-        // The second write ends at 15 ns and the third at 25 ns. The reads start at 30 ns and at 40 ns.
+        // The second write completes at 15 ns and the third at 25 ns. The reads start at 30 ns and at 40 ns.
         let behind = Missed { versions: 2, since: Duration(25) };
         assert_eq!(of(CLUSTER, &sample.history), [Missed::default(), behind]);
-        // A read that starts before a write has ended need not observe the write.
+        // A read that starts before a write has completed need not observe it.
         sample.history[4].start = Instant(25);
         assert_eq!(of(CLUSTER, &sample.history)[0], Missed { versions: 1, since: Duration(10) });
     }

@@ -7,7 +7,7 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::disk::SimDisk;
 use crate::storage::inspect::inspect;
 
-/// Checks copies of the disks. The first disk belongs to n1.
+/// Checks the integrity of copies of the nodes' disks. The first disk belongs to n1.
 pub fn check<'a>(disks: impl IntoIterator<Item = &'a SimDisk>) -> Check {
     let mut findings = Findings::default();
     let (mut count, mut bytes) = (0, 0);
@@ -40,7 +40,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn a_single_flipped_bit_is_found() {
+    fn a_single_flipped_bit_is_detected() {
         let text = include_str!("../../../../tests/sim/small.toml");
         let mut world = World::new(Arc::new(Scenario::read(text, "small").expect("a valid scenario")), 7);
         // The simulation runs until some node has flushed a memtable to a durable table.
@@ -49,7 +49,7 @@ mod tests {
             files.into_iter().find(|file| file.kind == FileKind::Table)
         };
         while world.jobs() > 0 || !world.hosts().iter().any(|host| table(&host.disk).is_some()) {
-            world.step().expect("clients write, so a memtable fills up");
+            world.step().expect("client writes eventually fill a memtable");
         }
         let mut disks: Vec<SimDisk> = world.hosts().iter().map(|host| host.disk.clone()).collect();
         let sound = check(&disks);
@@ -58,7 +58,7 @@ mod tests {
             .iter()
             .enumerate()
             .find_map(|(number, disk)| Some((number, table(disk)?)))
-            .expect("some disk contains a table");
+            .expect("at least one disk contains a table");
         assert!(disks[number].flip_bit(table, 800), "the table is too short");
         let damaged = check(&disks);
         assert!(

@@ -1,17 +1,17 @@
 //! Convergent types: the value read from a counter includes every increment that the read observes, exactly once. A set
-//! contains every member that was added, except members that were removed by a client that had seen them. Neither
-//! contains anything else.
+//! contains every member that was added, except those removed by a client that had seen them. Neither contains anything
+//! else.
 //!
-//! A read observes an edit if the context of its response covers the edit's dot. Acknowledged edits that the read
-//! observes must be in the value. Edits without a response may be in the value. A retried edit may be in the value even
-//! if the read does not observe the acknowledged attempt, because the read may observe another attempt. All attempts at
-//! a request count as one edit. Increments are large random numbers, so if an increment is counted twice, it is very
-//! unlikely that any combination of increments explains the sum.
+//! A read observes an edit if its response context covers the edit's dot. The value must reflect every acknowledged
+//! edit that the read observes, and may reflect unanswered edits. It may reflect a retried edit even if the read does
+//! not observe the acknowledged attempt, because the read may observe a different one. All attempts of a request count
+//! as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely to match any
+//! combination of increments.
 //!
-//! If only one request added a member and a client then removed this member, another attempt at that request must not
-//! bring the member back. This holds as long as the store remembers the request ([`DONE_MAX`]).
+//! If only one request added a member and a client then removed it, a retry of that request must not resurrect the
+//! member. This holds as long as the store remembers the request ([`DONE_MAX`]).
 //!
-//! This check has a weakness: after a delete, or with too many increments of unknown outcome, a sum is checked only
+//! This check has a limitation: after a delete, or with too many increments of unknown outcome, a sum is checked only
 //! against a lower and an upper bound.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ use crate::sim::world::operation::{Class, End, Kind, Operation};
 /// The maximum number of uncertain increments for which every subset is tried.
 const MAYBE_MAX: usize = 16;
 
-/// All attempts at one request.
+/// An edit request and all of its attempts.
 pub(super) struct Edit<'a> {
     kind: Kind,
     value: Option<&'a Bytes>,
@@ -46,7 +46,7 @@ pub(super) struct Edit<'a> {
     first: &'a Operation,
 }
 
-/// Whether an edit is in the value that a reader sees.
+/// Whether an edit is reflected in the value that a reader sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Known {
     Yes,
@@ -61,7 +61,7 @@ pub(super) struct Edits<'a> {
     reads: Vec<&'a Operation>,
 }
 
-/// A value as a reader saw it.
+/// A value as observed by a reader.
 struct Shown<'a> {
     clock: &'a Clock,
     end: Instant,
@@ -69,7 +69,7 @@ struct Shown<'a> {
     members: Option<BTreeSet<&'a Bytes>>,
 }
 
-/// Checks the values that clients read. Returns `None` if the history has no edits.
+/// Checks the counter and set values that clients read. Returns `None` if the history has no edits.
 pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
     let keys = keys(history);
     let mut findings = Findings::default();
@@ -87,7 +87,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
     (!keys.is_empty()).then(|| findings.conclude("types", looked_at))
 }
 
-/// Checks the values that nodes store at the end of the run. Returns `None` if the history has no edits.
+/// Checks the values stored on the nodes at the end of the run. Returns `None` if the history has no edits.
 pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
     let keys = keys(history);
     let mut findings = Findings::default();
@@ -122,14 +122,14 @@ impl<'a> Edit<'a> {
     fn try_out(&mut self, operation: &'a Operation) {
         self.tries += u32::from(operation.class() != Class::Rejected);
         if let End::Written { dot, result, rounds, .. } = operation.result {
-            // A reader may have seen only the result of the first round, whose dot appears in no response. So the
-            // second round counts as another attempt.
+            // A reader may have seen only the result of the first round, whose dot is not in any response. The second
+            // round therefore counts as another attempt.
             self.tries += u32::from(rounds > 1);
             self.acknowledged = Some((dot, operation, result));
         }
     }
 
-    /// Returns whether this edit is in a value that was returned with `clock` at `end`.
+    /// Returns whether this edit is reflected in a value returned with `clock` at `end`.
     fn known(&self, clock: &Clock, end: Instant) -> Known {
         match self.acknowledged {
             _ if self.tries == 0 || self.start > end => Known::No,
@@ -151,8 +151,8 @@ impl<'a> Edit<'a> {
         is_meant
             && self.known(clock, end) != Known::No
             && match self.acknowledged {
-                // An edit that ended before `add` began, or that found nothing to remove, cannot have removed the
-                // member.
+                // A removal that completed before `add` started, or that found nothing to remove, cannot have removed
+                // the member.
                 Some((_, remove, removed)) => {
                     !(self.tries == 1 && (is_over(remove) || (self.kind == Kind::Srem && removed == 0)))
                 }
@@ -189,6 +189,14 @@ impl<'a> Edits<'a> {
         self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
     }
 
+    /// Returns whether a register may have forgotten a request before its last retry, and so applied it again.
+    fn is_forgotten(&self, edit: &Edit) -> bool {
+        let end =
+            |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
+        let between = self.edits.iter().filter(|other| other.start < end(edit) && end(other) > edit.start);
+        edit.first.is_strong && edit.tries > 1 && between.count() > DONE_MAX
+    }
+
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Edit<'a>> {
         self.edits.iter().filter(move |edit| edit.kind == kind)
     }
@@ -223,7 +231,7 @@ impl<'a> Edits<'a> {
         }
     }
 
-    /// Checks a sum. `known` returns whether an increment is in the sum.
+    /// Checks a sum. `known` returns whether an increment is included in the sum.
     pub fn judge_sum(&self, sum: i64, known: impl Fn(&Edit) -> Known, found: &mut dyn FnMut(Finding)) {
         let of = |wanted: Known| {
             let steps = self.of_kind(Kind::Incr).filter(|step| known(step) == wanted);
@@ -236,6 +244,9 @@ impl<'a> Edits<'a> {
             maybe.extend(&sure);
             least = 0;
         }
+        let twice =
+            self.of_kind(Kind::Incr).filter(|step| self.is_forgotten(step) && known(step) != Known::No);
+        maybe.extend(twice.flat_map(|step| std::iter::repeat_n(step.step(), step.tries as usize - 1)));
         let missing = sum - least;
         let low: i64 = maybe.iter().filter(|step| **step < 0).sum();
         let high: i64 = maybe.iter().filter(|step| **step > 0).sum();
@@ -279,7 +290,7 @@ impl<'a> Edits<'a> {
                 }
                 (true, _, [add]) if add.tries == 1 || (add.acknowledged.is_some() && self.remembers()) => {
                     if let Some(remove) = removes.iter().find(|remove| remove.took_out(shown.clock)) {
-                        let text = format!("{member_text}, although it knows the removal: {}", remove.first);
+                        let text = format!("{member_text}, although it covers the removal: {}", remove.first);
                         found(Finding::new("member-returned", text).by(remove.first));
                     }
                 }
@@ -320,7 +331,7 @@ mod tests {
 
     fn told(sample: &Sample) -> [Check; 2] {
         let (read, held) = (check(CLUSTER, &sample.history), held(&sample.history, &sample.probe()));
-        [read.expect("there are edits"), held.expect("there are edits")]
+        [read.expect("the history has edits"), held.expect("the history has edits")]
     }
 
     fn passes(sample: &Sample) {
@@ -340,7 +351,7 @@ mod tests {
         sample
     }
 
-    /// Returns a history in which clients received acknowledgements for the edits in `told`, but the store contains and
+    /// Returns a history in which clients received acknowledgements for the edits in `told`, but the store holds and
     /// returns the result of `edits`.
     fn shown(told: &[(Kind, &str)], edits: &[(Kind, &str)]) -> Sample {
         let mut sample = edited(told);
@@ -364,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn an_increment_that_is_missing_or_counted_twice_is_found() {
+    fn a_missing_or_double_counted_increment_is_detected() {
         let good = [(Kind::Incr, "5"), (Kind::Incr, "30")];
         passes(&shown(&good, &good));
         fails(&shown(&good, &[(Kind::Incr, "5"), (Kind::Incr, "1"), (Kind::Incr, "1")]), "7: 35 is certain");
@@ -383,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn an_increment_that_was_tried_twice_counts_once() {
+    fn a_retried_increment_counts_once() {
         let id = Some(RequestId { client: 1, number: 1 });
         let mut sample = Sample::default();
         sample.edit_by(OTHER, Kind::Incr, "30", id);
@@ -391,7 +402,7 @@ mod tests {
         sample.edit_by(ACTOR, Kind::Incr, "30", id);
         sample.read();
         passes(&sample);
-        // Without an identifier, two attempts are two increments, and both count.
+        // Without a request identifier, two attempts are two increments, and both count.
         let mut nameless = Sample::default();
         nameless.edit_by(OTHER, Kind::Incr, "30", None);
         nameless.edit_by(ACTOR, Kind::Incr, "30", None);
@@ -403,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_member_is_found() {
+    fn a_lost_member_is_detected() {
         let two = [(Kind::Sadd, "a"), (Kind::Sadd, "b")];
         fails(&shown(&two, &[(Kind::Sadd, "a"), (Kind::Srem, "b")]), "no b, although it was not removed");
         // A client tried to remove b, and the node replied that there was nothing to remove.
@@ -418,21 +429,21 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_never_added_or_was_removed_is_found() {
+    fn a_member_that_was_never_added_or_was_removed_is_detected() {
         let one = [(Kind::Sadd, "a")];
         fails(&shown(&one, &[(Kind::Sadd, "b")]), "b, which was never added");
         let gone = [(Kind::Sadd, "a"), (Kind::Srem, "a")];
         passes(&shown(&gone, &gone));
         fails(
             &shown(&gone, &[(Kind::Sadd, "x"), (Kind::Srem, "x"), (Kind::Sadd, "a")]),
-            "a, although it knows the removal",
+            "a, although it covers the removal",
         );
     }
 
     /// The result of the first attempt survived on the other side of a partition, and the store returns the member that
-    /// this attempt added.
+    /// it added.
     #[test]
-    fn a_removed_member_that_a_retry_brings_back_is_found_while_the_store_remembers_the_request() {
+    fn a_member_resurrected_by_a_retry_is_detected_while_the_store_remembers_the_request() {
         let id = Some(RequestId { client: 1, number: 1 });
         let mut sample = Sample::default();
         sample.edit_by(OTHER, Kind::Sadd, "a", id);
@@ -445,13 +456,13 @@ mod tests {
         honest.held.merge(&alone);
         honest.read();
         passes(&honest);
-        // This store does not know that the two attempts belong to one request.
+        // This store cannot tell that the two attempts belong to the same request.
         let nameless = [Change { field: None, update: Update::Add(Bytes::from("a")) }];
         alone = Default::default();
         alone.edit(Write { actor: OTHER, above: 0, stamp: WallTime(0), id: None }, &nameless).expect("a set");
         sample.held.merge(&alone);
         sample.read();
-        fails(&sample, "a, although it knows the removal");
+        fails(&sample, "a, although it covers the removal");
         for _ in 0..DONE_MAX {
             sample.edit(Kind::Sadd, "b");
         }
@@ -462,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_with_more_than_one_value_is_found() {
+    fn a_counter_with_more_than_one_value_is_detected() {
         let mut sample = edited(&[(Kind::Incr, "5")]);
         let End::Found { values, .. } = &mut sample.read().result else { panic!("not a read") };
         values.push(Bytes::from("5"));
@@ -471,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_a_rejected_request_was_never_added() {
+    fn a_member_from_a_rejected_request_counts_as_never_added() {
         let mut sample = edited(&[(Kind::Sadd, "a"), (Kind::Sadd, "b")]);
         sample.history[1].result = End::Rejected(None);
         sample.read();

@@ -1,14 +1,14 @@
-//! Visibility: a read returns every value that its context covers, unless another write that the context covers could
-//! have replaced the value. If a read breaks this rule, an update can be lost, because the client's next write replaces
-//! a value that the client has not seen.
+//! Visibility: a read returns every value that its context covers, unless another write covered by that context could
+//! have replaced the value. Violating this rule can cause a lost update, because the client's next write replaces a
+//! value that the client has not seen.
 //!
-//! A write with a context can replace only what this context covers. A write without a context replaces everything that
-//! its coordinator has, and the context of its response covers what was replaced. If such a write got no response, it
+//! A write with a context can replace only what that context covers. A write without a context replaces everything that
+//! its coordinator holds, and its response context covers what was replaced. If such a write received no response, it
 //! may have replaced anything.
 //!
-//! If the clock of a replica covers a value that the replica does not have, the clock also covers the write that
-//! replaced the value, because replicas always receive clocks and versions together. So the rule holds for every read,
-//! regardless of its quorum and of any failures.
+//! If a replica's clock covers a value that the replica does not have, the clock also covers the write that replaced
+//! the value, because replicas always receive clocks and versions together. The rule therefore holds for every read,
+//! regardless of quorum size or failures.
 //!
 //! [`context`](super::context) checks that the contexts themselves are correct.
 
@@ -28,8 +28,7 @@ use crate::sim::world::operation::{End, Operation};
 /// values of all other puts, so usually only the few puts in this list are examined.
 struct Standing {
     puts: Vec<usize>,
-    /// For each actor, the highest counter among its writes that replaced the values of puts that are no longer in
-    /// `puts`.
+    /// For each actor, the highest counter of any of its writes that replaced a put no longer in `puts`.
     replaced_by: BTreeMap<Actor, u64>,
 }
 
@@ -67,8 +66,8 @@ impl Standing {
         let later = puts.split_off(begun);
         puts.retain(|&number| {
             let by = check_put(key, number, read, known, findings).map(|by| by.operation);
-            // Nearly all later reads observe a write that was acknowledged before this read began, so they need not
-            // return the value that this write replaced.
+            // Nearly all later reads observe a write that was acknowledged before this read started, so they need not
+            // return the value that the write replaced.
             let by = by.filter(|by| by.end.is_some_and(|end| end < read.start)).and_then(Operation::dot);
             let by = by.filter(|dot| known.clock.covers(*dot));
             if let Some(Dot { actor, counter }) = by {
@@ -81,8 +80,8 @@ impl Standing {
     }
 }
 
-/// Checks that a read returned the value of a put, unless the value may have been replaced. Returns a write that may
-/// have replaced the value.
+/// Checks that a read returned a put's value, unless the value may have been replaced. Returns a write that may have
+/// replaced the value.
 fn check_put<'w, 'a>(
     key: &'w Writes<'a>,
     number: usize,
@@ -112,7 +111,7 @@ fn check_put<'w, 'a>(
     by
 }
 
-/// Checks that the context of a read covers the values that the read returned.
+/// Checks that a read's context covers the values that it returned.
 fn check_covered(key: &Writes, read: &Operation, clock: &Clock, findings: &mut Findings) {
     let End::Found { values, .. } = &read.result else { return };
     for write in values.iter().filter_map(|value| Some(&key.writes[key.putter(value)?])) {
@@ -121,7 +120,7 @@ fn check_covered(key: &Writes, read: &Operation, clock: &Clock, findings: &mut F
         }
         if let Some(dot) = write.operation.dot().filter(|dot| !clock.covers(*dot)) {
             let write = write.operation;
-            let text = || format!("{read} found a value, but its context does not cover {dot}: {write}");
+            let text = || format!("{read} returned a value, but its context does not cover {dot}: {write}");
             findings.add(|| Finding::new("not-covered", text()).by(read).by(write));
         }
     }
@@ -160,12 +159,12 @@ mod tests {
             let mut first = Clock::EMPTY;
             first.record(hidden(second, None).history[0].dot().expect("the write was acknowledged"));
             assert!(kinds(&hidden(second, Some(&first))).is_empty());
-            assert!(kinds(&hidden(second, None)).is_empty(), "its coordinator had the first value");
+            assert!(kinds(&hidden(second, None)).is_empty(), "the coordinator had the first value");
         }
     }
 
     #[test]
-    fn a_write_that_the_reader_does_not_know_hides_nothing() {
+    fn a_write_that_the_reader_has_not_observed_hides_nothing() {
         let mut sample = hidden(Kind::Put, None);
         let only_first = context::seal(CLUSTER, b"k", &{
             let mut first = Clock::EMPTY;
@@ -178,21 +177,21 @@ mod tests {
     }
 
     #[test]
-    fn a_write_of_unknown_outcome_excuses_a_read_that_may_know_it() {
+    fn a_write_of_unknown_outcome_excuses_a_read_that_may_have_observed_it() {
         let mut sample = hidden(Kind::Put, None);
         sample.history[1].result = End::Silence;
         assert!(kinds(&sample).is_empty());
         sample.history[1].context = Some(Bytes::default());
-        assert_eq!(kinds(&sample), ["hidden"], "it replaced nothing");
+        assert_eq!(kinds(&sample), ["hidden"], "the write replaced nothing");
         sample.history[1].context = None;
         sample.history[1].start = Instant(1000);
-        assert_eq!(kinds(&sample), ["hidden"], "it began too late");
+        assert_eq!(kinds(&sample), ["hidden"], "the write started too late");
     }
 
-    /// The last write replaced the version of a request's first attempt, so a read need not return the value of the
-    /// second attempt.
+    /// The last write replaced the version from a request's first attempt, so a read need not return the second
+    /// attempt's value.
     #[test]
-    fn a_retried_write_is_gone_if_another_attempt_was_replaced() {
+    fn a_retried_write_counts_as_replaced_if_any_attempt_was_replaced() {
         let mut sample = Sample::default();
         let first = sample.write(Kind::Put, Some(&Clock::EMPTY));
         sample.write(Kind::Put, Some(&Clock::EMPTY));
@@ -206,22 +205,22 @@ mod tests {
         assert!(kinds(&sample).is_empty());
     }
 
-    /// The second attempt began after the read, and was acknowledged with the dot of the first attempt.
+    /// The second attempt started after the read, and was acknowledged with the first attempt's dot.
     #[test]
-    fn a_read_may_know_a_write_that_was_acknowledged_only_after_a_retry() {
+    fn a_read_may_observe_a_write_that_was_acknowledged_only_after_a_retry() {
         let mut sample = hidden(Kind::Put, None);
         let mut later = sample.history[1].clone();
         (later.start, later.end) = (Instant(1000), Some(Instant(1001)));
         sample.history[1].result = End::Silence;
         sample.history.push(later);
-        assert_eq!(kinds(&sample), ["hidden"], "these are two requests");
+        assert_eq!(kinds(&sample), ["hidden"], "the writes are separate requests");
         let request = Some(RequestId { client: 1, number: 1 });
         (sample.history[1].request, sample.history[3].request) = (request, request);
         assert!(kinds(&sample).is_empty());
     }
 
     #[test]
-    fn the_context_of_a_read_covers_what_it_returns() {
+    fn the_context_of_a_read_must_cover_the_returned_values() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let End::Found { context, .. } = &mut sample.read().result else { panic!("not a read") };

@@ -1,7 +1,7 @@
 //! [`Writes`]: the writes to one key, and what each of them replaced.
 //!
-//! A write with a context replaces what this context covers. A write without a context replaces what the context of its
-//! response covers. A write with neither a context nor a response may have replaced anything.
+//! A write with a context replaces what that context covers. A write without a context replaces what its response
+//! context covers. A write with neither a context nor a response may have replaced anything.
 
 use core::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,25 +19,24 @@ use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The maximum number of writes that are listed as having replaced one version. The list contains the earliest of these
-/// writes, because later responses are most likely to reflect them.
+/// The maximum number of writes recorded as having replaced one version. The earliest are kept, because later responses
+/// are the most likely to reflect them.
 const REPLACERS: usize = 4;
 
 /// A write that was not rejected.
 pub struct Write<'a> {
     pub operation: &'a Operation,
-    /// The dot in the response to the write. `None` if there was no response, or if other attempts at the request may
+    /// The dot in the write's response, or `None` if there was no response or if other attempts of the request may
     /// count as separate writes.
     pub dot: Option<Dot>,
     /// Whether the request was attempted more than once. Each attempt may have its own dot.
     pub is_retried: bool,
-    /// Whether the coordinator wrote the value again, under a second dot. Readers may have seen only the first version.
-    /// The first version replaced fewer versions than the second, and its dot appears in no response.
+    /// Whether the coordinator rewrote the value under a second dot. Readers may have seen only the first version,
+    /// which replaced fewer versions than the second and whose dot appears in no response.
     pub is_again: bool,
-    /// The time at which the first attempt at the request began. A later attempt may be acknowledged with the dot of
-    /// the first attempt.
+    /// The start time of the request's first attempt. A later attempt may be acknowledged with the first attempt's dot.
     began: Instant,
-    /// What the write replaced, if that is known.
+    /// A clock covering the versions that the write replaced, if known.
     known: OnceCell<Option<Clock>>,
     /// The indices of the writes that replaced this write's version.
     replacers: OnceCell<Vec<usize>>,
@@ -51,7 +50,7 @@ pub struct Write<'a> {
 pub struct Writes<'a> {
     cluster: ClusterId,
     pub operations: Vec<&'a Operation>,
-    /// The writes, sorted by start time. All indices of writes refer to this list.
+    /// The writes, sorted by start time. All write indices refer to this list.
     pub writes: Vec<Write<'a>>,
     pub dots: Dots<'a>,
     /// Whether the store still remembers every request for this key. After [`DONE_MAX`] other requests, the store
@@ -60,7 +59,7 @@ pub struct Writes<'a> {
     by_value: OnceCell<Map<&'a Bytes, usize>>,
 }
 
-/// What a read observed, and when it ended.
+/// A read's observed clock and completion time.
 pub struct Known<'a> {
     pub clock: &'a Clock,
     pub end: Instant,
@@ -68,10 +67,9 @@ pub struct Known<'a> {
     pub anonymous: bool,
 }
 
-/// Returns the writes to each key, except for keys of convergent types. The [`types`](super::types) check examines
-/// those keys.
+/// Returns the writes to each key, excluding keys of convergent types, which the [`types`](super::types) check handles.
 pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Writes<'_>> {
-    // Maps each request to the start of its first attempt, and to whether there were other attempts.
+    // Maps each request to the start time of its first attempt and whether there were other attempts.
     let mut tries: Map<RequestId, (Instant, bool)> = Map::default();
     let counts = |operation: &&Operation| operation.is_write() && operation.class() != Class::Rejected;
     for write in history.iter().filter(counts) {
@@ -129,7 +127,7 @@ impl<'a> Writes<'a> {
         by_value.get(&value).copied()
     }
 
-    /// Returns what a write replaced, if that is known.
+    /// Returns a clock covering the versions that a write replaced, if known.
     fn replaced<'w>(&self, write: &'w Write) -> Option<&'w Clock> {
         let known = write.known.get_or_init(|| {
             let open =
@@ -148,8 +146,8 @@ impl<'a> Writes<'a> {
         self.replaced(write).is_some_and(|known| known.covers(dot))
     }
 
-    /// Returns the indices of writes that replaced the version of the write with index `number`, whose dot is `dot`.
-    /// The list contains at most `REPLACERS` writes, all with known dots. Only writes that began later are examined,
+    /// Returns the indices of the writes that replaced the version created by write `number`, whose dot is `dot`. The
+    /// list contains at most `REPLACERS` writes, all with known dots. Only writes that started later are examined,
     /// because a context is issued after the writes that it covers.
     pub fn replacers(&self, number: usize, dot: Dot) -> &[usize] {
         self.writes[number].replacers.get_or_init(|| {
@@ -159,7 +157,7 @@ impl<'a> Writes<'a> {
         })
     }
 
-    /// Returns a write that the read may have observed and that could have replaced the version of the write with index
+    /// Returns a write that the read may have observed and that could have replaced the version created by write
     /// `number`, whose dot is `dot`.
     pub fn gone_by(&self, number: usize, dot: Dot, known: &Known) -> Option<&Write<'a>> {
         let write = &self.writes[number];
@@ -167,7 +165,7 @@ impl<'a> Writes<'a> {
             let by = &self.writes[by];
             self.may_know(by, known) && self.could_replace(by, write, dot)
         };
-        // The write that explained the previous read usually explains this read as well.
+        // The write that explained the previous read usually explains this one too.
         let last = write.gone_by.get();
         if last != number && is_it(last) {
             return Some(&self.writes[last]);
@@ -186,8 +184,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns whether `by` could have replaced the version of `write`, whose dot is `dot`. This is also possible if
-    /// `by` replaced the version of another attempt at the same request, even though the dot of that version is
-    /// unknown.
+    /// `by` replaced the version from another attempt of the same request, even though that version's dot is unknown.
     fn could_replace(&self, by: &Write, write: &Write, dot: Dot) -> bool {
         let is_same = write.operation.request.is_some() && write.operation.request == by.operation.request;
         let replaced = self.replaced(by).filter(|_| by.operation.context.is_some() || !by.is_retried);
@@ -198,8 +195,8 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the indices of the writes whose versions were in the response that supplied this write's context. The
-    /// context is assumed to come from the last response with this context before the write. Responses to the same
-    /// client take precedence.
+    /// context is assumed to come from the last response that carried it before the write. Responses to the same client
+    /// take precedence.
     fn found(&self, number: usize) -> &[usize] {
         let write = &self.writes[number];
         write.found.get_or_init(|| {
@@ -225,8 +222,8 @@ impl<'a> Writes<'a> {
         })
     }
 
-    /// Returns whether a chain of writes leads from the write with index `of` to the write with index `number`. Each
-    /// write in the chain has seen the version of the previous write.
+    /// Returns whether a chain of writes leads from write `of` to write `number`, with each write having seen its
+    /// predecessor's version.
     pub fn descends(&self, number: usize, of: usize) -> bool {
         let begun = self.writes[of].operation.start;
         let (mut next, mut seen) = (self.found(number).to_vec(), BTreeSet::new());

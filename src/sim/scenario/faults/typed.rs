@@ -1,4 +1,4 @@
-//! The structure of faults in a scenario file.
+//! The syntax of faults in a scenario file.
 
 use std::boxed::Box;
 use std::string::String;
@@ -16,8 +16,8 @@ type Time = Spanned<As<Duration>>;
 type Share = Spanned<As<Ppm>>;
 type Names = Vec<Spanned<String>>;
 
-/// One `[[fault]]`: a table with a single key, which is the kind of fault. An internally tagged enum would lose the
-/// positions of its values.
+/// One `[[fault]]`: a table whose only key is the fault kind. An internally tagged enum would lose the positions of its
+/// values.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::sim::scenario) enum Fault {

@@ -1,4 +1,4 @@
-//! The drawn workload: groups of clients that start and stop at different times, each with its own mix of actions.
+//! The generated workload: client groups that start and stop at different times, each with its own mix of actions.
 
 use std::format;
 use std::string::String;
@@ -29,11 +29,11 @@ const ACTIONS: [(&str, u32); 13] = [
     ("expire", 15),
     ("strong", 30),
 ];
-/// The maximum number of operations planned for one group of clients.
+/// The maximum number of operations planned for one client group.
 const OPERATIONS_MAX: u64 = 6_000;
 const GROUPS_MAX: u64 = 3;
 
-/// Draws all groups of clients, unless the file describes the clients.
+/// Generates all client groups, unless the file configures its own.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("clients") {
         return;
@@ -45,7 +45,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     draft.made.insert("clients".into(), Value::Array(groups));
 }
 
-/// Draws a further group, whose clients send requests without a pause during a part of the run.
+/// Generates an additional group whose clients send requests back to back for part of the run.
 pub fn wave(draft: &Draft, duration: Duration, size: &Size) -> Table {
     let mut table = Group { draft, number: GROUPS_MAX, table: Table::new() }.drawn(duration, size);
     let mut draws = draft.stream("clients", "wave", 0);
@@ -108,13 +108,13 @@ impl Group<'_> {
         self.table
     }
 
-    /// Draws the period in which the clients send requests, and the rate of these requests. A group may send requests
-    /// quickly for a short time, or slowly for a long time.
+    /// Draws the clients' active period and request rate. A group may send at a high rate for a short time, or at a low
+    /// rate for a long time.
     fn pace(&mut self, duration: Duration) {
         let mut draws = self.draft.stream("clients", "window", self.number);
         let begin = log_span(&mut draws, Duration::from_millis(100), duration.divided(2));
-        // The first group starts early and continues until the end of the run, so that clients are active during most
-        // of the run.
+        // The first group starts early and continues until the end of the run, so that clients are active most of the
+        // time.
         let begin = if self.number == 0 { begin.min(Duration::from_secs(2)) } else { begin };
         let left = Duration(duration.0 - begin.0);
         let window = log_span(&mut draws, left.divided(20), left);

@@ -1,4 +1,4 @@
-//! Draws the duration of a run, and its cluster, storage, network, disks and clocks.
+//! Generates a run's duration and its cluster, storage, network, disk and clock settings.
 
 use std::string::String;
 use std::vec::Vec;
@@ -18,7 +18,7 @@ const ENTRY_BYTES: u64 = 64;
 const KEYS: u64 = 2_000;
 const TABLES: u64 = 32;
 
-/// The properties of the drawn cluster that later draws depend on.
+/// The properties of the generated cluster that later draws depend on.
 pub struct Size {
     pub nodes: u64,
     pub n: u64,
@@ -26,12 +26,12 @@ pub struct Size {
     pub zones: u64,
     /// The interval between gossip rounds.
     pub gossip: Duration,
-    /// The interval between comparisons with another replica.
+    /// The interval between Merkle exchanges with another replica.
     pub exchange: Duration,
 }
 
-/// Draws the `[run]` table and returns the duration of the run. Runs are short, because a thousand short runs find more
-/// bugs than ten long runs.
+/// Generates the `[run]` table and returns the run's duration. Runs are short, because a thousand short runs find more
+/// bugs than ten long ones.
 pub fn draw_run(draft: &mut Draft) -> Duration {
     let (low, high) = (Duration::from_secs(4), Duration::from_secs(30));
     let duration = draft.span("run", "duration", |draws| log_span(draws, low, high));
@@ -59,7 +59,7 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         percent(draws, 40).then_some(Value::Array(zones))
     });
     draft.set("cluster", "hosts", |draws| {
-        // The first nodes have distinct hosts, so that there are enough hosts even after a node has left.
+        // The first nodes are on distinct hosts, so that there are enough hosts even after a node has left.
         let host = |node| Value::from(std::format!("h{}", if node <= n { node } else { draws.below(n + 3) }));
         let hosts: Vec<Value> = (0..nodes).map(host).collect();
         percent(draws, 20).then_some(Value::Array(hosts)).filter(|_| nodes > n + 1)
@@ -78,7 +78,7 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
     draft.set("run", "unrestricted", |draws| (percent(draws, 5) && n > 1).then_some(Value::Boolean(true)));
     let millis = Duration::from_millis;
     let gossip = draft.span("cluster", "gossip_every", |draws| log_span(draws, millis(50), millis(1_000)));
-    // In a large cluster, a watcher receives a heartbeat directly only in every fourth round, so the timeout must be
+    // In a large cluster, a watcher receives a heartbeat directly only every fourth round, so the timeout must be
     // longer.
     let rounds = if nodes > WATCHED as u64 { 5 } else { 3 };
     draft.set("cluster", "suspect_after", |draws| Some(span(gossip.saturating_mul(rounds + draws.below(5)))));
@@ -139,9 +139,9 @@ pub fn draw_machines(draft: &mut Draft, size: &Size) {
     draw_settle(draft, size);
 }
 
-/// Sets the time within which the cluster has to recover. A node compares its data with that of only one random replica
-/// at a time, so finding the last difference may take a long time. A node also finds and repairs its damaged tables one
-/// at a time, and fetches the data for each table page by page. With small limits, a page may contain only one key.
+/// Sets the cluster's recovery deadline. A node compares its data with only one random replica at a time, so finding
+/// the last difference may take a long time. A node also finds and repairs its damaged tables one at a time, and
+/// fetches the data for each table page by page. With small limits, a page may contain only one key.
 fn draw_settle(draft: &mut Draft, size: &Size) {
     let limit = |name| draft.get("limits", name).and_then(Value::as_integer).unwrap_or(i64::MAX) as u64;
     let page = limit("refetch_entries").min(limit("refetch_bytes") / ENTRY_BYTES).max(1);
@@ -155,8 +155,8 @@ fn draw_settle(draft: &mut Draft, size: &Size) {
     draft.set("run", "settle", |_| Some(span(Duration::from_millis(settle))));
 }
 
-/// Draws about a third of all limits, but only for half of the seeds. Small limits test the code that runs when a limit
-/// is reached.
+/// Randomises about a third of the limits, for half of all seeds. Small limits exercise the code paths that run when a
+/// limit is reached.
 fn draw_limits(draft: &mut Draft) {
     let is_limited = percent(&mut draft.stream("limits", "any", 0), 50);
     for limit in limits::all().filter(|_| is_limited) {

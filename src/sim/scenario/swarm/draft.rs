@@ -1,4 +1,4 @@
-//! [`Draft`]: a scenario file that is being drawn.
+//! [`Draft`]: a scenario file under construction.
 
 use std::format;
 use std::string::{String, ToString};
@@ -9,7 +9,7 @@ use super::draws;
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
-/// The order of the tables in the resulting file.
+/// The order of the TOML tables in the generated file.
 const ORDER: [&str; 13] = [
     "run",
     "cluster",
@@ -26,15 +26,15 @@ const ORDER: [&str; 13] = [
     "expect",
 ];
 
-/// A scenario file that is being generated at random.
+/// A scenario file that is being randomly generated.
 pub struct Draft {
     seed: u64,
-    /// The values that the file sets, and the values drawn so far.
+    /// The values set in the file, plus those generated so far.
     pub made: Table,
 }
 
 impl Draft {
-    /// Creates a draft that contains only the values that the file sets.
+    /// Creates a draft containing only the values set in the file.
     pub fn new(seed: u64, given: Table) -> Draft {
         Draft { seed, made: given }
     }
@@ -44,7 +44,7 @@ impl Draft {
         Stream::new(self.seed, &format!("swarm.{table}.{key}"), entity)
     }
 
-    /// Draws the value of a key, unless the file sets it. If `draw` returns `None`, the key is left out and its default
+    /// Draws a value for a key, unless the file sets it. If `draw` returns `None`, the key is omitted and its default
     /// applies.
     pub fn set(&mut self, table: &str, key: &str, draw: impl FnOnce(&mut Stream) -> Option<Value>) {
         let mut stream = self.stream(table, key, 0);
@@ -56,9 +56,9 @@ impl Draft {
         }
     }
 
-    /// Draws a value in the same way as [`Draft::set`], and returns it as a number, because other draws depend on this
-    /// number. If the file sets a value of the wrong type, the other draws use a drawn number instead, and the error is
-    /// reported when the resulting scenario is parsed.
+    /// Like [`Draft::set`], but also returns the value as a number for use in later draws. If the file sets a value of
+    /// the wrong type, those draws use a random number instead, and the error is reported when the resulting scenario
+    /// is parsed.
     pub fn number(&mut self, table: &str, key: &str, draw: impl Fn(&mut Stream) -> u64) -> u64 {
         self.set(table, key, |stream| Some(draws::number(draw(stream))));
         let number = self.get(table, key).and_then(Value::as_integer);
@@ -67,7 +67,7 @@ impl Draft {
             .unwrap_or_else(|| draw(&mut self.stream(table, key, 0)))
     }
 
-    /// Draws a duration in the same way as [`Draft::number`] draws a number.
+    /// Like [`Draft::number`], but for a duration.
     pub fn span(&mut self, table: &str, key: &str, draw: impl Fn(&mut Stream) -> Duration) -> Duration {
         self.set(table, key, |stream| Some(draws::span(draw(stream))));
         let span = self.get(table, key).and_then(Value::as_str).and_then(Duration::parse);
@@ -78,12 +78,12 @@ impl Draft {
         self.made.get(table)?.get(key)
     }
 
-    /// Returns the text of the file, with the tables in an order that is easy to read.
+    /// Returns the file's text, with the tables in a readable order.
     pub fn text(mut self) -> String {
         let mut text = String::new();
         let mut print = |table: Table| {
             if table.values().any(|value| value.as_table().is_none_or(|table| !table.is_empty())) {
-                text.push_str(&toml::to_string(&table).expect("a table read from a file can be written"));
+                text.push_str(&toml::to_string(&table).expect("a parsed table can be serialised"));
                 text.push('\n');
             }
         };

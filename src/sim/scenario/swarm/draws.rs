@@ -1,4 +1,4 @@
-//! The distributions from which values are drawn, and the form that these values have in a scenario file.
+//! Random distributions for generated values, and helpers that format those values for a scenario file.
 
 use std::format;
 use std::string::String;
@@ -13,11 +13,11 @@ pub fn percent(stream: &mut Stream, share: u32) -> bool {
     stream.chance(Ppm(share * 10_000))
 }
 
-/// Returns a number in `low..=high` whose logarithm is approximately uniformly distributed. To avoid floating-point
-/// arithmetic, the function first draws an octave (a range from one power of two to the next), and then a number within
-/// this octave. Zero is an octave of its own.
+/// Returns an approximately log-uniform number in `low..=high`. To avoid floating-point arithmetic, the function first
+/// draws an octave (a range from one power of two to the next), and then a number within that octave. Zero is an octave
+/// of its own.
 pub fn log(stream: &mut Stream, low: u64, high: u64) -> u64 {
-    assert!(low <= high, "the range ends before it begins");
+    assert!(low <= high, "low must not exceed high");
     let octave = |number: u64| u64::BITS - number.leading_zeros();
     let drawn = octave(low) + stream.below(u64::from(octave(high) - octave(low)) + 1) as u32;
     let begin = if drawn == 0 { 0 } else { 1 << (drawn - 1) };
@@ -26,8 +26,7 @@ pub fn log(stream: &mut Stream, low: u64, high: u64) -> u64 {
     begin + stream.below(end - begin + 1)
 }
 
-/// Returns a duration in `low..=high` whose logarithm is approximately uniformly distributed. The duration is rounded
-/// down to two significant digits.
+/// Returns an approximately log-uniform duration in `low..=high`, rounded down to two significant digits.
 pub fn log_span(stream: &mut Stream, low: Duration, high: Duration) -> Duration {
     let drawn = log(stream, low.0, high.0);
     let unit = 10u64.pow(drawn.checked_ilog10().unwrap_or(0).saturating_sub(1));
@@ -38,7 +37,7 @@ pub fn number(number: u64) -> Value {
     Value::Integer(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// Returns the duration in the largest unit that represents it exactly.
+/// Formats the duration in the largest unit that represents it exactly.
 pub fn span(Duration(nanos): Duration) -> Value {
     let units = [(1_000_000_000, "s"), (1_000_000, "ms"), (1_000, "us"), (1, "ns")];
     let exact = units.into_iter().find(|(unit, _)| nanos > 0 && nanos.is_multiple_of(*unit));
@@ -46,7 +45,7 @@ pub fn span(Duration(nanos): Duration) -> Value {
     Value::String(format!("{}{name}", nanos / unit))
 }
 
-/// Returns a share in its text format. `hundredths` is the share in hundredths of a percent.
+/// Formats a percentage, given in `hundredths` of a percent.
 pub fn share(hundredths: u64) -> Value {
     Value::String(format!("{}", Ppm(hundredths as u32 * 100)))
 }

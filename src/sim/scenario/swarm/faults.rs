@@ -1,5 +1,4 @@
-//! Draws the kinds of fault that occur in a run, how often they occur, and the part of the run in which each kind
-//! occurs.
+//! Chooses which fault kinds occur in a run, how often, and during which part of the run.
 
 use std::string::String;
 
@@ -11,13 +10,13 @@ use crate::base::rng::Stream;
 use crate::base::time::Duration;
 use crate::sim::world::fault::FaultKind;
 
-/// The probability of each kind of fault, in percent, if the expected number of kinds in a run is one.
+/// The probability of each fault kind, in percent, when the expected number of kinds per run is one.
 const SHARE: u32 = 4;
-/// The largest expected number of kinds of fault in one run.
+/// The maximum expected number of fault kinds per run.
 const KINDS_MAX: u64 = 5;
 
-/// Draws a rate for some kinds of fault, unless the file describes the rates. Each kind of fault occurs only during
-/// part of the run, because a cluster that always suffers from faults never reaches the states of a healthy cluster.
+/// Draws rates for some fault kinds, unless the file specifies the rates. Each kind occurs during only part of the run,
+/// because a cluster that is never fault-free never reaches the states of a healthy cluster.
 pub fn draw(draft: &mut Draft, duration: Duration) {
     draft.set("expect", "idle", |_| Some(Value::Boolean(true)));
     draft.set("adversary", "every", |draws| {
@@ -27,7 +26,7 @@ pub fn draw(draft: &mut Draft, duration: Duration) {
     if draft.made.contains_key("rates") {
         return;
     }
-    // Each kind of fault is drawn independently, so that adding a new kind to the simulator does not change the other
+    // Each fault kind is drawn independently, so that adding a new kind to the simulator does not change the other
     // draws.
     let expected = draft.stream("rates", "kinds", 0).below(KINDS_MAX + 1) as u32;
     let mut rates = Table::new();

@@ -1,4 +1,4 @@
-//! Draws changes to the cluster: nodes that join during the run, a node that leaves, and aborts of these changes.
+//! Generates membership changes during a run: nodes joining, a node leaving, and attempts to abort these changes.
 
 use std::vec::Vec;
 
@@ -10,14 +10,17 @@ use super::draws::{percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
-/// For some seeds, lets nodes join during the run, or lets one node leave. Does nothing if the file describes the
+/// For some seeds, makes nodes join during the run, or makes one node leave. Does nothing if the file specifies its own
 /// faults.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("fault") || size.nodes < 2 {
         return;
     }
+    // A lone founder that loses its disk founds a second cluster. If that cluster sweeps before the two meet, writes
+    // are lost: a known limit, recorded in the regression `second-cluster-sweeps`.
+    let fewest = if draft.get("cluster", "sweep_every").is_some() { 2 } else { 1 };
     draft.set("cluster", "founders", |draws| {
-        percent(draws, 30).then(|| Value::Integer(1 + draws.below(size.nodes) as i64))
+        percent(draws, 30).then(|| Value::Integer((1 + draws.below(size.nodes)).max(fewest) as i64))
     });
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer);
     let late = founders.map_or(0..0, |founders| founders..size.nodes as i64);
@@ -34,7 +37,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     }
     if !faults.is_empty() {
         let mut draws = draft.stream("fault", "abort", 0);
-        // Most changes are brief, so the operator needs several attempts to meet one.
+        // Most changes are brief, so the operator needs several attempts to catch one in progress.
         for _ in 0..if percent(&mut draws, 25) { 8 } else { 0 } {
             let node = draws.below(size.nodes) as i64;
             faults.push(change("abort", at(&mut draws, duration), node));

@@ -1,4 +1,4 @@
-//! Draws spares, and a wave of load that makes them join.
+//! Generates spares and a load spike that causes them to join.
 
 use toml::Value;
 
@@ -8,18 +8,18 @@ use super::draft::Draft;
 use super::draws::{log_span, number, percent, span};
 use crate::base::time::Duration;
 
-/// For some seeds, turns the last nodes into spares. Founders stay founders. The processors are slow in such a world,
-/// so that a few requests overload them. `has_clients` is true if the file describes the clients.
-pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool) {
+/// For `share` percent of the seeds, turns the last nodes into spares, but never founders. CPUs are slow in such a
+/// world, so a few requests overload them. `has_clients` is true if the file configures its own clients.
+pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool, share: u32) {
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer).unwrap_or(1).max(1);
     let room = size.nodes.saturating_sub(founders as u64);
     draft.set("cluster", "spares", |draws| {
-        (percent(draws, 20) && room > 0).then(|| number(1 + draws.below(room)))
+        (percent(draws, share) && room > 0).then(|| number(1 + draws.below(room)))
     });
     if draft.get("cluster", "spares").and_then(Value::as_integer).unwrap_or(0) == 0 {
         return;
     }
-    // Gossip alone must leave a node mostly idle.
+    // Steps must be fast enough that a node handling only gossip is mostly idle.
     let slowest = Duration::from_millis(2).min(size.gossip.divided(100));
     draft.set("cluster", "step", |draws| Some(span(log_span(draws, slowest.divided(2), slowest))));
     for (key, longest) in [("grow_after", duration.divided(10)), ("shrink_after", duration.divided(4))] {

@@ -1,5 +1,4 @@
-//! The bytes of a simulated file, stored in chunks. Copies of the file share each chunk until one copy changes the
-//! chunk.
+//! The bytes of a simulated file, stored in chunks. Copies of the file share each chunk until one of them modifies it.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -8,13 +7,13 @@ use std::vec::Vec;
 
 use crate::base::checksum::checksum;
 
-/// The size of a sector in bytes. In a crash, each sector is kept or lost as a whole.
+/// The sector size in bytes. In a crash, each sector is kept or lost as a whole.
 pub const SECTOR: u64 = 512;
 /// The size of every chunk except the last, in bytes. After a sync, the last chunk is shared, so the next append must
 /// copy it. Small chunks keep this copy cheap.
 const CHUNK: u64 = 4 << 10;
 /// The number of chunks in every group except the last. Every sync clones a file, and a clone copies only one pointer
-/// for each group.
+/// per group.
 const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;
@@ -24,7 +23,7 @@ pub struct Content {
     groups: Vec<Arc<Vec<Chunk>>>,
 }
 
-/// Reads a chunk only once if it occurs several times in a row.
+/// Checksums consecutive references to the same chunk only once.
 impl Hash for Content {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         hasher.write_u64(self.len());
@@ -66,19 +65,19 @@ impl Content {
         Arc::make_mut(self.groups.get_mut(index / GROUP)?).get_mut(index % GROUP)
     }
 
-    /// Returns the last chunk. If the last chunk is full, appends a new chunk and returns that chunk.
+    /// Returns the last chunk, first appending a new one if the last is full.
     fn last_mut(&mut self) -> &mut Chunk {
         if self.groups.last().is_none_or(|group| group.len() == GROUP && is_full(&group[GROUP - 1])) {
             self.groups.push(Arc::new(Vec::with_capacity(GROUP)));
         }
-        let group = Arc::make_mut(self.groups.last_mut().expect("there is a group"));
+        let group = Arc::make_mut(self.groups.last_mut().expect("at least one group exists"));
         if group.last().is_none_or(is_full) {
             group.push(Arc::default());
         }
-        group.last_mut().expect("there is a chunk")
+        group.last_mut().expect("the group has at least one chunk")
     }
 
-    /// Reads `buffer.len()` bytes at `offset`, or fewer if the file ends earlier. Returns the number of bytes read.
+    /// Reads `buffer.len()` bytes at `offset`, or fewer at the end of the file. Returns the number of bytes read.
     pub fn read_at(&self, offset: u64, buffer: &mut [u8]) -> usize {
         let mut read = 0;
         while read < buffer.len() {
@@ -111,7 +110,7 @@ impl Content {
         }
     }
 
-    /// Appends zeros. All chunks that they fill completely share their memory.
+    /// Appends zeros. Chunks that consist entirely of these zeros share a single allocation.
     pub fn append_zeros(&mut self, len: usize) {
         let zeros: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
         let head = len.min((self.len().next_multiple_of(CHUNK) - self.len()) as usize);
@@ -122,7 +121,7 @@ impl Content {
         self.append(&zeros[..(len - head) % zeros.len()]);
     }
 
-    /// Truncates the file to `len` bytes, if the file is longer.
+    /// Truncates the file to `len` bytes if it is longer.
     pub fn truncate(&mut self, len: u64) {
         if len >= self.len() {
             return;
@@ -153,9 +152,9 @@ impl Content {
     }
 
     /// Returns the content after a crash. `self` is the content that readers saw before the crash, and `durable` is the
-    /// content at the last sync. `survives` is called once for each unsynced sector, to decide whether that sector
-    /// survives. If synced bytes were truncated or replaced, `survives` is first called once to decide whether the
-    /// truncation survives.
+    /// content at the last sync. `survives` is called once per unsynced sector to decide whether the sector survives.
+    /// If synced bytes were truncated or replaced, `survives` is first called once to decide whether the truncation
+    /// survives.
     pub fn torn(&self, durable: &Content, mut survives: impl FnMut() -> bool) -> Content {
         if self == durable {
             return self.clone();
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_reads_and_truncations_cross_chunks() {
+    fn appends_reads_and_truncations_work_across_chunk_boundaries() {
         let group = GROUP as u64 * CHUNK;
         let bytes: Vec<u8> = (0..group + 3 * CHUNK + 100).map(|n| (n % 251) as u8).collect();
         let mut written = Content::default();
@@ -209,7 +208,7 @@ mod tests {
             written.truncate(len);
             assert_eq!(written.len(), len);
             assert_eq!(written.to_vec(), bytes[..len as usize]);
-            // Files with the same bytes compare equal, however they were written.
+            // Files with the same bytes compare equal, regardless of how they were written.
             assert_eq!(written, content(&bytes[..len as usize]));
             let mut grown = written.clone();
             grown.append(&bytes[len as usize..]);

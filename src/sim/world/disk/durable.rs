@@ -6,7 +6,8 @@ use super::SimDisk;
 use super::content::Content;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 
-/// A read-only view of a disk. It contains only the synced bytes of files whose directory entries are also synced.
+/// A read-only view of a disk that contains only the synced bytes of files whose directory entries have also been
+/// synced.
 #[derive(Clone, Copy, Debug)]
 pub struct Durable<'a>(&'a SimDisk);
 
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
     use crate::storage::{Config, Engine, LogTail};
 
-    /// Reads all new writes from `tail`, and returns the position and the key of each.
+    /// Reads all new writes from `tail`, and returns their positions and keys.
     fn read(tail: &mut LogTail, disk: &SimDisk) -> Vec<(u64, Vec<u8>)> {
         let mut seen = Vec::new();
         let read =
@@ -70,25 +71,25 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_of_the_durable_log_reads_a_write_as_soon_as_its_sync_ends() {
+    fn tailing_the_durable_log_sees_a_write_once_its_sync_completes() {
         let mut disk = SimDisk::new();
         let (mut engine, _) = Engine::open(Config::default(), &mut disk).expect("a new store");
         let mut tail = LogTail::begin(&mut disk).expect("a log");
-        engine.put(b"one", Some(b"1"), &mut disk).expect("there is room");
-        let sync = engine.poll_sync(&mut disk).expect("a working disk").expect("a write to sync");
-        let mark = disk.begin_sync(sync.target).expect("a working disk");
-        engine.put(b"two", None, &mut disk).expect("there is room");
+        engine.put(b"one", Some(b"1"), &mut disk).expect("the disk has space");
+        let sync = engine.poll_sync(&mut disk).expect("the disk works").expect("a sync is pending");
+        let mark = disk.begin_sync(sync.target).expect("the disk works");
+        engine.put(b"two", None, &mut disk).expect("the disk has space");
         assert_eq!(read(&mut tail, &disk), []);
         disk.finish_sync(mark);
         assert_eq!(read(&mut tail, &disk), [(1, b"one".to_vec())]);
-        engine.synced(sync.ticket, Ok(()), &mut disk).expect("a working disk");
-        engine.close(&mut disk).expect("a working disk");
+        engine.synced(sync.ticket, Ok(()), &mut disk).expect("the disk works");
+        engine.close(&mut disk).expect("the disk works");
         assert_eq!(read(&mut tail, &disk), [(2, b"two".to_vec())]);
         assert_eq!(read(&mut tail, &disk), []);
     }
 
     #[test]
-    fn a_tail_continues_in_the_next_log() {
+    fn a_tail_continues_into_the_next_log() {
         let mut disk = SimDisk::new();
         let config = Config { memtable_bytes: 1000, ..Config::default() };
         let (mut engine, _) = Engine::open(config, &mut disk).expect("a new store");
@@ -96,10 +97,10 @@ mod tests {
         let first = tail.clone();
         let mut seen = Vec::new();
         for number in 0..12u8 {
-            engine.put(&[number], Some(&[0; 100]), &mut disk).expect("there is room");
-            while let Some(sync) = engine.poll_sync(&mut disk).expect("a working disk") {
-                disk.sync(sync.target).expect("a working disk");
-                engine.synced(sync.ticket, Ok(()), &mut disk).expect("a working disk");
+            engine.put(&[number], Some(&[0; 100]), &mut disk).expect("the disk has space");
+            while let Some(sync) = engine.poll_sync(&mut disk).expect("the disk works") {
+                disk.sync(sync.target).expect("the disk works");
+                engine.synced(sync.ticket, Ok(()), &mut disk).expect("the disk works");
             }
             seen.extend(read(&mut tail, &disk));
         }
@@ -107,7 +108,7 @@ mod tests {
             seen,
             (0..12u8).map(|number| (u64::from(number) + 1, std::vec![number])).collect::<Vec<_>>()
         );
-        assert_eq!(read(&mut first.clone(), &disk), seen, "a late tail must read the same writes");
+        assert_eq!(read(&mut first.clone(), &disk), seen, "a lagging tail must read the same writes");
         assert!(LogTail::begin(&mut disk) > Some(first), "the store must have started a new log");
     }
 }

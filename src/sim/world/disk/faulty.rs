@@ -1,4 +1,4 @@
-//! The kinds of disk fault, and the errors that active faults cause.
+//! The kinds of disk fault, and the errors they cause while active.
 
 use std::format;
 use std::vec::Vec;
@@ -19,11 +19,11 @@ pub enum Asked {
 /// A fault that makes operations fail temporarily. The data is unaffected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DiskFault {
-    /// This share of the operations fails with EIO.
+    /// The given fraction of operations fails with EIO.
     Error { on: Asked, share: Ppm },
-    /// The disk is full after this many more bytes have been written.
+    /// The disk fills up after this many more bytes have been written.
     Full { free: u64 },
-    /// This many sectors cannot be read.
+    /// The given number of sectors become unreadable.
     Unreadable { sectors: u32 },
 }
 
@@ -37,14 +37,14 @@ impl DiskFault {
     }
 }
 
-/// Damage that changes data without the node's knowledge.
+/// Silent data corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Damage {
-    /// This many bits are inverted.
+    /// Bit rot: the given number of bits are flipped.
     Rot { bits: u32 },
     /// Writes to this many sectors were lost, so the sectors read as zeros.
     LostWrite { sectors: u32 },
-    /// The data for one sector was written to another sector, and the intended sector reads as zeros.
+    /// The data for one sector was written to a different sector, and the intended sector reads as zeros.
     Misdirect,
 }
 
@@ -61,7 +61,7 @@ impl Damage {
 /// The files that damage can affect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Files {
-    /// Only tables. A long time may pass before a node reads the damaged part of a table.
+    /// Only tables. It may be a long time before a node reads the damaged part.
     #[default]
     Tables,
     /// All files except temporary files and reserved space.
@@ -82,7 +82,7 @@ pub struct Active {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Faulty {
     pub active: Vec<Active>,
-    /// The faults that have taken effect since this list was last emptied. The list can contain a fault more than once.
+    /// The faults that have taken effect since this list was last cleared. May contain duplicates.
     pub met: Vec<usize>,
 }
 
@@ -102,7 +102,7 @@ impl Faulty {
         failed
     }
 
-    /// Returns an error if any of the `len` bytes that begin at `offset` cannot be read.
+    /// Returns an error if any of the `len` bytes starting at `offset` cannot be read.
     pub fn read(&mut self, file: FileName, offset: u64, len: u64) -> Result<(), DiskError> {
         self.ask(Asked::Read)?;
         let touches = |place: &(FileName, u64)| {

@@ -1,4 +1,4 @@
-//! Injects disk faults: temporary errors and permanent damage.
+//! Injects disk faults: transient errors and permanent damage.
 
 use std::vec::Vec;
 
@@ -43,7 +43,7 @@ impl SimDisk {
         self.faulty = Faulty::default();
     }
 
-    /// Damages data. Returns the number of bits changed.
+    /// Corrupts data and returns the number of bits changed.
     pub fn damage(&mut self, what: Damage, files: Files, stream: &mut Stream) -> u64 {
         match what {
             Damage::Rot { bits } => (0..bits)
@@ -74,7 +74,7 @@ impl SimDisk {
     }
 
     /// Overwrites the sector at `offset` with `bytes`, or with zeros if `bytes` is `None`. Returns the number of bits
-    /// that change.
+    /// changed.
     fn overwrite(&mut self, file: FileName, offset: u64, bytes: Option<&[u8]>) -> u64 {
         let mut before = std::vec![0; SECTOR as usize];
         let read = self.content(file).map_or(0, |content| content.read_at(offset, &mut before));
@@ -87,8 +87,8 @@ impl SimDisk {
         changed
     }
 
-    /// Draws the position of a byte in the files that `files` selects. Every byte is equally likely. The function
-    /// always draws exactly one number from `stream`.
+    /// Picks a byte position uniformly at random from the files selected by `files`. Always draws exactly one number
+    /// from `stream`.
     fn place(&self, files: Files, stream: &mut Stream) -> Option<(FileName, u64)> {
         let is_meant = |file: &FileName| match files {
             Files::Tables => file.kind == FileKind::Table,
@@ -123,9 +123,9 @@ mod tests {
         let mut disk = SimDisk::new();
         for file in [LOG, TABLE] {
             disk.append(file, &[0xa5; 5000]).expect("there is space");
-            disk.sync(SyncTarget::File(file)).expect("a disk without faults");
+            disk.sync(SyncTarget::File(file)).expect("a healthy disk");
         }
-        disk.sync(SyncTarget::Directory).expect("a disk without faults");
+        disk.sync(SyncTarget::Directory).expect("a healthy disk");
         disk
     }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_sectors_of_tables_become_unreadable() {
+    fn only_table_sectors_become_unreadable() {
         let mut disk = disk();
         assert_eq!(disk.begin_fault(3, DiskFault::Error { on: Asked::Sync, share: Ppm::NEVER }, draws()), 0);
         assert_eq!(disk.begin_fault(3, DiskFault::Unreadable { sectors: 1 }, draws()), 1);

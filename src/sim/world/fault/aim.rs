@@ -1,4 +1,4 @@
-//! [`Aim`]: what the adversary aims a fault at.
+//! [`Aim`]: the kind of target that the adversary chooses for a fault.
 
 use core::fmt;
 
@@ -6,20 +6,19 @@ use super::kind::FaultKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Aim {
-    /// A disk that holds one of the few copies of a write that was just acknowledged. Another replica is down or paused
-    /// at that time.
+    /// A disk that holds one of the few copies of a just-acknowledged write, while another replica is down or paused.
     LastCopy,
-    /// The only node that keeps a hint for a write that was just acknowledged and is on no more disks than the client
+    /// The only node that holds a hint for a just-acknowledged write that has only as many durable copies as the client
     /// requested.
     OnlyHint,
-    /// All replicas of a key that a client has just read or written, while none of these replicas has the key's latest
-    /// write on disk.
+    /// All replicas of a key that a client has just read or written, while none of them has the key's latest write on
+    /// disk.
     Sync,
-    /// A node that is syncing its manifest. The end of this sync would make a flush or a compaction durable.
+    /// A node that is syncing its manifest. Completing the sync would make a flush or a compaction durable.
     Manifest,
-    /// A running node that other nodes believe to be down.
+    /// A running node that other nodes consider down.
     BelievedDead,
-    /// The node that coordinates the most open requests.
+    /// The node that is coordinating the most outstanding requests.
     Coordinator,
 }
 
@@ -38,7 +37,7 @@ impl Aim {
         }
     }
 
-    /// Returns the kinds of fault that do the most harm to such a target.
+    /// Returns the fault kinds that are most harmful to this kind of target.
     pub fn kinds(self) -> &'static [FaultKind] {
         use FaultKind::{Crash, Full, Partition, Pause, Rot, Slow, Stop, Wipe};
         match self {

@@ -1,4 +1,4 @@
-//! [`FaultKind`]: the kinds of fault, with the names that scenario files and reports use.
+//! [`FaultKind`]: the kinds of fault, and their names in scenario files and reports.
 
 use core::fmt;
 
@@ -37,8 +37,8 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// The kinds of fault that can be drawn from the seed: all except restarts and an operator's orders, which a
-    /// scenario must declare individually.
+    /// The fault kinds that can be generated from the seed: all except restarts and operator orders, which a scenario
+    /// must declare explicitly.
     pub const DRAWN: [FaultKind; 25] = [
         FaultKind::Partition,
         FaultKind::Delay,

@@ -1,4 +1,4 @@
-//! Client operations: how they begin, reach a node and end.
+//! Client operations: how they start, reach a node and complete.
 
 use core::mem;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::sim::world::workload::plan::ClientPlan;
 use crate::sim::world::workload::{Client, LATENCY_MIN};
 
 impl World {
-    /// Adds a group of clients to a copy of a world in which all other clients have stopped and all faults have ended.
+    /// Adds a group of clients to a cloned world in which all other clients have stopped and all faults have ended.
     pub fn employ(&mut self, plan: ClientPlan) {
         let (first, group) = (self.clients.len() as u32, self.scenario.clients.len());
         let client = |place| Client::new(first + place, group, place, &plan, self.seed);
@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// Returns the time that a client's request or response takes.
+    /// Returns the latency of a client's request or response.
     pub(super) fn client_latency(&mut self, number: u32, kind: &'static str) -> Duration {
         let client = &mut self.clients[number as usize];
         let subject = Subject::on(client.open.as_ref().map_or(0, |open| open.node), kind);
@@ -79,7 +79,7 @@ impl World {
         self.think(number);
     }
 
-    /// Gives up on an operation that has timed out.
+    /// Makes a client abandon an operation that has timed out.
     pub(super) fn impatience(&mut self, number: u32) {
         let client = &mut self.clients[number as usize];
         client.watched = false;

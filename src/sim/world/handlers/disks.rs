@@ -1,7 +1,7 @@
-//! Faults that change, replace or swap the contents of disks.
+//! Faults that change, replace or swap disk contents.
 //!
 //! A judge is consulted before data is destroyed. [`World::next_destruction`] reports what the next event would
-//! destroy, and [`World::refuse_next`] prevents the destruction.
+//! destroy, and [`World::refuse_next`] vetoes it.
 
 use std::format;
 
@@ -10,21 +10,21 @@ use crate::sim::world::disk::{Files, SimDisk, Unsynced};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
 
-/// The effect of a fault on the data that a disk holds.
+/// The effect of a fault on a disk's contents.
 #[derive(Clone, Debug)]
 pub struct Destruction {
     /// The index of the host.
     pub host: usize,
     /// The host's disk after the fault.
     pub disk: SimDisk,
-    /// Whether the node may fail to notice that data is gone. A node always notices an empty disk.
+    /// Whether the node may fail to notice the data loss. A node always detects an empty disk.
     pub forgets: bool,
-    /// The amount of data changed, in a unit that depends on the fault.
+    /// The amount of data changed, in a fault-specific unit.
     amount: u64,
 }
 
 impl World {
-    /// Returns what the next event would destroy on a disk, or `None` if the event would destroy nothing.
+    /// Returns the data loss that the next event would cause on a disk, or `None` if it would cause none.
     pub fn next_destruction(&self) -> Option<Destruction> {
         match self.queue.peek() {
             Some((_, &Event::Fault { index })) if !self.calm => self.destruction(index),
@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// Prevents the fault that the next event would inject, and marks the fault as refused.
+    /// Vetoes the fault that the next event would inject, and marks it as refused.
     pub fn refuse_next(&mut self) {
         if let Some((_, &Event::Fault { index })) = self.queue.peek() {
             self.effects[index].refused = true;
@@ -72,7 +72,7 @@ impl World {
             Action::Restore { node, .. } => {
                 let disk = &self.hosts[node].disk;
                 let (amount, disk) = (disk.used(), disk.replaced_by(self.copies.get(&index)?.clone()));
-                // If the copy was made after the node's last start, the node cannot detect that the copy is old.
+                // If the copy was taken after the node last started, the node cannot detect that the copy is stale.
                 return Some(Destruction { host: node, disk, forgets: true, amount });
             }
             _ => return None,
@@ -110,10 +110,10 @@ impl World {
         self.effects[index].amount = amount;
     }
 
-    /// Saves a copy of a disk for a fault that will later restore this copy.
+    /// Saves a copy of a disk so that a fault can restore the copy later.
     pub(super) fn copy(&mut self, index: usize) {
         // While a node has another node's disk, it has no disk of its own to copy, and the fault that needs the copy
-        // will count as refused.
+        // will be marked as refused.
         if let Action::Restore { node, .. } = self.faults[index].action
             && self.swap_of(node).is_none()
         {
@@ -139,13 +139,14 @@ impl World {
         }
     }
 
-    /// Returns the index of the fault that gave a node another node's disk, or `None` if the node has its own disk.
+    /// Returns the index of the fault that swapped a node's disk for another node's, or `None` if the node has its own
+    /// disk.
     pub(super) fn swap_of(&self, node: usize) -> Option<usize> {
         let swap = self.swapped.iter().find(|(_, one, other)| node == *one || node == *other);
         swap.map(|(fault, _, _)| *fault)
     }
 
-    /// Cuts the power to two nodes, and starts them with each other's disks.
+    /// Cuts power to two nodes and restarts them with each other's disks.
     pub(super) fn exchange_disks(&mut self, one: usize, other: usize) {
         for node in [one, other] {
             self.strike(node);

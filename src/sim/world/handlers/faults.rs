@@ -1,4 +1,4 @@
-//! Faults: how each fault begins and ends, and how the calm phase begins.
+//! Starting and ending faults, and entering the calm phase.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::sim::world::World;
 use crate::sim::world::disk;
 use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
-use crate::sim::world::fault::Action;
+use crate::sim::world::fault::{Action, FaultKind};
 use crate::sim::world::workload::Client;
 
-/// The time that an operator waits before repeating an order that no node has accepted.
+/// How long an operator waits before reissuing an order that no node has accepted.
 const ORDER_AGAIN: Duration = Duration::from_secs(1);
 
 impl World {
@@ -65,13 +65,15 @@ impl World {
         }
     }
 
-    /// Delivers an operator's order. An order to remove a node goes to the first other member that is running. If no
-    /// such member is running, the operator tries again later. As in the real runtime, an order to remove a node has no
-    /// effect if its receiver does not list the node as a member.
+    /// Delivers an operator's order. An order to remove a node goes to the first running member other than that node.
+    /// If there is none, the operator retries later. As in the real runtime, such an order has no effect if the
+    /// recipient does not list the node as a member.
     pub(super) fn order(&mut self, index: usize) {
         let (leaver, orders) = match self.faults[index].action {
             Action::Leave { node } => (Some(node), Orders::of(NodeId(node as u64 + 1), Order::Leave)),
-            Action::Replicas { n } => (None, Orders { n: Some(n), ..Orders::default() }),
+            Action::Replicas { n } if self.last_order_of_n() == Some(index) => {
+                (None, Orders { n: Some(n), ..Orders::default() })
+            }
             _ => return,
         };
         let lists = |by: usize, node: usize| {
@@ -86,10 +88,21 @@ impl World {
             return;
         }
         self.effects[index].effective = true;
+        // An earlier order that another node still holds may be carried out last, so the operator keeps checking N.
+        if self.calm && orders.n.is_some() {
+            self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
+        }
         self.give(by, Input::Order(orders));
     }
 
-    /// Delivers an order that depends on the state of its receiver. The operator tries only once.
+    /// Returns the index of the operator's latest order to change N, which supersedes all earlier ones.
+    pub fn last_order_of_n(&self) -> Option<usize> {
+        let orders =
+            (0..self.faults.len()).filter(|&index| self.faults[index].action.kind() == FaultKind::Replicas);
+        orders.filter_map(|index| Some((self.effects[index].began?, index))).max().map(|(_, index)| index)
+    }
+
+    /// Delivers an order that depends on the recipient's state. The operator does not retry.
     fn intervene(&mut self, index: usize, node: usize, orders: fn(&Core) -> Option<Orders>) {
         if let Some(orders) = self.hosts[node].node.as_ref().and_then(orders) {
             self.effects[index].effective = true;
@@ -102,8 +115,7 @@ impl World {
         &self.waiting_aims
     }
 
-    /// Returns whether the next event is the beginning of an aimed fault. The target of such a fault has already been
-    /// chosen.
+    /// Returns whether the next event is the start of an aimed fault, whose target has already been chosen.
     pub fn strikes_next(&self) -> bool {
         let next = self.queue.peek();
         next.is_some_and(
@@ -111,8 +123,8 @@ impl World {
         )
     }
 
-    /// Ends an aimed fault's wait for a target. The fault then hits `target` immediately. If `target` is `None`, the
-    /// fault never happens.
+    /// Assigns a target to a waiting aimed fault, which then hits `target` immediately. If `target` is `None`, the
+    /// fault is cancelled.
     pub fn aim(&mut self, index: usize, target: Option<usize>) {
         self.waiting_aims.retain(|waiting| *waiting != index);
         if let Some(target) = target {
@@ -121,7 +133,7 @@ impl World {
         }
     }
 
-    /// Ends a fault, either at its scheduled time or when the calm phase begins.
+    /// Ends a fault, either at its scheduled time or when the calm phase starts.
     pub(super) fn heal(&mut self, index: usize) {
         let effect = &mut self.effects[index];
         if effect.began.is_none() || effect.ended.is_some() {
@@ -142,7 +154,7 @@ impl World {
                 self.hosts[*node].clock.heal(index, self.now);
                 self.rearm(*node);
             }
-            // A swap may have moved the disk to another host, so the fault is ended on all hosts.
+            // A swap may have moved the disk to another host, so clear the fault on all hosts.
             Action::Disk { .. } => self.hosts.iter_mut().for_each(|host| host.disk.end_fault(index)),
             Action::Swap { nodes: (one, other) } => {
                 self.swapped.retain(|swap| swap.0 != index);
@@ -165,8 +177,7 @@ impl World {
         }
     }
 
-    /// Begins the calm phase now instead of at the time that the scenario sets: clients stop, all faults end, and all
-    /// nodes start.
+    /// Starts the calm phase now instead of at its scheduled time: clients stop, all faults end, and all nodes start.
     pub fn calm_down(&mut self) {
         self.observations.clear();
         self.begin_calm();
@@ -188,8 +199,8 @@ impl World {
                 self.start(node);
             }
         }
-        // An order is lost if the node that received it stops. The operator notices this and repeats the order.
-        let last_n = self.faults.iter().rposition(|fault| matches!(fault.action, Action::Replicas { .. }));
+        // An order is lost if the node that received it stops. The operator notices and reissues it.
+        let last_n = self.last_order_of_n();
         for index in 0..self.faults.len() {
             let is_order = matches!(self.faults[index].action, Action::Leave { .. }) || Some(index) == last_n;
             if is_order && self.effects[index].effective {
@@ -198,8 +209,8 @@ impl World {
         }
     }
 
-    /// Returns the index of a fault among the faults of its kind. The fault's random draws depend on this index, so
-    /// adding a fault of another kind does not change these draws.
+    /// Returns a fault's index among faults of the same kind. The fault's random draws depend on this index, so adding
+    /// a fault of a different kind does not change them.
     fn ordinal(&self, index: usize) -> u64 {
         let kind = self.faults[index].action.kind();
         self.faults[..index].iter().filter(|fault| fault.action.kind() == kind).count() as u64

@@ -9,6 +9,7 @@ use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
+use crate::quorum::write::Ack;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
@@ -29,7 +30,7 @@ impl World {
                 self.unexplained(from, "no-receiver", what);
                 continue;
             };
-            self.note_vote(from, to, &send.message);
+            self.note_message(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
             let fate =
@@ -56,12 +57,12 @@ impl World {
     fn fate(&mut self, subject: Subject, len: usize) -> Fate {
         self.network.send_as((subject.from, subject.to), self.now, len, |drawn| {
             let course = self.timing.choose(subject, self.now, drawn, self.scenario.network.latency_min);
-            // In the calm phase, not even a listed frame is lost or duplicated.
+            // In the calm phase, frames are never lost or duplicated, even if the scenario lists such a choice.
             if self.calm { Course::taking(course.takes) } else { course }
         })
     }
 
-    fn note_vote(&mut self, from: usize, to: usize, message: &Message) {
+    fn note_message(&mut self, from: usize, to: usize, message: &Message) {
         let observation = match message {
             Message::Register { op, key, ask } => {
                 Observation::RegisterAsked { proposer: from, op: *op, key: key.clone(), ask: (**ask).clone() }
@@ -70,6 +71,7 @@ impl World {
                 let answer = (**answer).clone();
                 Observation::RegisterAnswered { replica: from, proposer: to, op: *op, answer }
             }
+            Message::Stored { ack: Some(Ack::OnNewDisk), .. } => Observation::BlindAck,
             _ => return,
         };
         self.observations.push(observation);
@@ -85,13 +87,13 @@ impl World {
         match wire::decode(self.cluster(), frame) {
             Ok((from, message)) => self.give(to, Input::Peer { from, message }),
             Err(error) => {
-                let what = format!("n{} could not read a frame from n{}: {error}", to + 1, from + 1);
+                let what = format!("n{} could not decode a frame from n{}: {error}", to + 1, from + 1);
                 self.unexplained(to, "unreadable-frame", what);
             }
         }
     }
 
-    /// Closes the connections of a node whose process has ended.
+    /// Closes the connections of a node whose process has exited.
     pub(super) fn hang_up(&mut self, from: usize) {
         for to in (0..self.hosts.len()).filter(|&to| to != from) {
             if let Fate::Arrives { after, .. } = self.fate(Subject { from, to, kind: "closed" }, 0) {
@@ -103,7 +105,7 @@ impl World {
     }
 
     pub(super) fn closed(&mut self, from: usize, to: usize) {
-        // If the node has started again in the meantime, its peers are not notified.
+        // If the node has restarted in the meantime, its peers are not notified.
         if !self.network.is_cut(from, to, self.now) && !self.hosts[from].is_up() {
             self.give(to, Input::PeerClosed { node: NodeId(from as u64 + 1) });
         }
@@ -137,12 +139,12 @@ impl World {
     }
 }
 
-/// Returns a copy of the frame in which one to three bits are inverted.
+/// Returns a copy of the frame with one to three bits flipped.
 fn garble(frame: &[u8], draw: u64) -> Arc<[u8]> {
     let mut frame = frame.to_vec();
     let bits = frame.len() as u64 * 8;
     for nth in 0..=draw % 3 {
-        // The positions differ, so no bit is inverted twice.
+        // The bit positions are distinct, so no bit is flipped twice.
         let bit = (draw / 3 + nth * (bits / 3)) % bits;
         frame[(bit / 8) as usize] ^= 1 << (bit % 8);
     }

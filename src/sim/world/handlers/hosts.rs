@@ -1,4 +1,4 @@
-//! Nodes: starts, inputs, the effects of a step, deadlines, syncs and jobs.
+//! Nodes: startup, inputs, step effects, deadlines, syncs and jobs.
 
 use core::mem;
 use std::format;
@@ -20,7 +20,7 @@ use crate::sim::world::timing::Subject;
 use crate::storage::{JobId, Position};
 
 impl World {
-    /// Starts a node that is not running. Returns whether the start succeeded.
+    /// Starts a node that is not running. Returns whether it started successfully.
     pub(super) fn start(&mut self, node: usize) -> bool {
         let mut out = mem::take(&mut self.scratch.outbox);
         let opened = self.hosts[node].open(self.now, &mut out);
@@ -38,7 +38,7 @@ impl World {
         opened.is_ok()
     }
 
-    /// Delivers an input to a node immediately or, if the node's processor is busy, as soon as the processor is free.
+    /// Delivers an input to a node as soon as its processor is free.
     pub(super) fn give(&mut self, node: usize, input: Input) {
         let host = &mut self.hosts[node];
         if !host.is_up() {
@@ -59,7 +59,8 @@ impl World {
         }
     }
 
-    /// Drops an input because the queue is full. A client's request is refused, but a peer gets no reply.
+    /// Drops an input because the queue is full. A client's request is refused, whereas a peer's frame is dropped
+    /// silently.
     fn turn_away(&mut self, input: &Input) {
         if let Input::Client { tag, .. } = input {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);
@@ -125,7 +126,7 @@ impl World {
         }
     }
 
-    /// Records that a node did something that no fault explains.
+    /// Records that a node behaved in a way that no injected fault explains.
     pub(super) fn unexplained(&mut self, host: usize, kind: &'static str, what: String) {
         self.observations.push(Observation::Unexplained { host, kind, what });
     }
@@ -178,7 +179,7 @@ impl World {
         }
     }
 
-    /// Applies the results of a step. They take effect when the step ends.
+    /// Applies the results of a step, which take effect when the step completes.
     pub(super) fn absorb(&mut self, node: usize) {
         let mut out = mem::take(&mut self.scratch.outbox);
         let done = self.hosts[node].busy_until;
@@ -188,6 +189,8 @@ impl World {
             self.trace.word(fact as u64);
             match fact {
                 Fact::MemberDown | Fact::MemberUp => self.note_beliefs(node),
+                Fact::ActorsRenewed => self.observations.push(Observation::ActorsRenewed { host: node }),
+                Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::LayoutAdopted => self.share_placement(node),
                 _ => {}
             }
@@ -225,7 +228,7 @@ impl World {
         self.observations.push(Observation::Believes { host: node, down });
     }
 
-    /// Makes all nodes share a new placement, because a placement is slow to compute and separate copies would use a
+    /// Shares a new placement among all nodes, because placements are slow to compute and separate copies would use a
     /// lot of memory.
     fn share_placement(&mut self, node: usize) {
         let placement = self.hosts[node].node.as_ref().and_then(|node| node.placement().cloned());
@@ -241,8 +244,8 @@ impl World {
             return host.impairments.syncs.push(sync);
         }
         if host.doomed.is_some_and(|doom| doom.moment == Moment::Sync) && host.unsynced() > 0 {
-            // This is the last moment before the data is durable, so a crash now exposes any promise that the node made
-            // too early.
+            // This is the last moment before the data becomes durable, so a crash now exposes any premature
+            // acknowledgement.
             self.strike(node);
         } else if host.is_up() {
             let then = host.synced(sync);
@@ -283,7 +286,7 @@ impl World {
 }
 
 /// Returns how far a placement has advanced in the sequence of layout changes: the versions of the newest and oldest
-/// layouts in force.
+/// layouts in effect.
 fn stage(placement: &Placement) -> (u32, u32) {
     let layouts = placement.history().layouts();
     (placement.layout().version, layouts.first().map_or(0, |oldest| oldest.version))

@@ -1,4 +1,4 @@
-//! Crashes, stops and restarts of nodes.
+//! Node crashes, stops and restarts.
 
 use std::format;
 
@@ -13,10 +13,10 @@ use crate::sim::world::host::Doom;
 use crate::sim::world::observation::Observation;
 use crate::storage;
 
-/// The longest time that a crash waits for its `Moment`, or that a stop waits for the node to have unsynced data.
-/// Ending a process that has no unsynced data would prove little.
+/// The maximum time a crash waits for its `Moment`, or a stop waits for the node to have unsynced data. Terminating a
+/// process that has no unsynced data would prove little.
 const CRASH_WITHIN: Duration = Duration::from_secs(1);
-/// The time after which the supervisor restarts a node that stopped because of a problem with its disk.
+/// The delay before the supervisor restarts a node that stopped because of a disk problem.
 const SUPERVISED: Duration = Duration::from_secs(2);
 /// The exclusive upper bound on the random number of steps or disk operations after which a crash strikes.
 const STEPS: u64 = 64;
@@ -26,7 +26,7 @@ const SLICES: u64 = 16;
 const CLOSE_AGAIN: Duration = Duration::from_millis(1);
 
 impl World {
-    /// Determines the moment at which a crash will strike.
+    /// Decides when a crash will strike.
     pub(super) fn doom(&mut self, index: usize, node: usize, on: Moment) {
         if !self.hosts[node].is_up() {
             return;
@@ -46,7 +46,7 @@ impl World {
         self.queue.schedule(self.now + CRASH_WITHIN, Event::Strike { index });
     }
 
-    /// Returns whether a doomed node crashes now instead of performing its next action.
+    /// Returns whether a node with a pending crash crashes now instead of performing its next action.
     pub(super) fn dies(&mut self, node: usize, at: Moment) -> bool {
         match &mut self.hosts[node].doomed {
             Some(doom) if doom.moment == at => {
@@ -58,7 +58,7 @@ impl World {
         }
     }
 
-    /// Crashes a node, if it is doomed.
+    /// Triggers a node's pending crash, if it has one.
     pub(super) fn strike(&mut self, node: usize) {
         let Some(Doom { fault: index, .. }) = self.hosts[node].doomed.take() else { return };
         let faults = self.faults.clone();
@@ -78,15 +78,15 @@ impl World {
         self.strike(node);
     }
 
-    /// Crashes a node and cuts the power to its disk.
+    /// Crashes a node and cuts power to its disk.
     pub(super) fn crash(&mut self, node: usize, lose: Unsynced) {
         self.hosts[node].crash(lose);
         self.observations.push(Observation::Stopped { host: node });
     }
 
-    /// Closes a node and ends its process. As in the real runtime, the node first processes the inputs in its queue.
-    /// The node cannot close while it is paused, or while a fault prevents its disk from completing syncs. If the node
-    /// is also doomed to crash, the crash comes first.
+    /// Shuts down a node and terminates its process. As in the real runtime, the node first drains its input queue. It
+    /// cannot shut down while it is paused, or while a fault prevents its disk from completing syncs. If the node is
+    /// also doomed to crash, the crash comes first.
     pub(super) fn close(&mut self, index: usize, node: usize) {
         let host = &mut self.hosts[node];
         if !host.is_up() {
@@ -103,7 +103,7 @@ impl World {
         host.close(self.now, &mut self.scratch.outbox);
         self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
         self.absorb(node);
-        // If the disk failed while the node was closing, the node has halted instead.
+        // If the disk failed while the node was shutting down, the node has halted instead.
         if let Some(core) = &self.hosts[node].node {
             self.observations.push(Observation::Closed { host: node, appended: core.appended() });
             self.stop(node);
@@ -113,14 +113,14 @@ impl World {
         }
     }
 
-    /// Stops a node's process. The host keeps running, and closes the node's connections to its peers.
+    /// Stops a node's process. The host keeps running and closes the node's connections to its peers.
     pub(super) fn stop(&mut self, node: usize) {
         self.hosts[node].stop();
         self.hang_up(node);
         self.observations.push(Observation::Stopped { host: node });
     }
 
-    /// Resumes everything that a pause or a stall suspended, unless another pause or stall is still active.
+    /// Resumes everything suspended by a pause or stall, unless another pause or stall is still active.
     pub(super) fn release(&mut self, node: usize) {
         let (host, now) = (&mut self.hosts[node], self.now);
         let (number, boot) = (node as u32, host.boot);
@@ -143,7 +143,7 @@ impl World {
         self.arm(node);
     }
 
-    /// Reschedules the wake-up for a node's next deadline after the node's clock has changed.
+    /// Reschedules the wake-up for a node's next deadline after its clock has changed.
     pub(super) fn rearm(&mut self, node: usize) {
         self.hosts[node].wake_at = None;
         self.arm(node);
@@ -173,12 +173,12 @@ impl World {
         }
     }
 
-    /// Handles a node that refused to start. The refusal is justified if the disk belongs to another node, fails or is
-    /// damaged. In the first case, the node starts when it gets its own disk back; in the second, the supervisor tries
-    /// again; in the third, the node gets an empty disk.
+    /// Handles a node that refused to start. The refusal is justified if the disk belongs to another node, is failing
+    /// or is damaged. In the first case, the node starts when it gets its own disk back; in the second, the supervisor
+    /// retries; in the third, the node gets an empty disk.
     pub(super) fn refused_to_start(&mut self, node: usize, error: &OpenError) {
         if let Some(fault) = self.swap_of(node) {
-            // Whatever the reason, the node gets its own disk back when the swap ends.
+            // Regardless of why it failed to start, the node gets its own disk back when the swap ends.
             let right = matches!(error, OpenError::OtherNode { .. });
             self.effects[fault].effective |= right;
             self.effects[fault].amount += u64::from(right);
@@ -191,7 +191,7 @@ impl World {
             self.observations.push(Observation::Replaced { host: node });
             self.call_supervisor(node);
         } else {
-            let what = format!("n{} did not start at {}: {error}", node + 1, self.now);
+            let what = format!("n{} failed to start at {}: {error}", node + 1, self.now);
             self.unexplained(node, "not-started", what);
         }
     }

@@ -1,12 +1,12 @@
-//! Frames from processes that newer processes have replaced. If a node knows of the newer process, such a frame must
-//! not change anything on that node.
+//! Frames from superseded processes. If a node is aware of the newer process, such a frame must not change the node's
+//! state.
 //!
-//! The harm that such a frame can do is seldom visible from outside the node. For example, the frame may acknowledge a
-//! write that was on disk when the frame was sent, but has since been lost. Therefore, before the world delivers such a
-//! frame, it clones the receiver, and gives the clone a wake-up instead of the frame. If the receiver reports a stale
+//! The damage such a frame can do is rarely visible from outside the node. For example, the frame may acknowledge a
+//! write that was on disk when the frame was sent, but has since been lost. Before delivering such a frame, the world
+//! therefore clones the receiver and gives the clone a wake-up instead of the frame. If the receiver reports a stale
 //! frame, the receiver and its clone must be in the same state and must have sent the same number of messages. Gossip
-//! messages do not count, because the receiver may answer a stale frame with gossip: a node that has lost its disk
-//! learns of its earlier, higher generation in this way.
+//! messages do not count, because the receiver may respond to a stale frame with gossip: this is how a node that has
+//! lost its disk learns of its earlier, higher generation.
 
 use std::boxed::Box;
 use std::format;
@@ -20,7 +20,7 @@ use crate::sim::world::World;
 use crate::sim::world::host::Host;
 
 impl World {
-    /// Returns a clone of the receiver if `input` is a stale frame, and `None` for every other input.
+    /// Returns a clone of the receiver if `input` is a stale frame, and `None` otherwise.
     pub(super) fn before_stale(&self, node: usize, input: &Input) -> Option<Box<Host>> {
         let Input::Peer { from, .. } = input else { return None };
         let sender = self.hosts.get((from.node.0 as usize).checked_sub(1)?)?.node.as_ref()?;
@@ -42,7 +42,7 @@ impl World {
         if !same_state || sends(&out) != sends(&self.scratch.outbox) {
             let (name, now) = (node + 1, self.now);
             let what =
-                format!("n{name} acted at {now} on a frame from a process that it knew to be outdated");
+                format!("n{name} acted at {now} on a frame from a process it knew had been superseded");
             self.unexplained(node, "outdated-frame", what);
         }
     }

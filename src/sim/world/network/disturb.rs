@@ -1,7 +1,7 @@
 //! Faults that degrade links without cutting them.
 //!
-//! Each fault has its own random stream for each link. For every frame, the same number of values is drawn from this
-//! stream. Therefore, adding or strengthening a fault does not change the draws of the network or of other faults.
+//! Each fault has its own random stream for each link. The same number of values is drawn from this stream for every
+//! frame, so adding or intensifying a fault does not change the draws of the network or of other faults.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -14,15 +14,15 @@ use crate::sim::world::fault::FaultKind;
 /// A fault that affects the frames on some links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkFault {
-    /// Each frame is delayed by a random time.
+    /// Each frame is delayed by a random amount.
     Delay { min: Duration, max: Duration },
-    /// This share of the frames is lost.
+    /// This fraction of frames is lost.
     Loss(Ppm),
-    /// This share of the frames arrives twice.
+    /// This fraction of frames arrives twice.
     Duplication(Ppm),
-    /// This share of the frames arrives with corrupt bits, which the receiver must detect.
+    /// This fraction of frames arrives with flipped bits, which the receiver must detect.
     Corruption(Ppm),
-    /// This share of the frames is delayed by up to `by`, so that later frames can overtake the delayed frames.
+    /// This fraction of frames is delayed by up to `by`, so that later frames can overtake them.
     Reordering { share: Ppm, by: Duration },
     /// The bandwidth of each link, in bytes per second. Excess frames wait in a queue.
     Bandwidth(u64),
@@ -49,10 +49,10 @@ impl LinkFault {
 pub struct Passage {
     pub lost: bool,
     pub again: bool,
-    /// A random number that selects the corrupt bits.
+    /// A random number that selects the bits to flip.
     pub garbled: Option<u64>,
     pub delay: Duration,
-    /// The time at which the frame leaves the queue of its link.
+    /// The time at which the frame leaves its link's queue.
     pub not_before: Instant,
 }
 
@@ -60,15 +60,15 @@ pub struct Passage {
 pub struct Disturbance {
     pub fault: usize,
     what: LinkFault,
-    /// One entry for each link, indexed by the link's number. The entry is true if the fault affects the link.
+    /// Whether the fault affects each link, indexed by link number.
     links: Vec<bool>,
-    /// The time at which the fault ends, and at which a clog releases its frames.
+    /// The time at which the fault ends and any frames held back by a clog are released.
     until: Instant,
     seed: u64,
-    /// The fault's index among the faults of its kind.
+    /// The fault's index among faults of the same kind.
     ordinal: u64,
     streams: BTreeMap<usize, Stream>,
-    /// The time at which the queue of each link will be empty.
+    /// The time at which each link's queue will be empty.
     free_at: BTreeMap<usize, Instant>,
 }
 
@@ -84,8 +84,8 @@ impl Disturbance {
         Disturbance { fault, what, links, until, seed, ordinal, streams, free_at }
     }
 
-    /// Applies the fault to a frame of `len` bytes on the link with index `link`. `entity` identifies the link when its
-    /// random stream is created. Returns whether the fault affects the frame.
+    /// Applies the fault to a frame of `len` bytes on the link with index `link`. `entity` is the ID used to seed the
+    /// link's random stream. Returns whether the fault affects the frame.
     pub fn meet(&mut self, link: usize, entity: u64, now: Instant, len: u64, passage: &mut Passage) -> bool {
         if !self.links[link] {
             return false;

@@ -1,4 +1,4 @@
-//! Latency distributions, computed with integers only, so that all machines draw the same latencies.
+//! Latency distributions, computed in integer arithmetic so that all machines draw the same latencies.
 
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
@@ -12,12 +12,12 @@ pub enum Shape {
     /// Most latencies are short, like the waiting times in a queue that is usually empty. The mean is a fifth of the
     /// way from `min` to `max`.
     Exponential,
-    /// Half of the latencies are in the lowest 3% of the range, and one in ten is in the upper half. This describes a
-    /// link on which a few frames are very slow.
+    /// Half of the latencies are in the lowest 3% of the range, and one in ten is in the upper half. This models a link
+    /// on which a few frames are very slow.
     LongTail,
 }
 
-/// Quantiles of an exponential distribution that is truncated at five times its mean, in millionths of `max - min`.
+/// Quantiles of an exponential distribution truncated at five times its mean, in millionths of `max - min`.
 const EXPONENTIAL: [u32; 65] = [
     0, 3_128, 6_306, 9_536, 12_818, 16_155, 19_549, 23_001, 26_514, 30_090, 33_730, 37_439, 41_217, 45_068,
     48_995, 53_000, 57_088, 61_260, 65_522, 69_876, 74_327, 78_880, 83_538, 88_308, 93_194, 98_202, 103_339,
@@ -47,7 +47,7 @@ impl Shape {
         }
     }
 
-    /// Draws a duration in `min..=max`. The method always draws exactly one number from `stream`.
+    /// Draws a duration in `min..=max`. Always consumes exactly one number from `stream`.
     pub fn draw(self, stream: &mut Stream, min: Duration, max: Duration) -> Duration {
         let table = match self {
             Shape::Uniform => return stream.between(min, max),
@@ -59,11 +59,10 @@ impl Shape {
     }
 }
 
-/// Draws the time between two faults that occur at random. The mean of the drawn times is `mean`, and their maximum is
-/// about five times `mean`.
+/// Draws the interval between random faults. The intervals average `mean` and are capped at about five times `mean`.
 pub fn gap(stream: &mut Stream, mean: Duration) -> Duration {
     let part = u128::from(quantile(&EXPONENTIAL, stream.next()));
-    // The mean of the table is 193,216 millionths.
+    // The mean of the tabulated distribution is 193,216 millionths.
     Duration((u128::from(mean.0) * part / 193_216) as u64)
 }
 
@@ -100,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_have_the_requested_mean_and_a_maximum() {
+    fn gaps_have_the_requested_mean_and_are_capped() {
         let mut stream = Stream::new(1, "gap", 0);
         let mean = Duration::from_secs(10);
         let gaps: Vec<u64> = (0..100_000).map(|_| gap(&mut stream, mean).0).collect();

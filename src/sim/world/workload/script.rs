@@ -1,4 +1,4 @@
-//! [`Script`]: operations that a scenario lists one by one, in place of operations drawn from the seed.
+//! [`Script`]: operations that a scenario lists explicitly instead of generating them from the seed.
 
 use core::hash::{Hash, Hasher};
 use std::vec::Vec;
@@ -7,12 +7,12 @@ use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::operation::Kind;
 
-/// The listed operations of a group, or nothing if the group's operations are drawn from the seed.
+/// A group's listed operations, or `None` if they are generated from the seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script(Option<Vec<Vec<Listed>>>);
 
-/// Adds nothing to the hash if there is no list, so that worlds without scripts keep the hashes that they had before
-/// scripts were introduced.
+/// An absent script does not affect the hash, so that worlds without scripts keep the hashes they had before scripts
+/// were introduced.
 impl Hash for Script {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if let Some(operations) = &self.0 {
@@ -22,7 +22,7 @@ impl Hash for Script {
 }
 
 impl Script {
-    /// Creates a script from the operations of each client, in the order in which the client performs them.
+    /// Creates a script from each client's operations, in execution order.
     pub fn new(operations: Vec<Vec<Listed>>) -> Script {
         Script(Some(operations))
     }
@@ -36,26 +36,26 @@ impl Script {
         self.0.iter().flatten().map(Vec::len).sum()
     }
 
-    /// Returns operation number `turn` of client number `place` in the group. Both numbers start at 0.
+    /// Returns operation number `turn` of client number `place` in the group. Both are 0-based.
     pub fn get(&self, place: u32, turn: u64) -> Option<&Listed> {
         self.0.as_ref()?.get(place as usize)?.get(usize::try_from(turn).ok()?)
     }
 }
 
-/// An operation that a scenario lists.
+/// An operation listed in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Listed {
-    /// The time at which the operation is due. The operation begins later if its client is still waiting for an earlier
+    /// The time at which the operation is due. The operation starts later if its client is still waiting for an earlier
     /// response.
     pub at: Instant,
-    /// The number of the node that receives the operation, counted from 0.
+    /// The 0-based index of the node that receives the operation.
     pub node: usize,
     pub kind: Kind,
     pub key: Bytes,
     /// The value, or `None` if the operation writes no value or the client chooses the value.
     pub value: Option<Bytes>,
     pub context: Carried,
-    /// The lifetime of the value, or `None` if the lifetime is drawn. Only the values of some keys expire.
+    /// The value's lifetime, or `None` for a random lifetime. Only some keys have expiring values.
     pub expires: Option<Duration>,
 }
 
@@ -64,7 +64,7 @@ pub struct Listed {
 pub enum Carried {
     #[default]
     Nothing,
-    /// An empty context, with which a write replaces nothing.
+    /// An empty context, so the write overwrites nothing.
     Empty,
     /// The context of the last response that the client received for the key.
     Response,

@@ -39,7 +39,7 @@ fn plan() -> ClientPlan {
     }
 }
 
-/// Returns the context of a response. The context contains a single dot with the given `counter`.
+/// Returns a response context containing a single dot with the given `counter`.
 fn answer(key: &Bytes, counter: u64) -> Bytes {
     let mut clock = Clock::EMPTY;
     clock.record(Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter });
@@ -142,7 +142,7 @@ fn zipf_chooses_the_nth_item_one_nth_as_often_as_the_first() {
 }
 
 #[test]
-fn each_choice_has_its_own_distribution() {
+fn each_choice_produces_the_expected_distribution() {
     let uniform = chosen(Choice::Uniform, 10);
     assert!(uniform.values().all(|count| (1800..2200).contains(count)), "{uniform:?}");
     let hot = chosen(Choice::Hot { keys: 2, share: Ppm(900_000) }, 10);
@@ -162,7 +162,7 @@ fn clients_of_a_group_share_one_sequence_of_keys() {
 }
 
 #[test]
-fn sizes_are_chosen_like_keys() {
+fn value_sizes_use_the_same_distributions_as_keys() {
     let sizes = |value_choice| {
         let mix = Mix { put: 1, ..Mix::default() };
         let plan = ClientPlan { value_min: 100, value_max: 1123, value_choice, mix, ..plan() };
@@ -222,7 +222,7 @@ fn requests_carry_the_consistency_options_of_their_group() {
 }
 
 #[test]
-fn a_session_carries_everything_that_it_has_seen_of_a_key() {
+fn a_session_sends_its_accumulated_context_for_a_key() {
     let gets = |sessions| {
         let plan = ClientPlan { sessions, keys: 1, mix: Mix { get: 1, ..Mix::default() }, ..plan() };
         operations(&plan, 1, 3).into_iter().map(|one| one.context).collect::<Vec<Option<Bytes>>>()
@@ -254,8 +254,7 @@ fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
     // The sum of 10,000 exponentially distributed intervals with a mean of 10 ms has a mean of 100 s and a standard
     // deviation of 1 s.
     assert!((97..103).contains(&(at.0 / 1_000_000_000)), "{at}");
-    // A response takes half a second. The actions that became due in the meantime begin immediately afterwards, and are
-    // late.
+    // A response takes half a second. The actions that became due in the meantime start late, as soon as it arrives.
     let late = Instant(at.0 + 500_000_000);
     assert_eq!(client.next_at(&plan, late), late);
     let operation = client.begin(&plan, 10_000, late);
@@ -263,7 +262,7 @@ fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
 }
 
 #[test]
-fn exponential_spans_have_the_right_distribution() {
+fn exponential_intervals_have_the_expected_distribution() {
     let mut draws = Stream::new(1, "exponential", 0);
     let spans: Vec<u64> = (0..50_000).map(|_| exponential(&mut draws, Duration(1000)).0).collect();
     for (above, expected) in [(500, 30_327), (1000, 18_394), (2000, 6767), (4000, 916)] {
@@ -273,7 +272,7 @@ fn exponential_spans_have_the_right_distribution() {
 }
 
 #[test]
-fn edits_use_keys_of_their_own_and_carry_no_context() {
+fn edits_use_separate_keys_and_carry_no_context() {
     let of = |mix: Mix, values: &[&str]| -> Vec<(Kind, std::string::String)> {
         let values: Vec<Bytes> = values.iter().map(|&value| Bytes::from(value)).collect();
         let end = |operation: &Operation, _: usize| match operation.kind {
@@ -313,7 +312,7 @@ fn edits_use_keys_of_their_own_and_carry_no_context() {
 }
 
 #[test]
-fn added_members_are_new_or_known_and_increments_have_both_signs() {
+fn added_members_are_new_or_previously_read_and_increments_can_be_negative() {
     let mix = Mix { sadd: 1, srem: 1, incr: 1, ..Mix::default() };
     let end = |operation: &Operation, _: usize| match operation.kind {
         Kind::Get => End::Found {

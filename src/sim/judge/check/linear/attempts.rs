@@ -1,5 +1,5 @@
-//! Combines the attempts at a request. If a client repeats a write with the same request identifier, the store applies
-//! the write at most once. It may have applied the first attempt, and may then acknowledge a retry long afterwards.
+//! Merges the attempts of a request. If a client retries a write with the same request identifier, the store applies it
+//! at most once. The store may apply the first attempt and then acknowledge a retry much later.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -8,13 +8,12 @@ use crate::base::id::RequestId;
 use crate::base::limits::DONE_MAX;
 use crate::sim::world::operation::{Class, Operation};
 
-/// The start and the end of the period in which an operation takes effect. If the end is `None`, the operation may take
-/// effect at any time after the start, or never.
+/// The interval in which an operation takes effect. If the end is `None`, the operation may take effect at any time
+/// after the start, or never.
 pub type Window = (u64, Option<u64>);
 
-/// Returns the window of each operation on a key. The last attempt at a request represents the whole request. For all
-/// other attempts, the result is `None`. But if the store may have forgotten the request, each attempt has its own
-/// window.
+/// Returns the window of each operation on a key. A request's last attempt stands for the whole request, and its other
+/// attempts yield `None`. However, if the store may have forgotten the request, each attempt has its own window.
 pub fn windows(operations: &[&Operation]) -> Vec<Option<Window>> {
     let mut windows: Vec<_> = operations.iter().map(|one| Some((one.start.0, known_end(one)))).collect();
     let mut requests: BTreeMap<RequestId, Vec<usize>> = BTreeMap::new();

@@ -2,10 +2,10 @@
 //! an order of operations.
 //!
 //! The state is a set of sibling values. A put without a context replaces all of these values, as in a plain register.
-//! A put with a context replaces the values that the context covers, and the new value becomes a sibling of the
-//! remaining values. A delete replaces values in the same way, but adds none. A compare-and-set succeeds only if its
-//! expected value is the only value. If it expects no value, the set must be empty. A get returns exactly the values in
-//! the set. A history without contexts is judged like the history of a register.
+//! A put with a context replaces the values that the context covers, and the new value becomes a sibling of the rest. A
+//! delete replaces values in the same way, but adds none. A compare-and-set succeeds only if its expected value is the
+//! only value. If it expects no value, the set must be empty. A get returns exactly the values in the set. A history
+//! without contexts is judged as a register history.
 //!
 //! Versions are identified by their values. If a value is written twice, the judgement is reliable only for histories
 //! in which contexts do not matter.
@@ -24,17 +24,17 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::sim::world::operation::{Class, End, Kind, Operation};
 
-/// A number that identifies a distinct value.
+/// The ID of a distinct value.
 type Version = u32;
-/// A number that identifies a set of versions.
+/// The ID of a set of versions.
 type State = u32;
 
 const EMPTY: State = 0;
 
-/// What an operation does to the copy.
+/// An operation's effect on the copy.
 #[derive(Clone, Debug)]
 pub enum Op {
-    /// A read that found this set.
+    /// A read that returned this set of versions.
     Get(State),
     Write {
         /// The version that the write adds; `None` for a delete.
@@ -55,34 +55,34 @@ pub enum Replaces {
     Seen(Clock, BTreeSet<Version>),
 }
 
-/// What all reads and writes reveal about a version.
+/// What the history's reads and writes reveal about a version.
 #[derive(Clone, Debug, Default)]
 struct Known {
     dots: Vec<Dot>,
     writers: u32,
-    /// Whether an operation found this version, or had a context that covers it.
+    /// Whether any operation read this version or had a context that covers it.
     seen: bool,
-    /// The start of the last operation that found this version.
+    /// The start time of the last operation that read this version.
     found_last: u64,
 }
 
 #[derive(Clone, Debug)]
 pub struct OneCopy {
     known: Vec<Known>,
-    /// The sets of versions, indexed by number. Each set is sorted.
+    /// The sets of versions, indexed by ID. Each set is sorted.
     states: Vec<Vec<Version>>,
     numbers: Map<Vec<Version>, State>,
-    /// For each version, the set that contains only that version.
+    /// The singleton set for each version.
     alone: Vec<State>,
 }
 
-/// Returns the copy of a key, and the operations on it. Operations that reveal nothing, such as failed reads and
-/// rejected operations, are omitted.
+/// Returns the model of a key's single copy and the operations on it. Uninformative operations, such as failed reads
+/// and rejected operations, are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span<Op>>) {
     let mut copy =
         OneCopy { known: Vec::new(), states: Vec::new(), numbers: Map::default(), alone: Vec::new() };
     let empty = copy.number(Vec::new());
-    assert!(empty == EMPTY, "the empty state must have number 0");
+    assert!(empty == EMPTY, "the empty state must have ID 0");
     let mut versions: BTreeMap<&Bytes, Version> = BTreeMap::new();
     let values = operations.iter().flat_map(|operation| {
         let found: &[Bytes] = if let End::Found { values, .. } = &operation.result { values } else { &[] };
@@ -105,9 +105,9 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span
     (copy, spans)
 }
 
-/// Returns, for each context, the versions in the response with this context, and the versions in earlier responses on
-/// which the context builds. A write that timed out has no dot in the history. So only a read that returns the value of
-/// such a write reveals that a context covers the write.
+/// Returns, for each context, the versions in the response that carried it, and the versions in the earlier responses
+/// that it builds on. A write that timed out has no dot in the history, so the only evidence that a context covers it
+/// is a read that returns its value.
 fn shown<'a>(
     operations: &[&'a Operation],
     versions: &BTreeMap<&Bytes, Version>,
@@ -132,7 +132,7 @@ fn shown<'a>(
     shown
 }
 
-/// Returns what a write replaces according to its context.
+/// Returns the versions that a write replaces, based on its context.
 fn replaces(
     cluster: ClusterId,
     operation: &Operation,
@@ -167,7 +167,7 @@ impl OneCopy {
             known.dots.extend(operation.dot());
         }
         match operation.kind {
-            // Other checks judge convergent types.
+            // Convergent types are handled by other checks.
             Kind::Get | Kind::Incr | Kind::Sadd | Kind::Srem => None,
             Kind::Cas => {
                 let from = operation.expected.iter().flatten().map(|value| versions[value]);
@@ -179,8 +179,8 @@ impl OneCopy {
         }
     }
 
-    /// Records which versions the operations found, and which versions their contexts covered. For each version, also
-    /// records the start of the last operation that found it.
+    /// Records which versions the operations read and which versions their contexts covered, along with the start time
+    /// of the last operation that read each version.
     fn learn(&mut self, spans: &[Span<Op>]) {
         let (mut covered, mut shown) = (Clock::EMPTY, BTreeSet::new());
         for span in spans {
@@ -259,8 +259,8 @@ impl Object for OneCopy {
         matches!(op, Op::Get(_))
     }
 
-    /// Returns false if the change would remove a version that a later operation finds. This applies only to versions
-    /// that cannot come back, because only one operation writes them.
+    /// Returns false if the transition would remove a version that a later operation reads. This applies only to
+    /// versions written by a single operation, which cannot reappear.
     fn may_leave(&self, from: State, to: State, now: u64) -> bool {
         let to = &self.states[to as usize];
         self.states[from as usize].iter().all(|version| {
@@ -269,7 +269,7 @@ impl Object for OneCopy {
         })
     }
 
-    /// Returns false for a delete, because an operation that finds nothing may have seen the effect of the delete.
+    /// Returns false for a delete, because any operation that finds no value may have observed it.
     fn is_unseen(&self, op: &Op) -> bool {
         match op {
             Op::Write { version: Some(version), .. } => !self.known[*version as usize].seen,

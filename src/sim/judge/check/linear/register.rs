@@ -1,10 +1,10 @@
 //! [`Register`]: the behaviour of a single copy of a strong key, for which [`search`](super::search) finds an order of
 //! operations.
 //!
-//! Every response names the *revision* that the operation found or created, and each change gives the key a higher
-//! revision. So the order of all known revisions is fixed. The search only has to find out which writes without a
-//! response took effect. Such a write created either the next known revision or a *hidden* one, which no response
-//! names.
+//! Every response identifies the *revision* that the operation read or created, and each change gives the key a higher
+//! revision. The order of all known revisions is therefore fixed, and the search only has to determine which unanswered
+//! writes took effect. Such a write created either the next known revision or a *hidden* one, which appears in no
+//! response.
 
 #[cfg(test)]
 mod tests;
@@ -23,9 +23,9 @@ use crate::causal::register::revision;
 use crate::node::request::Rejection;
 use crate::sim::world::operation::{Class, End, Kind, Operation};
 
-/// A number that identifies a value, or the absence of a value ([`NOTHING`]).
+/// The ID of a value, or of the absence of a value ([`NOTHING`]).
 type Value = u32;
-/// The index of a known revision.
+/// An index into the list of known revisions.
 type Place = u32;
 
 const NOTHING: Value = 0;
@@ -35,7 +35,7 @@ pub struct State {
     /// The last known revision.
     at: Place,
     value: Value,
-    /// Whether the key has a hidden revision, which is later than the last known one.
+    /// Whether the key is at a hidden revision newer than the last known one.
     is_hidden: bool,
 }
 
@@ -61,7 +61,7 @@ pub enum Op {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     NoValue,
-    /// The key has this revision. The place is `None` if no response names the revision.
+    /// Requires the key to be at this revision. The index is `None` if the revision does not appear in any response.
     Is(Option<Place>),
 }
 
@@ -77,21 +77,21 @@ struct Known {
     value: Value,
     /// Whether the write that created the revision was acknowledged.
     is_acknowledged: bool,
-    /// The start of the last operation that needs this revision.
+    /// The start time of the last operation that needs this revision.
     needed_last: u64,
 }
 
 #[derive(Clone, Debug)]
 pub struct Register {
-    /// The known revisions, lowest first. The first one is the revision of a key that was never written.
+    /// The known revisions in ascending order, starting with the initial revision of an unwritten key.
     known: Vec<Known>,
-    /// The distinct values, indexed by number.
+    /// The distinct values, indexed by ID.
     values: Vec<Option<Bytes>>,
     numbers: Map<Option<Bytes>, Value>,
 }
 
-/// Returns whether the operations belong to a strong key and their responses name revisions. Histories from
-/// other stores contain no revisions.
+/// Returns whether the operations are on a strong key and their responses include revisions. Histories from other
+/// stores contain no revisions.
 pub fn is_meant(operations: &[&Operation]) -> bool {
     let has_revision = |operation: &&Operation| match &operation.result {
         End::Found { values, context, .. } => values.is_empty() || !context.is_empty(),
@@ -100,10 +100,11 @@ pub fn is_meant(operations: &[&Operation]) -> bool {
     operations.first().is_some_and(|first| first.is_strong) && operations.iter().all(has_revision)
 }
 
-/// Returns the single copy of a strong key, and the operations on it. Operations that reveal nothing are omitted.
+/// Returns a single-copy model of a strong key, and the operations on the key. Operations that provide no information
+/// are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Span<Op>>) {
     let mut register = Register { known: Vec::new(), values: Vec::new(), numbers: Map::default() };
-    assert!(register.number(None) == NOTHING, "the absence of a value must have number 0");
+    assert!(register.number(None) == NOTHING, "the absence of a value must have ID 0");
     let never = Known { revision: 0, value: NOTHING, is_acknowledged: true, needed_last: 0 };
     let mut known = BTreeMap::from([(0, never)]);
     for operation in operations {
@@ -141,8 +142,8 @@ impl Register {
         number
     }
 
-    /// Returns the revision that a response names, and the value of the key at this revision. Returns `None` if the
-    /// response shows only that the key has no value and no tombstone.
+    /// Returns the revision in a response and the key's value at that revision. Returns `None` if the response shows
+    /// only that the key has no value and no tombstone.
     fn seen(&mut self, cluster: ClusterId, operation: &Operation) -> Option<(u64, Value)> {
         match &operation.result {
             End::Found { values, context, .. } => {
@@ -241,7 +242,7 @@ impl Object for Register {
                 }
                 let (next, value) = (state.at + 1, self.changed(change, state.value)?);
                 let is_next = match made {
-                    // Each known revision was named by a response, so none can be skipped.
+                    // Every known revision appeared in a response, so none can be skipped.
                     Some(made) if *made != (next, value) => return None,
                     Some(_) => true,
                     None => {

@@ -1,28 +1,28 @@
 //! The search for a linearization: an order of all operations in which a single copy could have executed them with the
-//! same results, and in which each operation precedes all operations that began after its end.
+//! same results, and in which each operation precedes all operations that started after it completed.
 //!
 //! The algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) searches by backtracking. Lowe's
-//! version ("Testing for Linearizability", 2017) also remembers the configurations that it has visited, and applies
-//! operations *just in time*: the search processes the events in chronological order, and has to make a choice only
-//! when it reaches the end of an operation that has not taken effect yet. At that point, it tries each open operation
-//! as the next one to take effect. Whether the remaining operations can be ordered depends only on the *configuration*
-//! (a "place" in the code): the next event, the open operations that have taken effect, and the state of the copy. So a
-//! configuration is explored only once, even if it is reached in several ways.
+//! version ("Testing for Linearizability", 2017) also memoises visited configurations, and applies operations *just in
+//! time*: the search processes the events in chronological order, and has to make a choice only when it reaches the end
+//! of an operation that has not taken effect yet. At that point, it tries each open operation as the next one to take
+//! effect. Whether the remaining operations can be ordered depends only on the *configuration* (a "place" in the code):
+//! the next event, the open operations that have taken effect, and the state of the copy. Each configuration is
+//! therefore explored only once, even if several paths lead to it.
 //!
-//! Four optimisations make the search faster:
+//! Four optimisations speed up the search:
 //!
-//! - Each open operation has a *slot*, so a configuration needs only one bit for each slot instead of one for each
-//!   operation in the history.
-//! - An operation that changes nothing (a read) takes effect as soon as the state allows its result. If there is a
-//!   valid order, there is also one with this property.
-//! - The search does not leave a state that a later read must find and that cannot recur ([`Object::may_leave`]).
-//! - If no operation ever saw a write, this write takes effect, if at all, just before another write that erases it
+//! - Each open operation has a *slot*, so a configuration needs only one bit per slot instead of one per operation in
+//!   the history.
+//! - An operation with no side effects (a read) takes effect as soon as the state is consistent with its result. If any
+//!   valid order exists, then so does one with this property.
+//! - The search does not leave a state that a later read must observe and that cannot recur ([`Object::may_leave`]).
+//! - A write that is never observed takes effect, if at all, just before another write that erases it
 //!   ([`Object::is_unseen`]).
 //!
-//! An operation without an end may take effect at any time after its start, or never, and keeps its slot until the end
-//! of the history. The running time is linear in the length of the history if few writes are open at once. In the worst
-//! case, the running time is exponential in the number of open writes (the problem is NP-complete), so the number of
-//! stored configurations is limited.
+//! An operation that never completes may take effect at any time after its start, or never, and keeps its slot until
+//! the end of the history. The running time is linear in the length of the history if few writes are open
+//! simultaneously. In the worst case, it is exponential in the number of open writes (the problem is NP-complete), so
+//! the number of stored configurations is capped.
 
 use core::hash::Hash;
 use std::vec;
@@ -30,7 +30,7 @@ use std::vec::Vec;
 
 use crate::base::map::Map;
 
-/// The object on which the operations act. The operations must appear to act on a single copy of this object.
+/// The object that the operations act on. It must behave as if there were only a single copy.
 pub trait Object {
     type Op;
     type State: Copy + Eq + Hash;
@@ -44,8 +44,8 @@ pub trait Object {
     /// Returns whether `op` never changes the state.
     fn is_read(op: &Self::Op) -> bool;
 
-    /// Returns whether a copy may change from state `from` to state `to` at time `now`. Returns false if, after this
-    /// change, a later operation could no longer return its recorded result.
+    /// Returns whether a copy may move from state `from` to state `to` at time `now`. Returns false if the transition
+    /// would prevent a later operation from returning its recorded result.
     fn may_leave(&self, from: Self::State, to: Self::State, now: u64) -> bool;
 
     /// Returns whether no recorded result depends on `op`, provided that an operation that erases it
@@ -56,7 +56,7 @@ pub trait Object {
     fn erases(&self, op: &Self::Op) -> bool;
 }
 
-/// An operation and the time during which it was open. The operation precedes all operations that start after its end.
+/// An operation and the interval during which it was open. It precedes every operation that starts after it completes.
 #[derive(Clone, Debug)]
 pub struct Span<Op> {
     pub op: Op,
@@ -65,27 +65,27 @@ pub struct Span<Op> {
     pub end: Option<u64>,
 }
 
-/// The result of the search.
+/// The result of the linearizability search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Linearizable,
-    /// There is no valid order.
+    /// No valid linearization exists.
     Violation,
-    /// Too many operations were open at once.
+    /// Too many operations were open simultaneously.
     TooConcurrent {
         open: usize,
     },
-    /// Too many configurations had to be visited.
+    /// The search exceeded the configuration limit.
     TooManyPlaces {
         places: usize,
     },
 }
 
-/// The maximum number of operations that may be open at once, including those without an end.
+/// The maximum number of simultaneously open operations, including those that never complete.
 pub const OPEN_MAX: usize = 64 * 16;
 
-/// Searches for an order of the operations. Stores at most `places_max` configurations. Each configuration takes up
-/// about 40 bytes if at most 64 operations are open at once.
+/// Searches for a linearization, storing at most `places_max` configurations. Each takes about 40 bytes if at most 64
+/// operations are open simultaneously.
 pub fn search<O: Object>(object: &mut O, spans: &[Span<O::Op>], places_max: usize) -> Answer {
     let (events, slots) = events(spans);
     match slots {
@@ -96,7 +96,7 @@ pub fn search<O: Object>(object: &mut O, spans: &[Span<O::Op>], places_max: usiz
     }
 }
 
-/// The start or the end of an operation.
+/// The start or end of an operation.
 #[derive(Clone, Copy, Debug)]
 struct Event {
     span: u32,
@@ -104,8 +104,8 @@ struct Event {
     ends: bool,
 }
 
-/// Returns all events in chronological order, and the number of slots needed. At equal times, starts come before ends,
-/// because two operations overlap if one of them starts at the moment the other ends.
+/// Returns all events in chronological order, and the number of slots needed. On a tie, starts precede ends, because
+/// two operations overlap if one of them starts at the moment the other ends.
 fn events<Op>(spans: &[Span<Op>]) -> (Vec<Event>, usize) {
     let mut times: Vec<(u64, bool, u32)> = Vec::with_capacity(spans.len() * 2);
     for (number, span) in spans.iter().enumerate() {
@@ -164,7 +164,7 @@ impl<const W: usize> Set<W> {
     }
 }
 
-/// A configuration with untried branches, which are the entries of `ways` from the index `first` onwards.
+/// A configuration with untried branches, namely the entries of `ways` from index `first` onwards.
 struct Fork<S, const W: usize> {
     at: usize,
     done: Set<W>,
@@ -179,13 +179,13 @@ struct Search<'a, O: Object, const W: usize> {
     /// The index of the next event.
     at: usize,
     state: O::State,
-    /// The operation in each slot.
+    /// The index of the operation that occupies each slot.
     holder: Vec<u32>,
     /// The slots of open operations that may change the state (`writes`), and of open operations that never change it
     /// (`reads`).
     writes: Set<W>,
     reads: Set<W>,
-    /// The slots of open writes that no operation ever saw.
+    /// The slots of open writes that are never observed.
     unseen: Set<W>,
     /// The slots of open operations that have taken effect.
     done: Set<W>,
@@ -236,7 +236,7 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
     }
 
     /// Processes events until it reaches the end of an operation that has not taken effect, and returns the slot of
-    /// that operation. Returns `None` if no event is left.
+    /// that operation. Returns `None` if no events remain.
     fn follow(&mut self) -> Option<u32> {
         while let Some(&Event { span, slot, ends }) = self.events.get(self.at) {
             if ends && !self.done.contains(slot) {
@@ -279,15 +279,15 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
         self.object.apply(&self.spans[read as usize].op, self.state).is_some()
     }
 
-    /// Lists the operations that can take effect next. If the `needed` operation is a write, this write is the most
-    /// promising operation. If it is a read, the most promising operations are the writes that make its result
-    /// possible. Among these, the write that ends first is tried first.
+    /// Lists the operations that can take effect next. If the `needed` operation is a write, it is the most promising
+    /// candidate. If it is a read, the best candidates are the writes that make its result possible, and the one that
+    /// completes first is tried first.
     fn fork(&mut self, needed: u32) {
         let spans = self.spans;
         let first = self.ways.len();
         self.forks.push(Fork { at: self.at, done: self.done, state: self.state, first });
         let wanted = &spans[self.holder[needed as usize] as usize];
-        let now = wanted.end.expect("an operation that has just ended has an end");
+        let now = wanted.end.expect("a completed operation has an end time");
         let mut open = self.writes.without(&self.done).without(&self.unseen);
         if self.unseen.contains(needed) {
             open.insert(needed);
@@ -296,8 +296,8 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
         while let Some(slot) = open.pop() {
             let span = &spans[self.holder[slot as usize] as usize];
             let Some(after) = self.object.apply(&span.op, self.state) else { continue };
-            // If no operation saw a write, it can take effect just before another write that erases it. So an erasing
-            // write is useful even if it does not change the state.
+            // An unobserved write can take effect just before another write that erases it, so an erasing write is
+            // useful even if it does not change the state.
             let erases = has_unseen && self.object.erases(&span.op);
             let is_idle = after == self.state && span.end.is_none() && !erases;
             if !is_idle && (after == self.state || self.object.may_leave(self.state, after, now)) {
@@ -313,8 +313,8 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
         });
     }
 
-    /// Goes back to the last fork with untried branches, and takes the most promising of these branches. Returns false
-    /// if there is no such fork.
+    /// Backtracks to the last fork with untried branches, and takes the most promising one. Returns false if there is
+    /// no such fork.
     fn take_next_way(&mut self) -> bool {
         while let Some(&Fork { at, done, state, first }) = self.forks.last() {
             if self.ways.len() == first {

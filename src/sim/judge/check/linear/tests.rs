@@ -21,8 +21,8 @@ const CLUSTER: ClusterId = ClusterId(1);
 
 /// Returns an operation by `client` that starts at `start` and ends at `end`. If there was no response, `end` is 0.
 ///
-/// `what` describes the operation. It has one of these forms: `put 1`, `del`, `get` (which found nothing), `get 1 2`,
-/// `cas 1 2`, or `cas - 1` (which expects no value).
+/// `what` describes the operation in one of these forms: `put 1`, `del`, `get` (returns nothing), `get 1 2`, `cas 1 2`,
+/// or `cas - 1` (expects no value).
 fn operation(client: u32, what: &str, start: u64, end: u64) -> Operation {
     let words: Vec<&str> = what.split(' ').collect();
     let value = |word: &&str| Bytes::from(*word);
@@ -69,14 +69,14 @@ fn held_of(lines: &[Line]) -> Held {
     held(&history)
 }
 
-/// A client, what its operation does, and the start and the end of the operation.
+/// A client, its operation, and the operation's start and end times.
 type Line = (u32, &'static str, u64, u64);
 
 /// Histories with known verdicts. The first two are from the introduction to the Porcupine checker (Athalye); the
 /// others are classic test cases.
 const KNOWN: &[(&str, Held, &[Line])] = &[
     (
-        "only one of two concurrent reads finds the write",
+        "only one of two concurrent reads sees the write",
         Held::Holds,
         &[(0, "put 0", 1, 2), (0, "put 100", 10, 110), (1, "get 100", 35, 85), (2, "get 0", 40, 70)],
     ),
@@ -88,16 +88,16 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
     ("an empty history", Held::Holds, &[]),
     ("a stale read", Held::Broken, &[(0, "put 1", 1, 2), (0, "put 2", 3, 4), (1, "get 1", 5, 6)]),
     (
-        "an old value during the second write",
+        "a stale read during the second write",
         Held::Holds,
         &[(0, "put 1", 1, 2), (0, "put 2", 3, 6), (1, "get 1", 5, 6)],
     ),
     (
-        "a write that ends when a read begins does not precede it",
+        "a write that completes as a read starts does not precede it",
         Held::Holds,
         &[(0, "put 1", 1, 2), (0, "put 2", 3, 5), (1, "get 1", 5, 6)],
     ),
-    ("a value from nowhere", Held::Broken, &[(0, "get 7", 1, 2)]),
+    ("a value out of thin air", Held::Broken, &[(0, "get 7", 1, 2)]),
     ("a value from the future", Held::Broken, &[(0, "get 7", 1, 2), (0, "put 7", 3, 4)]),
     (
         "two readers disagree about the order of two writes",
@@ -116,7 +116,7 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         &[(0, "put 1", 1, 2), (1, "put 2", 3, 4), (2, "get 1 2", 5, 6)],
     ),
     (
-        "a deleted value that comes back",
+        "a deleted value that reappears",
         Held::Broken,
         &[(0, "put 1", 1, 2), (0, "del", 3, 4), (1, "get", 5, 6), (1, "get 1", 7, 8)],
     ),
@@ -143,7 +143,7 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
     ),
     ("a delete without a response", Held::Holds, &[(0, "put 1", 1, 2), (1, "del", 3, 0), (2, "get", 5, 6)]),
     (
-        "two swaps from one value",
+        "two swaps from the same value",
         Held::Broken,
         &[(0, "put 1", 1, 2), (1, "cas 1 2", 3, 9), (2, "cas 1 3", 3, 9)],
     ),
@@ -153,14 +153,14 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         &[(1, "cas 2 3", 1, 9), (2, "cas 1 2", 1, 9), (0, "cas - 1", 1, 9), (0, "get 3", 10, 11)],
     ),
     (
-        "a read finds a value that a swap has replaced",
+        "a read returns a value that a swap has replaced",
         Held::Broken,
         &[(0, "put 1", 1, 2), (1, "cas 1 2", 3, 4), (2, "get 1", 5, 6)],
     ),
-    // The next two histories test that two configurations count as distinct even if they differ only in the operations
-    // that have taken effect, or only in the state.
+    // The next two histories verify that two configurations are treated as distinct even if they differ only in the
+    // operations that have taken effect, or only in the state.
     (
-        "a concurrent delete and put, after which the value is found",
+        "a concurrent delete and put, after which the value is read",
         Held::Holds,
         &[(0, "put 1", 1, 9), (1, "del", 1, 10), (2, "get 1", 11, 12)],
     ),
@@ -180,7 +180,7 @@ fn histories_with_known_verdicts_are_judged_correctly() {
 
 /// With contexts, concurrent versions coexist as siblings, and a single copy returns all of them.
 #[test]
-fn contexts_decide_what_a_write_replaces() {
+fn contexts_determine_what_a_write_replaces() {
     let dot = |counter| Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter };
     let clock = |counters: &[u64]| {
         let mut clock = Clock::EMPTY;
@@ -237,7 +237,7 @@ fn busy(clients: u32, operations: u32, seed: u64) -> Vec<Operation> {
     for (_, operation) in &mut timed {
         match &mut operation.result {
             End::Found { values, .. } => values.extend(current.clone()),
-            // About half of the operations without a response never take effect.
+            // About half of the unanswered operations never take effect.
             End::Silence if operation.start.0 % 2 == 0 => {}
             _ => current = operation.value.clone(),
         }
@@ -246,14 +246,14 @@ fn busy(clients: u32, operations: u32, seed: u64) -> Vec<Operation> {
 }
 
 #[test]
-fn ten_thousand_operations_by_sixteen_clients_on_one_key_are_decided() {
+fn ten_thousand_operations_by_sixteen_clients_on_one_key_get_a_verdict() {
     let mut history = busy(16, 10_000, 1);
     assert_eq!(held(&history), Held::Holds);
-    // A read in the last quarter of the history finds a value that had been replaced long before.
+    // A read in the last quarter of the history returns a value that was overwritten much earlier.
     let is_get = |operation: &&mut Operation| operation.kind == Kind::Get;
     let old =
         history.iter().find_map(|operation| operation.value.clone().filter(|_| operation.end.is_some()));
-    let read = history[7_500..].iter_mut().find(is_get).expect("half of them are reads");
+    let read = history[7_500..].iter_mut().find(is_get).expect("half the operations are reads");
     read.result = End::Found {
         values: old.into_iter().collect(),
         context: Bytes::default(),
@@ -285,8 +285,8 @@ fn a_history_that_exceeds_a_limit_is_undecided_with_a_reason() {
     assert_eq!(search(&mut copy, &spans, 1000), Answer::TooManyPlaces { places: 1000 });
 }
 
-/// The delete without a response must have erased the value 3, although no read ever found this value. If 3 still
-/// existed alongside 0, the compare-and-set that expects only 0 would have failed.
+/// The unanswered delete must have erased the value 3, even though no read ever returned it. If 3 still existed
+/// alongside 0, the compare-and-set that expects only 0 would have failed.
 #[test]
 fn a_delete_without_a_response_may_have_erased_a_value_that_was_never_read() {
     let beside = Operation {
@@ -374,7 +374,7 @@ fn small() -> impl Strategy<Value = Vec<Operation>> {
     })
 }
 
-/// Returns a history in which the attempts at `put 1` have the same identifier.
+/// Returns a history in which all `put 1` attempts share a request identifier.
 fn with_retries(lines: &[Line]) -> Vec<Operation> {
     let request = Some(RequestId { client: 1, number: 1 });
     let operations = lines.iter().map(|&(client, what, start, end)| {
@@ -385,7 +385,7 @@ fn with_retries(lines: &[Line]) -> Vec<Operation> {
 }
 
 #[test]
-fn all_attempts_at_a_request_take_effect_once() {
+fn a_retried_request_takes_effect_only_once() {
     let after = |what| {
         [(0, "put 1", 1, 0), (1, "get 1", 2, 3), (1, "put 2", 4, 5), (0, "put 1", 6, 7), (1, what, 8, 9)]
     };
@@ -398,7 +398,7 @@ fn all_attempts_at_a_request_take_effect_once() {
 fn a_request_may_take_effect_again_after_the_store_has_forgotten_it() {
     let twice = [(0, "put 1", 1, 0), (1, "get 1", 2, 3), (0, "put 1", 900, 901), (1, "get 1", 902, 903)];
     let mut history = with_retries(&twice);
-    // The two attempts at the put count towards `DONE_MAX` as well.
+    // Both put attempts also count towards `DONE_MAX`.
     for number in 0..DONE_MAX as u64 - 1 {
         assert_eq!(held(&history), if number == 0 { Held::Holds } else { Held::Broken });
         let delete = operation(2, "del", 10 + 2 * number, 11 + 2 * number);

@@ -41,7 +41,7 @@ fn operation(client: u32, key: &str, kind: Kind, result: End) -> Operation {
     }
 }
 
-/// Returns an acknowledged write whose dot has this counter.
+/// Returns an acknowledged write whose dot has the given counter.
 fn put(client: u32, key: &str, counter: u64) -> Operation {
     let end = End::Written {
         dot: dot(counter),
@@ -55,7 +55,7 @@ fn put(client: u32, key: &str, counter: u64) -> Operation {
     operation(client, key, Kind::Put, end)
 }
 
-/// Returns a read whose context covers the writes with these counters.
+/// Returns a read whose context covers the writes with the given counters.
 fn get(client: u32, key: &str, counters: &[u64]) -> Operation {
     let mut clock = Clock::EMPTY;
     counters.iter().for_each(|&counter| clock.record(dot(counter)));
@@ -63,11 +63,11 @@ fn get(client: u32, key: &str, counters: &[u64]) -> Operation {
     operation(client, key, Kind::Get, End::Found { values: Vec::new(), context, sources: Default::default() })
 }
 
-/// Returns the guarantees that these operations break when they run one after another.
+/// Returns the guarantees that the operations violate when run sequentially.
 fn broken(operations: Vec<Operation>) -> Vec<Guarantee> {
     let timed = |(number, operation): (usize, Operation)| {
         let start = Instant(number as u64 * 10);
-        // The next operation starts when this operation ends.
+        // The next operation starts when this one completes.
         let end = (operation.result != End::Silence).then_some(Instant(start.0 + 10));
         Operation { start, end, ..operation }
     };
@@ -79,19 +79,19 @@ fn broken(operations: Vec<Operation>) -> Vec<Guarantee> {
 }
 
 #[test]
-fn reads_that_know_everything_satisfy_every_guarantee() {
+fn reads_that_observe_everything_satisfy_every_guarantee() {
     let history = [put(1, "a", 1), get(1, "a", &[1]), put(1, "a", 2), put(1, "b", 1), get(2, "b", &[1])];
     assert_eq!(broken([&history[..], &[get(2, "a", &[1, 2]), get(3, "a", &[1, 2])]].concat()), []);
 }
 
 #[test]
-fn sessions_without_contact_owe_each_other_nothing() {
+fn independent_sessions_do_not_constrain_each_other() {
     assert_eq!(broken([put(1, "a", 1), get(2, "a", &[]), get(2, "b", &[]), get(3, "a", &[1])].into()), []);
 }
 
-/// Each history breaks one session guarantee, and therefore also causal consistency, which implies that guarantee.
+/// Each history violates one session guarantee, and hence also causal consistency, which implies it.
 #[test]
-fn each_guarantee_can_be_broken_alone() {
+fn each_guarantee_can_be_violated_in_isolation() {
     for (guarantee, history) in [
         (ReadYourWrites, &[put(1, "a", 1), get(1, "a", &[])][..]),
         (MonotonicReads, &[put(1, "a", 1), get(2, "a", &[1]), get(2, "a", &[])]),
@@ -104,7 +104,7 @@ fn each_guarantee_can_be_broken_alone() {
 
 /// A reader sees the reply to a comment about a photo, but not the photo itself.
 #[test]
-fn causality_crosses_keys_and_sessions() {
+fn causality_is_tracked_across_keys_and_sessions() {
     let story = |photo: &[u64]| {
         let history = [put(1, "photo", 1), put(1, "note", 1), get(2, "note", &[1]), put(2, "answer", 1)];
         broken([&history[..], &[get(3, "answer", &[1]), get(3, "photo", photo)]].concat())
@@ -114,7 +114,7 @@ fn causality_crosses_keys_and_sessions() {
 }
 
 #[test]
-fn a_write_of_unknown_outcome_binds_only_sessions_that_read_it() {
+fn a_write_of_unknown_outcome_constrains_only_sessions_that_read_it() {
     let silent = || operation(1, "a", Kind::Put, End::Silence);
     assert_eq!(broken([silent(), get(1, "a", &[])].into()), []);
     assert_eq!(broken([silent(), get(2, "a", &[1]), get(2, "a", &[])].into()), [Causal, MonotonicReads]);
@@ -136,6 +136,6 @@ fn a_finding_names_the_read_and_what_it_missed() {
     let history = [put(1, "a", 1), put(1, "a", 2), get(2, "a", &[2])].map(end);
     let judged = judge(MonotonicWrites, CLUSTER, &history);
     let expected =
-        format!("get a by c2 through n1 at 0ns knows {{+{}}}, but not all of {{{}}}", dot(2), dot(1));
+        format!("get a by c2 through n1 at 0ns observed {{+{}}}, but not all of {{{}}}", dot(2), dot(1));
     assert!(judged.check.detail.starts_with(&expected), "{}", judged.check.detail);
 }

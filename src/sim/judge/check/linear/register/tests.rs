@@ -9,11 +9,10 @@ use crate::causal::register::ACTOR;
 use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::check::linear::judge;
 
-/// What an operation does, its start, its end, and the revision in the response. If there was no response, the end is
-/// 0.
+/// An operation, its start and end times, and the revision in its response. The end time is 0 if there was no response.
 ///
-/// An operation has one of these forms: `put a`, `del`, `incr 2 5` (adds 2 and returns 5), `get a`, or `get` (which
-/// found nothing). It may have a condition (`del if 3`). The revision of a rejected operation is `NO`.
+/// An operation has one of these forms: `put a`, `del`, `incr 2 5` (adds 2 and returns 5), `get a`, or `get` (returns
+/// nothing). It may have a condition (`del if 3`). The revision of a rejected operation is `NO`.
 type Line = (&'static str, u64, u64, u64);
 
 const NO: u64 = u64::MAX;
@@ -67,12 +66,12 @@ fn histories_of_strong_keys_are_judged_correctly() {
     let swept = last_before(1);
     let stories: &[(&str, Held, &[Line])] = &[
         (
-            "a write replaces what was there",
+            "a write replaces the previous value",
             Held::Holds,
             &[("put a", 1, 2, 3), ("put b", 3, 4, 5), ("get b", 5, 6, 5)],
         ),
         (
-            "a read finds an older revision",
+            "a read returns an older revision",
             Held::Broken,
             &[("put a", 1, 2, 3), ("put b", 3, 4, 5), ("get a", 5, 6, 3)],
         ),
@@ -89,14 +88,10 @@ fn histories_of_strong_keys_are_judged_correctly() {
             &[("put a", 1, 2, 3), ("put b", 3, 4, 5), ("del if 3", 5, 6, 7)],
         ),
         ("a value is created twice", Held::Broken, &[("put a if 0", 1, 9, 3), ("put b if 0", 1, 9, 5)]),
-        ("a write is refused for a reason", Held::Holds, &[("put a", 1, 9, 3), ("put b if 0", 1, 9, NO)]),
+        ("a write is correctly rejected", Held::Holds, &[("put a", 1, 9, 3), ("put b if 0", 1, 9, NO)]),
+        ("a write is wrongly rejected", Held::Broken, &[("put a", 1, 2, 3), ("put b if 3", 3, 4, NO)]),
         (
-            "a write is refused without a reason",
-            Held::Broken,
-            &[("put a", 1, 2, 3), ("put b if 3", 3, 4, NO)],
-        ),
-        (
-            "a write without a response explains a refusal",
+            "an unanswered write explains a rejection",
             Held::Holds,
             &[("put a", 1, 2, 3), ("put x", 3, 0, 0), ("put b if 3", 4, 5, NO), ("put c", 6, 7, 9)],
         ),
@@ -110,10 +105,10 @@ fn histories_of_strong_keys_are_judged_correctly() {
             Held::Broken,
             &[("put a", 1, 2, 3), ("del", 1, 0, 0), ("get", 3, 4, 5), ("put b", 5, 6, 7), ("get", 7, 8, 9)],
         ),
-        ("each number is given out once", Held::Holds, &[("incr 1 2", 1, 9, 5), ("incr 1 1", 1, 9, 3)]),
-        ("a number is given out twice", Held::Broken, &[("incr 1 1", 1, 9, 5), ("incr 1 1", 1, 9, 3)]),
+        ("each number is issued once", Held::Holds, &[("incr 1 2", 1, 9, 5), ("incr 1 1", 1, 9, 3)]),
+        ("a number is issued twice", Held::Broken, &[("incr 1 1", 1, 9, 5), ("incr 1 1", 1, 9, 3)]),
         (
-            "an increment without a response is in the sum",
+            "an unanswered increment is included in the sum",
             Held::Holds,
             &[("incr 1 1", 1, 2, 3), ("incr 5 0", 3, 0, 0), ("incr 1 7", 4, 5, 9)],
         ),
@@ -130,9 +125,9 @@ fn histories_of_strong_keys_are_judged_correctly() {
     }
 }
 
-/// Other stores may also have keys with this prefix.
+/// A history from a different store may also contain keys with the strong prefix.
 #[test]
-fn a_history_without_revisions_is_judged_like_that_of_an_ordinary_key() {
+fn a_history_without_revisions_is_judged_as_an_ordinary_key_history() {
     let mut history = vec![operation(&("put a", 1, 2, 3)), operation(&("get a", 3, 4, 0))];
     history[0].result = End::Done;
     assert_eq!(judge(ClusterId(1), &history).held, Held::Holds);

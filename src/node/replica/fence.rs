@@ -1,0 +1,71 @@
+//! The fence: a ballot that takes the place of the promises lost in a damaged table.
+//!
+//! A table repair restores the states of registers from the other replicas, but not this replica's promises, nor its
+//! record of which states it voted for. Before the repair, the replica therefore promises the fence for all registers
+//! at once. It then rejects every lower ballot, and treats every state with a lower ballot as a copy.
+//!
+//! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To exceed
+//! the earlier ones, the fence's round is at least the wall-clock time in nanoseconds: other rounds grow by only one
+//! per change, starting from zero or from an earlier fence. Weakness: a promise can exceed the fence if it followed
+//! another replica's fence, this node has restarted since, and its clock has not yet reached that fence's time.
+
+use crate::causal::ballot::RegisterBallot;
+use crate::disk::Disk;
+use crate::node::context::Context;
+use crate::node::replica::keyspace;
+use crate::node::replica::store::{Store, StoreError};
+use crate::storage::Position;
+
+/// Returns the fence. The log contains it by the time this function succeeds.
+pub fn load(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, StoreError> {
+    let ballot = match store.fence.ballot {
+        Some(ballot) => ballot,
+        None => store.note(keyspace::FENCE, disk)?,
+    };
+    store.fence.ballot = Some(ballot);
+    if store.fence.is_unrecorded {
+        store.write(keyspace::FENCE, &ballot, disk)?;
+        store.fence.is_unrecorded = false;
+    }
+    Ok(ballot)
+}
+
+/// Raises the fence above all promises so far, and returns the log position that must be durable before a repair
+/// discards any of them. If the log rejects writes, perhaps because the damage holds up compaction, the repair has to
+/// proceed anyway; the replica then votes only after it has recorded the fence.
+pub fn raise(store: &mut Store, ctx: &mut Context) -> Position {
+    let (newest, oldest) = ctx.placement.map(|placement| placement.history().versions()).unwrap_or_default();
+    let now = RegisterBallot { newest, oldest, round: ctx.now.wall.0, ..RegisterBallot::default() };
+    let before = load(store, ctx.disk).unwrap_or_default().max(store.fence.promised);
+    (store.fence.ballot, store.fence.is_unrecorded) = (Some(now.max(before)), true);
+    load(store, ctx.disk).map_or(Position::default(), |_| store.appended())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::bytes::Bytes;
+    use crate::causal::ballot::Accepted;
+    use crate::causal::siblings::Siblings;
+    use crate::node::replica::promises;
+    use crate::node::testing::Bench;
+    use crate::quorum::register::Promise;
+
+    #[test]
+    fn the_fence_covers_a_lost_promise_and_outlasts_a_restart() {
+        let ballot = RegisterBallot { newest: 9, round: 7, ..RegisterBallot::default() };
+        let (lost, other) = (Bytes::from("strong:a"), Bytes::from("strong:b"));
+        let mut held = Siblings::default();
+        held.accept(Accepted::new(RegisterBallot { round: 3, ..ballot }, None));
+        Bench::new(3).act(|replica, ctx| {
+            let store = &mut replica.store;
+            let promise = Promise { least: ballot, ..Promise::default() };
+            promises::save(&lost, &promise, store, ctx.disk).expect("the disk works");
+            assert_eq!(promises::load(&other, &held, store, ctx.disk), Ok(Promise::default()));
+            raise(store, ctx);
+            store.fence = Default::default();
+            let fenced = Promise { least: ballot, copied: held.ballot().expect("the state has a ballot") };
+            assert_eq!(promises::load(&other, &held, store, ctx.disk), Ok(fenced));
+        });
+    }
+}

@@ -1,0 +1,142 @@
+//! The faults of a storm. They come in bursts, and a burst tends to start where the layout changes.
+
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+use toml::{Table, Value};
+
+use crate::base::rng::Stream;
+use crate::base::time::Duration;
+use crate::sim::scenario::swarm::cluster::Size;
+use crate::sim::scenario::swarm::draft::Draft;
+use crate::sim::scenario::swarm::draws::{log, percent, pick};
+
+/// A run must last this many milliseconds to have room for a storm.
+const SHORTEST: u64 = 1_000;
+
+#[derive(Clone, Copy, Debug)]
+enum Blow {
+    Partition,
+    Crash,
+    /// All nodes lose power at the same time.
+    Blackout,
+    Rolling,
+    Stop,
+    Pause,
+    Clog,
+    Loss,
+    Bandwidth,
+    Lag,
+    Wipe,
+    Restore,
+    Rot,
+    Replicas,
+}
+
+/// Each kind of blow, and the percentage of storms that use it.
+const BLOWS: [(Blow, u32); 14] = [
+    (Blow::Partition, 70),
+    (Blow::Crash, 35),
+    (Blow::Blackout, 25),
+    (Blow::Rolling, 20),
+    (Blow::Stop, 15),
+    (Blow::Pause, 15),
+    (Blow::Clog, 20),
+    (Blow::Loss, 15),
+    (Blow::Bandwidth, 10),
+    (Blow::Lag, 20),
+    (Blow::Wipe, 25),
+    (Blow::Restore, 12),
+    (Blow::Rot, 10),
+    (Blow::Replicas, 6),
+];
+
+/// Adds the faults of a storm to the draft's layout changes. All times in this file are in milliseconds.
+pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
+    let end = duration.as_millis();
+    let is_used =
+        |&(blow, share): &(Blow, u32)| percent(&mut draft.stream("storm", &format!("{blow:?}"), 0), share);
+    let mut blows: Vec<Blow> = BLOWS.into_iter().filter(is_used).map(|(blow, _)| blow).collect();
+    // N may fall to 1, and lost data could then never be repaired.
+    blows.retain(|blow| !matches!(blow, Blow::Replicas) || draft.get("run", "unrestricted").is_none());
+    if blows.is_empty() || end < SHORTEST || size.nodes < 2 {
+        return;
+    }
+    let mut draws = draft.stream("storm", "faults", 0);
+    let Value::Array(faults) = draft.made.entry("fault").or_insert_with(|| Value::Array(Vec::new())) else {
+        return;
+    };
+    let changes: Vec<u64> = faults.iter().filter_map(start_of).collect();
+    // Some storms end early, because some checks apply only to requests that no fault can have affected.
+    let (first, last) = (end / 6, end * pick(&mut draws, &[2, 4, 5, 5]) / 6);
+    let mut at = first;
+    for number in 0..log(&mut draws, 3, 20) {
+        at = match draws.below(4) {
+            0 if !changes.is_empty() => pick(&mut draws, &changes).saturating_sub(100) + draws.below(300),
+            2.. if number > 0 => at + log(&mut draws, 8, 1_000),
+            _ => first + draws.below(last - first),
+        }
+        .clamp(first, last);
+        let text = describe(pick(&mut draws, &blows), at, end - at, size.nodes, &mut draws);
+        let parse = |line: &str| Value::Table(line.parse::<Table>().expect("a drawn fault is valid TOML"));
+        faults.extend(text.lines().map(parse));
+    }
+}
+
+fn start_of(fault: &Value) -> Option<u64> {
+    let at = fault.as_table()?.values().next()?.get("at")?;
+    Some(Duration::parse(at.as_str()?)?.as_millis())
+}
+
+/// Returns a blow's faults in TOML, one per line. `left` is the time from `at` to the end of the run.
+fn describe(blow: Blow, at: u64, left: u64, nodes: u64, draws: &mut Stream) -> String {
+    let mut order: Vec<String> = (1..=nodes).map(|node| format!("n{node}")).collect();
+    draws.shuffle(&mut order);
+    let (some, others) = order.split_at(1 + draws.below(nodes - 1) as usize);
+    // Nodes return quickly, so that they meet their own earlier frames. Other faults outlast failure detection.
+    let (brief, long) = (log(draws, 8, 1_000).min(left), log(draws, 128, 4_000).min(left));
+    let briefly = format!("at = '{at}ms', for = '{brief}ms'");
+    let (lasting, node) = (format!("at = '{at}ms', for = '{long}ms'"), format!("node = '{}'", order[0]));
+    let lose = pick(draws, &["unsynced", "unsynced", "torn"]);
+    match blow {
+        Blow::Partition => match draws.below(6) {
+            0 | 1 => format!(
+                "partition = {{ {lasting}, groups = [{:?}, {:?}], partial = true }}",
+                &some[..1],
+                &others[..1]
+            ),
+            2 => format!("partition = {{ {lasting}, groups = [{some:?}, {others:?}], one_way = true }}"),
+            _ => format!("partition = {{ {lasting}, groups = [{some:?}] }}"),
+        },
+        Blow::Crash => {
+            let on = pick(draws, &["sync", "sync", "now", "event", "disk"]);
+            format!("crash = {{ {briefly}, {node}, lose = '{lose}', on = '{on}' }}")
+        }
+        Blow::Blackout => format!("rolling = {{ {briefly}, every = '1us', lose = '{lose}', on = 'now' }}"),
+        Blow::Rolling => {
+            let every = log(draws, 8, 500).min(left / nodes).max(1);
+            format!("rolling = {{ {briefly}, every = '{every}ms', nodes = {some:?}, lose = '{lose}' }}")
+        }
+        Blow::Stop => format!("stop = {{ {briefly}, {node} }}"),
+        Blow::Pause => format!("pause = {{ {lasting}, {node} }}"),
+        Blow::Clog => format!("clog = {{ {lasting}, from = {some:?}, to = {others:?} }}"),
+        Blow::Loss => format!("loss = {{ {lasting}, share = '{}%' }}", 5 + draws.below(50)),
+        Blow::Bandwidth => {
+            let bytes = log(draws, 8_192, 200_000);
+            format!("bandwidth = {{ {lasting}, to = {some:?}, bytes_per_second = {bytes} }}")
+        }
+        Blow::Lag => format!("lag = {{ {lasting}, {node}, factor = {} }}", log(draws, 4, 100)),
+        Blow::Wipe => format!("wipe = {{ {briefly}, {node} }}"),
+        Blow::Restore => format!("restore = {{ {briefly}, {node}, age = '{}ms' }}", log(draws, 64, at)),
+        Blow::Rot => {
+            let rot = format!("rot = {{ at = '{}ms', {node}, bits = {}", at - 1, log(draws, 1, 16));
+            match percent(draws, 50) {
+                true => format!("{rot}, files = 'tables' }}"),
+                // A node reads its logs and its manifest only when it starts.
+                false => format!("{rot}, files = 'any' }}\ncrash = {{ {briefly}, {node}, on = 'now' }}"),
+            }
+        }
+        Blow::Replicas => format!("replicas = {{ at = '{at}ms', n = {} }}", 1 + draws.below(nodes.min(5))),
+    }
+}
