@@ -171,7 +171,7 @@ facts! {
     /// replicas. Writes held only by the two damaged replicas were lost.
     DamageShared = "damage_shared",
     /// A node started to rewrite a damaged table, and switched to new actors because it may have lost its own writes.
-    ActorsRenewed = "actors_renewed",
+    RewriteStarted = "rewrite_started",
     /// A damaged table was rewritten, and its keys became readable again.
     DamageRepaired = "damage_repaired",
     /// None of a key's replicas responded, so a non-replica node coordinated the write.

@@ -189,7 +189,7 @@ impl Judge {
                     self.ghost.note_bad_disk(*host);
                     self.ghost.replaced += 1;
                 }
-                Observation::ActorsRenewed { host } => self.ghost.note_renewal(*host),
+                Observation::RewriteStarted { host } => self.ghost.note_renewal(*host),
                 Observation::Founded => self.ghost.note_founding(now),
                 Observation::BlindAck => self.ghost.note_blind_ack(now),
                 Observation::Unexplained { host, kind, what } => {

@@ -136,10 +136,12 @@ impl TableRepair {
         {
             return;
         }
+        let durable = replica.store.engine.durable();
+        if job.fenced.is_some_and(|fenced| fenced > durable) {
+            return; // Encoding the entries is slow, so the steps that wait for the fence skip it.
+        }
         let Some(entries) = job.entries(ctx) else { return };
-        if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx))
-            > replica.store.engine.durable()
-        {
+        if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx)) > durable {
             return;
         }
         let (suspect, is_shared) = (job.suspect.clone(), job.refetch.is_shared());
@@ -151,7 +153,7 @@ impl TableRepair {
         match replica.store.engine.repair(&suspect, &entries, ctx.disk) {
             Ok(()) => {
                 replica.numbering.end_life();
-                ctx.fact(Fact::ActorsRenewed);
+                ctx.fact(Fact::RewriteStarted);
                 ctx.out.facts.extend(is_shared.then_some(Fact::DamageShared));
             }
             Err(RepairError::Busy) => {}

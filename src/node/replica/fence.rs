@@ -68,4 +68,15 @@ mod tests {
             assert_eq!(promises::load(&other, &held, store, ctx.disk), Ok(fenced));
         });
     }
+
+    #[test]
+    fn the_fence_exceeds_a_promise_from_before_a_restart() {
+        let mut bench = Bench::new(3);
+        let (newest, oldest) = bench.placement.history().versions();
+        let lost = RegisterBallot { newest, oldest, round: 1_000, ..RegisterBallot::default() };
+        bench.act(|replica, ctx| {
+            raise(&mut replica.store, ctx);
+            assert!(load(&mut replica.store, ctx.disk).expect("the disk works") > lost);
+        });
+    }
 }

@@ -143,11 +143,7 @@ pub fn of_world(
 /// kept. A node with an empty disk detects the loss and does not serve reads until it has rebuilt its data. However, it
 /// does not wait for hints, so reads may miss a version that survives only in hints.
 fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
-    if ghost.is_quiet() {
-        return Cow::Borrowed(history);
-    }
-    let counts = |operation: &&Operation| operation.is_write() || !ghost.excuses(operation);
-    Cow::Owned(history.iter().filter(counts).cloned().collect())
+    without(history, |operation| !ghost.is_quiet() && !operation.is_write() && ghost.excuses(operation))
 }
 
 /// Returns the history with the outcome set to unknown for every operation during or after which a replica may have
@@ -166,20 +162,22 @@ fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
 /// Returns the history without the registers whose replicas may have lost votes without noticing. Such a register may
 /// have forked, and the branch that prevails may lack even changes that were acknowledged before the loss.
 fn without_forked_registers<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
-    let is_sound = |operation: &&Operation| !(operation.is_strong && ghost.has_forgotten(&operation.key));
-    match ghost.is_quiet() || history.iter().all(|operation| is_sound(&operation)) {
-        true => Cow::Borrowed(history),
-        false => Cow::Owned(history.iter().filter(is_sound).cloned().collect()),
-    }
+    without(history, |operation| {
+        !ghost.is_quiet() && operation.is_strong && ghost.has_forgotten(&operation.key)
+    })
 }
 
 /// Returns the history without register operations. A register's context identifies its current version rather than
 /// what the client has seen, so the context checks do not apply.
 fn without_registers(history: &[Operation]) -> Cow<'_, [Operation]> {
-    let is_other = |operation: &&Operation| !operation.is_strong;
-    match history.iter().all(|operation| is_other(&operation)) {
-        true => Cow::Borrowed(history),
-        false => Cow::Owned(history.iter().filter(is_other).cloned().collect()),
+    without(history, |operation| operation.is_strong)
+}
+
+/// Returns the history without the matching operations, and copies it only if there are any.
+fn without(history: &[Operation], is_dropped: impl Fn(&Operation) -> bool) -> Cow<'_, [Operation]> {
+    match history.iter().any(&is_dropped) {
+        true => Cow::Owned(history.iter().filter(|operation| !is_dropped(operation)).cloned().collect()),
+        false => Cow::Borrowed(history),
     }
 }
 

@@ -10,6 +10,9 @@
 //! has it until the hint is delivered. Also, a read may have returned a version that no client knows to be
 //! acknowledged, and the budget does not protect such a version. If a fault makes the replicas forget a version of
 //! either kind, the ghost records the version's key.
+//!
+//! The ghost also records the other events that weaken a promise: table repairs, acknowledgements from replicas with
+//! incomplete data, and the founding of a second cluster.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

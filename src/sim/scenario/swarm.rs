@@ -10,7 +10,8 @@
 //! that omit some kinds reach states that runs with every kind never do (Groce et al., "Swarm testing", 2012).
 //!
 //! Each value has its own random stream, named after its position in the file, so adding a new kind of value does not
-//! change the other values that a seed produces.
+//! change the other values that a seed produces. Storms are an exception: one stream supplies all their client
+//! settings, and another supplies all their faults.
 
 mod clients;
 mod cluster;

@@ -50,8 +50,8 @@ pub enum Observation {
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was too damaged for its node to start, and was replaced with an empty disk.
     Replaced { host: usize },
-    /// A node switched to new actors because it is repairing a table.
-    ActorsRenewed { host: usize },
+    /// A node started to rewrite a damaged table, which entitles it to new actors.
+    RewriteStarted { host: usize },
     /// A replica acknowledged a write but could not report what the write replaces, because its data is incomplete.
     BlindAck,
     /// A node founded a cluster.

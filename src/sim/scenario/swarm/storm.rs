@@ -91,7 +91,7 @@ pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
     }
 }
 
-/// Returns the weakest R and W, usually with one further condition. Any other condition would hide a bug in that one.
+/// Returns R = W = 1, usually with one stricter condition. A second condition could mask a bug in the first.
 fn levels(draws: &mut Stream, size: &Size) -> Table {
     let mut levels: Table = ["r", "w"].map(|key| (String::from(key), number(1))).into_iter().collect();
     match pick(draws, &["pr", "pw", "dw", "zones", "r", "w", ""]) {

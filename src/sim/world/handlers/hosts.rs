@@ -189,7 +189,7 @@ impl World {
             self.trace.word(fact as u64);
             match fact {
                 Fact::MemberDown | Fact::MemberUp => self.note_beliefs(node),
-                Fact::ActorsRenewed => self.observations.push(Observation::ActorsRenewed { host: node }),
+                Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::LayoutAdopted => self.share_placement(node),
                 _ => {}
