@@ -10,6 +10,7 @@ the lines with different replies. `--write` writes this page; without `--write`,
 requires Python 3, `redis-server` and a built `kvnode`.
 """
 import collections
+import difflib
 import os
 import pathlib
 import shlex
@@ -310,7 +311,8 @@ def main():
             servers.stop()
     if "--write" in sys.argv:
         PAGE.write_text(text)
-    elif not PAGE.exists() or PAGE.read_text() != text:
+    elif PAGE.read_text() != text:
+        mistakes += difflib.unified_diff(PAGE.read_text().splitlines(), text.splitlines(), lineterm="", n=0)
         mistakes.append(f"{PAGE.relative_to(ROOT)} is out of date: run tests/clients/compare.py --write")
     print("\n".join(mistakes) or "Every command behaves as documented in the command table.")
     sys.exit(bool(mistakes))
