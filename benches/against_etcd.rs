@@ -1,5 +1,6 @@
 //! Compares a three-node cluster with three etcd servers. Both sync every write, and take turns under the same
-//! closed-loop client: one request in flight per connection, 10,000 keys, 100-byte values.
+//! closed-loop client: one request in flight per connection, 10,000 keys, 100-byte values. Afterwards, each server is
+//! suspended in turn, to measure how long the others take to accept writes again.
 //!
 //!     cargo bench --features compare --bench against_etcd -- [ROUNDS] [SECONDS]
 //!
@@ -8,11 +9,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use bytes::Bytes;
 use h2::client::SendRequest;
+use kvsim::ring::token::slot_of;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -23,11 +26,15 @@ const VALUE: [u8; 100] = [b'x'; 100];
 /// The first client port of each cluster. The peer ports are ten higher.
 const ETCD_PORT: u16 = 17_370;
 const KVNODE_PORT: u16 = 17_470;
+/// How long a cluster may take to start or to fail over.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Store {
     Etcd,
     Strong,
+    /// Strong keys, with a cluster-aware client that sends each request to the key's home.
+    StrongAtHome,
     Plain,
 }
 
@@ -157,23 +164,47 @@ async fn redis(stream: &mut TcpStream, key: &str, is_read: bool) -> Result<()> {
     if reply[0] == b'-' { Err(String::from_utf8_lossy(&reply).into()) } else { Ok(()) }
 }
 
+/// Returns the keys for a connection.
+async fn keys(store: Store, number: u64) -> Result<Vec<String>> {
+    let prefix = if store == Store::Plain { "normal:" } else { "strong:" };
+    let keys = (0..KEYS).map(|key| format!("{prefix}{key:05}"));
+    if store != Store::StrongAtHome {
+        return Ok(keys.collect());
+    }
+    let mut stream = TcpStream::connect(("127.0.0.1", KVNODE_PORT + (number % 3) as u16)).await?;
+    stream.write_all(b"CLUSTER NODES\r\nQUIT\r\n").await?;
+    let mut nodes = String::new();
+    stream.read_to_string(&mut nodes).await?;
+    let mut is_own = vec![false; 1 << 14];
+    for range in nodes.lines().filter(|line| line.contains("myself")).flat_map(|line| line.split(' ').skip(8))
+    {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        is_own[first.parse()?..=last.parse()?].fill(true);
+    }
+    Ok(keys.filter(|key| is_own[usize::from(slot_of(key.as_bytes()).0)]).collect())
+}
+
 /// Returns the latency of every request, in microseconds.
-async fn client(load: Load, number: u64, until: Instant) -> Result<Vec<f64>> {
+async fn client(load: Load, number: u64, keys: Arc<[String]>, until: Instant) -> Result<Vec<f64>> {
     let mut connection = Connection::open(load.store, number).await?;
-    let prefix = if load.store == Store::Strong { "strong:" } else { "normal:" };
     let (mut state, mut latencies) = (number, Vec::new());
     while Instant::now() < until {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let began = Instant::now();
-        connection.request(&format!("{prefix}{:05}", (state >> 33) % KEYS), load.is_read).await?;
+        connection.request(&keys[(state >> 33) as usize % keys.len()], load.is_read).await?;
         latencies.push(began.elapsed().as_secs_f64() * 1e6);
     }
     Ok(latencies)
 }
 
 async fn measure(load: Load, cluster: &Cluster, span: Duration) -> Result<Figures> {
+    let mut of_nodes: Vec<Arc<[String]>> = Vec::new();
+    for number in 0..3 {
+        of_nodes.push(keys(load.store, number).await?.into());
+    }
     let (busy, began) = (cluster.busy(), Instant::now());
-    let clients = (0..load.connections).map(|number| tokio::spawn(client(load, number, began + span)));
+    let client = |number| client(load, number, of_nodes[number as usize % 3].clone(), began + span);
+    let clients = (0..load.connections).map(|number| tokio::spawn(client(number)));
     let mut all = Vec::new();
     for client in clients.collect::<Vec<_>>() {
         all.extend(client.await??);
@@ -181,6 +212,45 @@ async fn measure(load: Load, cluster: &Cluster, span: Duration) -> Result<Figure
     let (count, elapsed) = (all.len() as f64, began.elapsed().as_secs_f64());
     all.sort_by(f64::total_cmp);
     Ok([count / elapsed, all[all.len() / 2], all[all.len() * 99 / 100], (cluster.busy() - busy) / count])
+}
+
+/// Suspends each server in turn. Meanwhile, a new put to the same key arrives at another server every 5 ms. Returns the
+/// longest time until one of these puts succeeded.
+async fn longest_gap(store: Store, cluster: &Cluster) -> Result<Duration> {
+    let mut longest = Duration::ZERO;
+    for (number, server) in (0..).zip(&cluster.0) {
+        measure(Load { connections: 3, is_read: false, store }, cluster, Duration::from_secs(2)).await?;
+        let signal = |name: &str| Command::new("kill").args([name, &server.id().to_string()]).status();
+        signal("-STOP")?;
+        let (began, mut puts) = (Instant::now(), tokio::task::JoinSet::<Result<()>>::new());
+        while !matches!(puts.try_join_next(), Some(Ok(Ok(())))) && began.elapsed() < PATIENCE {
+            puts.spawn(async move {
+                Connection::open(store, number + 1).await?.request("strong:gap", false).await
+            });
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        longest = longest.max(began.elapsed());
+        signal("-CONT")?;
+        drop(puts);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+    Ok(longest)
+}
+
+/// Waits until all three servers accept a put.
+async fn await_start(store: Store) -> Result<()> {
+    let began = Instant::now();
+    for number in 0..3 {
+        while let Err(error) =
+            async { Connection::open(store, number).await?.request("first", false).await }.await
+        {
+            if began.elapsed() > PATIENCE {
+                return Err(format!("{store:?} did not start: {error}").into());
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    Ok(())
 }
 
 fn median(values: impl Iterator<Item = f64>) -> f64 {
@@ -207,26 +277,34 @@ fn print(results: &BTreeMap<Load, Vec<Figures>>) {
 async fn compare(directory: &Path, rounds: u64, span: Duration) -> Result<()> {
     let theirs = Cluster::start(|number| etcd(directory, number))?;
     let ours = Cluster::start(|number| kvnode(directory, number))?;
-    // Both clusters form during this time.
-    tokio::time::sleep(Duration::from_secs(10)).await;
+    await_start(Store::Etcd).await?;
+    await_start(Store::Plain).await?;
+    // The layout changes of the new cluster complete during this time.
+    tokio::time::sleep(Duration::from_secs(5)).await;
     let mut results: BTreeMap<Load, Vec<Figures>> = BTreeMap::new();
     for round in 0..=rounds {
         eprintln!("round {round} of {rounds}");
         for (connections, is_read) in [(50, false), (50, true), (1, false), (1, true)] {
-            for store in [Store::Etcd, Store::Strong, Store::Plain] {
+            for store in [Store::Etcd, Store::Strong, Store::StrongAtHome, Store::Plain] {
                 let load = Load { connections, is_read, store };
                 let cluster = if store == Store::Etcd { &theirs } else { &ours };
                 // Round 0 only fills the keys.
                 if round > 0 {
                     let span = if connections == 1 { span / 3 } else { span };
                     results.entry(load).or_default().push(measure(load, cluster, span).await?);
-                } else if connections > 1 && !is_read {
+                } else if connections > 1 && !is_read && store != Store::StrongAtHome {
                     measure(load, cluster, Duration::from_secs(5)).await?;
                 }
             }
         }
     }
     print(&results);
+    for (store, cluster) in [(Store::Etcd, &theirs), (Store::Strong, &ours)] {
+        println!(
+            "{store:?}: puts resume within {:.0?} of a server's suspension",
+            longest_gap(store, cluster).await?
+        );
+    }
     Ok(())
 }
 

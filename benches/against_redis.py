@@ -3,7 +3,7 @@
 
     benches/against_redis.py [ROUNDS]
 
-The environment variable KVNODE names the program (default: target/release/kvnode). Several programs, separated by
+The environment variable KVNODE names the program (default: target/dist/kvnode). Several programs, separated by
 spaces, are all compared with Redis. The script needs Linux, `redis-server` and `redis-benchmark`.
 """
 import csv
@@ -49,7 +49,7 @@ def measure(server, port, command, depth, requests):
 
 
 def main(rounds=5):
-    names = ["Redis", *os.environ.get("KVNODE", "target/release/kvnode").split()]
+    names = ["Redis", *os.environ.get("KVNODE", "target/dist/kvnode").split()]
     servers, results = {}, {(name, load): [] for name in names for load in LOADS}
     with tempfile.TemporaryDirectory() as folder:
         try:

@@ -9,11 +9,11 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --release --bin kvnode
+RUN cargo build --locked --profile dist --bin kvnode
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 10001 kvnode && install -d -o kvnode /data
-COPY --from=build /src/target/release/kvnode /usr/local/bin/kvnode
+COPY --from=build /src/target/dist/kvnode /usr/local/bin/kvnode
 USER 10001
 VOLUME /data
 EXPOSE 6379 7379 9379

@@ -169,8 +169,9 @@ pub trait Disk {
     /// Returns the names of all files, sorted. Skips names that [`FileName::parse`] rejects.
     fn list(&mut self) -> Result<Vec<FileName>, DiskError>;
 
-    /// Syncs `target`, blocking until the sync completes. The node calls this only during startup and shutdown and when
-    /// replacing one of its small files, such as its identity. The driver runs all other syncs in the background.
+    /// Syncs `target`, blocking until the sync completes. The node calls this only during startup and shutdown, when
+    /// it replaces one of its small files, such as its identity, and before it joins another cluster. The driver runs
+    /// all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 }
 

@@ -10,6 +10,7 @@ pub mod invariant;
 pub mod limits;
 pub mod map;
 pub mod name;
+pub mod recent;
 pub mod rng;
 pub mod site;
 pub mod time;

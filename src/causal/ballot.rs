@@ -90,6 +90,13 @@ impl Accepted {
         (is_included || is_complete).then_some(is_included)
     }
 
+    /// Returns false if this state certainly does not build on the state `earlier`.
+    pub fn may_follow(&self, earlier: &Accepted) -> bool {
+        let is_later =
+            |ballot: &RegisterBallot| ballot.node == earlier.origin.node && *ballot >= earlier.origin;
+        self.earlier.iter().chain([&self.origin]).any(is_later) || self.includes(earlier.origin).is_none()
+    }
+
     /// Returns whether the list of earlier changes is sorted and within the length limit. Only ballots decoded from
     /// untrusted bytes can violate this.
     pub fn is_valid(&self) -> bool {

@@ -140,6 +140,13 @@ impl Done {
         self.0.drain(..self.0.len().saturating_sub(DONE_MAX));
     }
 
+    /// Returns a copy in which every dot has been passed through `change`.
+    pub(super) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> Done {
+        let mut next = Done::EMPTY;
+        self.0.iter().for_each(|entry| next.add(Entry { dot: change(entry.dot), ..*entry }));
+        next
+    }
+
     pub fn merge(&mut self, other: &Done) {
         other.0.iter().for_each(|&entry| self.add(entry));
     }

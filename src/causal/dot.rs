@@ -120,7 +120,23 @@ pub fn next_base(base: u64) -> u64 {
     base + (1 << COUNT_BITS)
 }
 
+/// The bit that [`Dot::renumbered`] sets in a counter. A cluster that sweeps every minute needs 16 years to reach the
+/// series that have this bit.
+const RENUMBERED: u64 = 1 << 63;
+
 impl Dot {
+    /// Returns whether a floor may come to cover this dot.
+    pub fn is_sweepable(self) -> bool {
+        self.counter & RENUMBERED == 0
+    }
+
+    /// Returns the dot under which another cluster [takes over](crate::causal::renumber) this write. Its actor is both
+    /// a guest and a spare, so no node ever writes with it.
+    pub fn renumbered(self) -> Dot {
+        let actor = Actor { epoch: self.actor.epoch | GUEST | SPARE, ..self.actor };
+        if self.is_sweepable() { Dot { actor, counter: self.counter | RENUMBERED } } else { self }
+    }
+
     /// Returns the series in which the node assigned this dot.
     pub fn series(self) -> u32 {
         (self.counter >> (CHANCE_BITS + COUNT_BITS)) as u32

@@ -7,5 +7,6 @@ pub mod done;
 pub mod dot;
 pub mod lifetime;
 pub mod register;
+pub mod renumber;
 pub mod siblings;
 pub mod types;

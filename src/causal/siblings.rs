@@ -324,6 +324,22 @@ impl Siblings {
         self.accepted = Some(Box::new(accepted));
     }
 
+    /// Returns a copy with another clock, in which every dot has been passed through `change`. Writes that end up with
+    /// the same dot are kept only once.
+    pub(in crate::causal) fn with_dots(&self, clock: Clock, change: impl Fn(Dot) -> Dot) -> Siblings {
+        let versions =
+            self.versions.iter().map(|version| Version { dot: change(version.dot), ..version.clone() });
+        let parts = self.parts.iter().map(|part| part.with_dots(&change));
+        let (versions, parts) = (by_dot(versions).collect(), by_dot(parts).collect());
+        Siblings {
+            clock,
+            versions,
+            parts,
+            done: self.done.with_dots(&change),
+            accepted: self.accepted.clone(),
+        }
+    }
+
     /// Returns the version with the latest stamp, which may be a tombstone. Ties go to the largest dot, so every
     /// replica chooses the same version.
     pub fn last_written(&self) -> Option<&Version> {
@@ -458,6 +474,10 @@ impl Siblings {
         self.clock.join(&other.clock);
         self.drop_replaced();
     }
+}
+
+fn by_dot<T: Dotted>(all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    all.map(|one| (one.dot(), one)).collect::<BTreeMap<_, _>>().into_values()
 }
 
 fn holds<T: Dotted>(all: &[T], dot: Dot) -> bool {

@@ -10,8 +10,11 @@
 use alloc::collections::BTreeMap;
 
 use crate::base::id::{Generation, NodeId, OpId};
-use crate::node::request::Outcome;
+use crate::node::request::{Outcome, Rejection};
 use crate::node::wire::Sender;
+
+/// The size of the largest value that is remembered as part of an outcome, in bytes.
+const VALUE_REMEMBERED_MAX: usize = 1 << 10;
 
 /// The most recent forwards received from each peer.
 #[derive(Clone, Debug, Default, Hash)]
@@ -67,7 +70,18 @@ impl Arrivals {
     /// Records the outcome of a forward.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
         if let Some(slot) = self.0.get_mut(&node).and_then(|received| received.latest.get_mut(&op)) {
-            *slot = Some(outcome.clone());
+            *slot = Some(match outcome {
+                Outcome::Swapped { old, .. } if old.len() > VALUE_REMEMBERED_MAX => {
+                    outcome.without_old_value()
+                }
+                // The condition of a swap was not met, so nothing was applied.
+                Outcome::Found { values, .. }
+                    if values.iter().any(|one| one.value.len() > VALUE_REMEMBERED_MAX) =>
+                {
+                    Outcome::Rejected(Rejection::Overloaded)
+                }
+                _ => outcome.clone(),
+            });
         }
     }
 }

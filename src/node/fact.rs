@@ -48,8 +48,11 @@ facts! {
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",
     /// This node's cluster yielded to another cluster with the same name, and the node dropped a key or hint because
-    /// the key was strong in only one of the two clusters.
+    /// the other cluster could not have merged it.
     MisfitDropped = "misfit_dropped",
+    /// This node's cluster yielded to another cluster with the same name, and the node gave the writes in a key or hint
+    /// new dots, which no sweep of that cluster covers.
+    KeyRenumbered = "key_renumbered",
     /// A node sent a request to the wrong replicas because its layout was stale, and received the newest layout instead
     /// of a reply.
     OutdatedRefused = "outdated_refused",

@@ -183,6 +183,20 @@ impl Hints {
         }
     }
 
+    /// Replaces the contents of a hint.
+    pub fn replace(
+        &mut self,
+        target: NodeId,
+        key: &Bytes,
+        siblings: Siblings,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Result<(), StoreError> {
+        let saved = hint_store::replace(&mut replica.store, target, key, siblings, ctx.disk)?;
+        self.index.insert(target, key.clone(), saved.bytes, saved.since);
+        Ok(())
+    }
+
     /// Drops expired hints and hands off those that a replica can currently accept. The number of hints in flight is
     /// limited by a window, which shrinks while background work is slowing down client requests.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {

@@ -49,7 +49,7 @@ pub struct Identity {
     /// The series to which the node assigns its new writes ([`Dot::series`](crate::causal::dot::Dot::series)). A node
     /// starts a new series on every restart, and whenever the cluster starts a sweep.
     pub series: u32,
-    /// The oldest series from which the node is certain that it has lost none of its own writes. This is usually the
+    /// The node is certain that it still has all its own writes from this series onwards. This is usually the
     /// first series after the last crash.
     pub sure_since: u32,
     pub memory: Memory,

@@ -25,6 +25,9 @@ pub fn adopt(
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
+    if cluster.ignores(history, &shared.identity) {
+        return Ok(());
+    }
     let before = cluster.placement().cloned();
     let newest = cluster.newest_series();
     if before.is_none() && newest > 1 && newest >= shared.identity.series {
@@ -32,9 +35,9 @@ pub fn adopt(
         // other nodes would treat them as deleted.
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
-    if cluster.changes_prefixes(history) {
+    if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-        if at.drop_misfits(&history.newest().strong, ctx).is_err() {
+        if at.dissolve(&history.newest().strong, ctx).is_err() {
             // The disk is full or too slow. The next gossip from the other cluster triggers another attempt.
             return Ok(());
         }

@@ -59,7 +59,7 @@ chosen_limits! {
     /// Entries per page of refetched data.
     refetch_entries: usize = PAGE_ENTRIES_MAX, 1 to PAGE_ENTRIES_MAX;
     /// Registers whose latest state a node caches, so that the next change to each takes only one round trip.
-    registers_in_hand: usize = 4_096, 0 to 1 << 20;
+    registers_in_hand: usize = 8_192, 0 to 1 << 20;
     /// Damaged ranges listed per page of refetched data.
     refetch_unknown: usize = UNKNOWN_MAX, 1 to UNKNOWN_MAX;
     /// Bytes of memory that the data for a damaged table may occupy. More extensive damage requires operator

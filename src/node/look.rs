@@ -94,6 +94,11 @@ impl<'a> Look<'a> {
         self.shared.identity.loss().is_none()
     }
 
+    /// Returns the random number that identifies this node's disk.
+    pub fn birth(&self) -> u64 {
+        self.shared.identity.birth
+    }
+
     /// Returns this node's floor: every replica is known to have every write in all series below it.
     pub fn floor(self) -> u32 {
         self.at.replica.store.floor.series()

@@ -14,7 +14,7 @@ use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::repair::surplus::Surplus;
-use crate::node::repair::{Repair, misfits};
+use crate::node::repair::{Repair, dissolve};
 use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
@@ -173,11 +173,12 @@ impl Mechanisms {
             && self.repair.surplus.round(surplus, &mut self.hints, &mut self.replica, ctx)
     }
 
-    /// Prepares to join a cluster with different strong prefixes: aborts all in-flight requests, and drops the keys
-    /// whose form does not match these prefixes. On error, some of these keys may remain.
-    pub fn drop_misfits(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
+    /// Prepares to join another cluster, which has the given strong prefixes. In-flight requests are aborted, because
+    /// they hold data that has not been prepared.
+    pub fn dissolve(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
         self.coordinator.abandon(ctx);
-        misfits::drop_all(strong, &mut self.hints, &mut self.replica, ctx)
+        self.repair.leave_cluster(ctx.now.mono);
+        dissolve::prepare(strong, &mut self.hints, &mut self.replica, ctx)
     }
 
     /// Adapts the mechanisms to a change in the layouts in force.

@@ -143,7 +143,8 @@ impl Message {
     /// older node closes the connection if it receives such a message.
     pub fn since(&self) -> Option<u8> {
         match self {
-            Message::Exchange(exchange) if matches!(**exchange, Exchange::Compared { .. }) => Some(16),
+            Message::Forward { request, .. } => request.command.since(),
+            Message::Forwarded { outcome, .. } => outcome.as_ref()?.since(),
             _ => None,
         }
     }
@@ -214,7 +215,7 @@ pub fn key_is_valid(key: &[u8]) -> bool {
 
 fn request_is_valid(request: &Request) -> bool {
     let command = match &request.command {
-        Command::Put { value, .. } => value.len() <= VALUE_MAX,
+        Command::Put { .. } | Command::Alter(_) => request.command.value_bytes() <= VALUE_MAX,
         Command::Edit { edits } => edits_are_valid(edits, SIBLINGS_BYTES_MAX),
         Command::Get { .. } | Command::Delete { .. } => true,
     };

@@ -19,7 +19,6 @@ use crate::node::input::Env;
 use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::repair::Repair;
-use crate::node::repair::surplus::Surplus;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
@@ -80,13 +79,6 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     at.replica.store.floor.place(at.replica.completeness.complete_slots(ctx));
-    if cluster.surplus() == Some(Surplus::Unknown)
-        && let Some(placement) = cluster.placement()
-    {
-        // The previous run may have crashed before the removal of misfit keys became durable.
-        let dropped = at.drop_misfits(&placement.layout().strong, ctx);
-        dropped.map_err(|_| OpenError::Disk(DiskError::Full))?;
-    }
     Ok((shared, cluster, at))
 }
 

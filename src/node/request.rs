@@ -13,6 +13,7 @@ use crate::causal::dot::Dot;
 use crate::causal::types::edit::{Edit, EditError};
 use crate::causal::types::part::Holds;
 use crate::causal::types::view::View;
+use crate::causal::{context, register};
 use crate::node::listing::Listed;
 use crate::quorum::need::{Knob, Shortfall};
 use crate::quorum::tally::Impossible;
@@ -56,6 +57,22 @@ pub enum Command {
     Edit {
         edits: Vec<Edit>,
     },
+    /// Changes a register in a way that depends on its current value. All other keys reject this command.
+    Alter(Alteration),
+}
+
+/// A register change that needs no prior read, so it takes no longer than a put and never has to be retried because of
+/// other clients.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+pub enum Alteration {
+    /// Replaces the value, or deletes it if `value` is `None`. If the register had a value, the outcome is
+    /// [`Outcome::Swapped`].
+    ///
+    /// `if_exists` is a condition. If it is `Some(true)` and there is no value, the request is rejected with
+    /// [`Rejection::Changed`]. If it is `Some(false)` and there is a value, the request merely reads that value.
+    Swap { value: Option<Bytes>, expiry: Expiry, if_exists: Option<bool> },
+    /// Appends to the value. The result is the new length.
+    Append(Bytes),
 }
 
 /// The expiry policy for a written value.
@@ -79,8 +96,15 @@ impl Command {
         match self {
             Command::Put { value, .. } => value.len(),
             Command::Edit { edits } => edits.iter().map(|edit| edit.update.bytes()).max().unwrap_or(0),
+            Command::Alter(Alteration::Swap { value, .. }) => value.as_ref().map_or(0, |value| value.len()),
+            Command::Alter(Alteration::Append(more)) => more.len(),
             Command::Get { .. } | Command::Delete { .. } => 0,
         }
+    }
+
+    /// Returns the version that introduced this command; `None` if all supported versions understand it.
+    pub fn since(&self) -> Option<u8> {
+        matches!(self, Command::Alter(_)).then_some(17)
     }
 
     pub fn is_write(&self) -> bool {
@@ -111,6 +135,23 @@ pub enum Outcome {
     /// `unmet` is the first unsatisfied setting, and `needed` is the number of nodes it requires. `write` contains the
     /// write's dot and context, if the replying node knows them.
     Unknown { acks: u8, needed: u8, unmet: Knob, write: Option<(Dot, Bytes)> },
+    /// An [`Alteration::Swap`] replaced the value `old`, and `acks` replicas have the change on disk. The register does
+    /// not keep `old`, so the outcome of a retry is [`Outcome::Written`] with a `result` of 1.
+    Swapped { dot: Dot, acks: u8, old: Bytes },
+}
+
+impl Outcome {
+    /// Returns a copy of the outcome in which a swap is reported like a retry: as a write, without the old value.
+    pub fn without_old_value(&self) -> Outcome {
+        let &Outcome::Swapped { dot, acks, .. } = self else { return self.clone() };
+        let context = context::seal_revision(&register::upto(dot.counter));
+        Outcome::Written { dot, acks, hints: 0, durable: acks, rounds: 1, context, result: 1 }
+    }
+
+    /// Returns the version that introduced this outcome; `None` if all supported versions understand it.
+    pub fn since(&self) -> Option<u8> {
+        matches!(self, Outcome::Swapped { .. } | Outcome::Rejected(Rejection::NotRegister)).then_some(17)
+    }
 }
 
 /// The number of replicas that contributed to a read result, and the number of nodes whose hints are missing.
@@ -205,6 +246,8 @@ pub enum Rejection {
     /// The coordinator's disk is full. The coordinator still serves reads, and resumes accepting writes once space is
     /// available.
     DiskFull,
+    /// The command works only on registers.
+    NotRegister,
 }
 
 impl Rejection {
@@ -268,6 +311,9 @@ impl fmt::Display for Rejection {
             Rejection::Register => f.write_str(
                 "a strong key holds a single string; use a key that does not begin with a strong prefix",
             ),
+            Rejection::NotRegister => {
+                f.write_str("this command needs a key that begins with a strong prefix")
+            }
             Rejection::Overloaded => {
                 f.write_str("too much work is waiting; try again later, or try another node")
             }

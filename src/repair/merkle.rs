@@ -8,12 +8,11 @@
 //!
 //! The trees use about 140 bytes of memory per non-empty slot, or 2.3 MB if every slot is populated.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::base::checksum::{checksum, mix};
-use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
 
@@ -27,17 +26,62 @@ pub const GROUPS: u8 = (SLOTS / SLOTS_PER_GROUP) as u8;
 const STRIDE: u16 = 79;
 
 const _: () = assert!(GROUPS as u16 * SLOTS_PER_GROUP == SLOTS);
-const _: () = assert!(SLOTS_PER_GROUP.is_power_of_two() && STRIDE % 2 == 1);
+const _: () = assert!(SLOTS_PER_GROUP as u32 == u128::BITS && STRIDE % 2 == 1);
 
 // These seeds must never change, because replicas running different releases must agree on them.
 const ENTRY_SEED: u64 = 0x656e_7472_795f_7631;
 const LEAF_SEED: u64 = 0x6c65_6166_5f5f_7631;
 
 /// The trees of all non-empty slots.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Forest {
-    /// The leaves of each non-empty slot. The map is copy-on-write, so cloning a node is cheap.
-    slots: Arc<BTreeMap<Slot, [u64; LEAVES]>>,
+    /// The groups are copy-on-write, so cloning a node is cheap.
+    groups: Arc<[TreeGroup; GROUPS as usize]>,
+}
+
+/// The trees of the non-empty slots in one group. Every write updates a tree, and finds it without a search.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct TreeGroup {
+    /// One bit for each slot that has a tree.
+    slots: u128,
+    /// The leaves of these slots, in ascending order of slot.
+    trees: Vec<[u64; LEAVES]>,
+}
+
+impl TreeGroup {
+    /// Returns the index of a slot's tree or, if there is none, the index at which it belongs.
+    fn find(&self, slot: Slot) -> Result<usize, usize> {
+        let index = (self.slots & (bit(slot) - 1)).count_ones() as usize;
+        if self.slots & bit(slot) != 0 { Ok(index) } else { Err(index) }
+    }
+
+    /// Returns the slots and their trees. `group` is the number of this group.
+    fn trees(&self, group: u8) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
+        let mut left = self.slots;
+        self.trees.iter().map(move |tree| {
+            let slot = Slot(u16::from(group) * SLOTS_PER_GROUP + left.trailing_zeros() as u16);
+            left &= left - 1;
+            (slot, tree)
+        })
+    }
+}
+
+fn bit(slot: Slot) -> u128 {
+    1 << (slot.0 % SLOTS_PER_GROUP)
+}
+
+impl Default for Forest {
+    fn default() -> Forest {
+        Forest { groups: Arc::new(core::array::from_fn(|_| TreeGroup::default())) }
+    }
+}
+
+impl FromIterator<(Slot, [u64; LEAVES])> for Forest {
+    fn from_iter<I: IntoIterator<Item = (Slot, [u64; LEAVES])>>(trees: I) -> Forest {
+        let mut forest = Forest::default();
+        trees.into_iter().for_each(|(slot, leaves)| forest.set(slot, leaves));
+        forest
+    }
 }
 
 /// Returns the leaf index of `key` within its slot. Keys with the same hash tag share a slot, but are still spread
@@ -59,8 +103,7 @@ impl Forest {
     /// stored under the key.
     pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) {
         assert!(slot.0 < SLOTS, "no such slot");
-        let slots = Arc::make_mut(&mut self.slots);
-        let leaves = slots.entry(slot).or_default();
+        let mut leaves = self.leaves(slot);
         let leaf = &mut leaves[usize::from(leaf_of(key))];
         if let Some(old) = old {
             *leaf = leaf.wrapping_sub(entry_hash(key, old));
@@ -68,37 +111,68 @@ impl Forest {
         if let Some(new) = new {
             *leaf = leaf.wrapping_add(entry_hash(key, new));
         }
+        self.set(slot, leaves);
+    }
+
+    fn set(&mut self, slot: Slot, leaves: [u64; LEAVES]) {
+        let groups = Arc::make_mut(&mut self.groups);
+        let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
         // Empty slots are removed, so that the state depends only on the stored data.
-        if leaves.iter().all(|&leaf| leaf == 0) {
-            slots.remove(&slot);
+        match (group.find(slot), leaves == [0; LEAVES]) {
+            (Ok(index), false) => group.trees[index] = leaves,
+            (Ok(index), true) => {
+                group.trees.remove(index);
+                group.slots &= !bit(slot);
+            }
+            (Err(index), false) => {
+                group.trees.insert(index, leaves);
+                group.slots |= bit(slot);
+            }
+            (Err(_), true) => {}
         }
     }
 
     /// Clears the trees for these slots, so that the caller can rebuild them.
     pub fn forget(&mut self, slots: Range<u16>) {
-        while let Some((&slot, _)) = self.slots.range(Slot(slots.start)..Slot(slots.end)).next() {
-            Arc::make_mut(&mut self.slots).remove(&slot);
-        }
+        let groups = slots.start / SLOTS_PER_GROUP..slots.end.div_ceil(SLOTS_PER_GROUP);
+        let stored = self.trees_in(groups).map(|(slot, _)| slot).filter(|slot| slots.contains(&slot.0));
+        stored.collect::<Vec<_>>().into_iter().for_each(|slot| self.set(slot, [0; LEAVES]));
+    }
+
+    fn trees_in(&self, groups: Range<u16>) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
+        let groups = groups.start..groups.end.min(GROUPS.into());
+        groups.flat_map(|group| self.groups[usize::from(group)].trees(group as u8))
+    }
+
+    /// Returns the non-empty slots in ascending order, with their leaves.
+    pub fn trees(&self) -> impl Iterator<Item = (Slot, [u64; LEAVES])> {
+        self.trees_in(0..GROUPS.into()).map(|(slot, leaves)| (slot, *leaves))
     }
 
     /// Returns the non-empty slots in ascending order.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
-        self.slots.keys().copied()
+        self.slots_from(Slot(0))
     }
 
     /// Returns the non-empty slots from `first` onwards, in ascending order.
     pub fn slots_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
-        self.slots.range(first..).map(|(&slot, _)| slot)
+        let slots = self.trees_in(first.0 / SLOTS_PER_GROUP..GROUPS.into()).map(|(slot, _)| slot);
+        slots.skip_while(move |&slot| slot < first)
+    }
+
+    fn tree(&self, slot: Slot) -> Option<&[u64; LEAVES]> {
+        let group = self.groups.get(usize::from(slot.0 / SLOTS_PER_GROUP))?;
+        group.trees.get(group.find(slot).ok()?)
     }
 
     /// Returns the leaves of a slot. The leaves of an empty slot are all zero.
     pub fn leaves(&self, slot: Slot) -> [u64; LEAVES] {
-        self.slots.get(&slot).copied().unwrap_or_default()
+        self.tree(slot).copied().unwrap_or_default()
     }
 
     /// Returns the root of a slot, or zero if the slot is empty.
     pub fn root(&self, slot: Slot) -> u64 {
-        self.slots.get(&slot).map_or(0, root_of)
+        self.tree(slot).map_or(0, root_of)
     }
 
     /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for all its slots.
@@ -111,10 +185,9 @@ impl Forest {
 
     /// Returns the hash over the roots of all slots in `group` for which `shared` returns true.
     pub fn group_hash(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> u64 {
-        let (first, mut hash) = (u16::from(group) * SLOTS_PER_GROUP, 1);
+        let (group, mut hash) = (u16::from(group), 1);
         // Skip empty slots, which do not affect the hash. In a small store, most slots are empty.
-        let stored = self.slots.range(Slot(first)..Slot(first + SLOTS_PER_GROUP));
-        for (slot, leaves) in stored.filter(|&(&slot, _)| shared(slot)) {
+        for (slot, leaves) in self.trees_in(group..group + 1).filter(|&(slot, _)| shared(slot)) {
             // The hash includes the slot number, so that equal roots in different slots produce different hashes.
             hash = mix(mix(hash, u64::from(slot.0)), root_of(leaves));
         }
@@ -132,6 +205,7 @@ pub(super) fn slots_of(group: u8) -> impl Iterator<Item = Slot> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use alloc::collections::BTreeMap;
     use alloc::vec::Vec;
     use proptest::prelude::*;
 

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
-use crate::ring::layout::{Layout, LayoutId};
+use crate::ring::layout::{Layout, LayoutId, Member};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 6;
@@ -125,12 +125,23 @@ impl History {
     /// Returns whether this node's cluster must yield to the cluster of `other`, which has the same name but was
     /// founded separately. This can happen if the first seed node loses its disk and founds a new cluster. A founder
     /// that has always been alone yields to any other cluster; otherwise, the younger cluster yields.
+    ///
+    /// If the same node has founded both clusters and was alone in both, the older one yields, because it ended when
+    /// that node lost its disk.
     pub fn yields_to(&self, other: &History) -> bool {
-        let order = |history: &History| {
-            let newest = history.newest();
-            (newest.members().len() == 1 && newest.version == 1, newest.founding)
-        };
-        order(other) < order(self)
+        let (ours, theirs) = (self.newest().founding, other.newest().founding);
+        match (self.lone_founder(), other.lone_founder()) {
+            (Some(one), Some(another)) if one.node == another.node => ours < theirs,
+            (one, another) => (another.is_some(), theirs) < (one.is_some(), ours),
+        }
+    }
+
+    /// Returns the founder if the cluster has never had another member, as far as this history shows.
+    pub fn lone_founder(&self) -> Option<&Member> {
+        match self.newest().members() {
+            [founder] if self.newest().version == 1 => Some(founder),
+            _ => None,
+        }
     }
 
     pub fn id(&self) -> LayoutId {

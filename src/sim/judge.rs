@@ -6,7 +6,8 @@
 //! - The [`adversary`] chooses fault targets, using the judge's global view of the cluster.
 //! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that this storage contains what each
 //!   acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
-//! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on.
+//! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the
+//!   [`chain`] check that no register forks.
 //! - The [`membership`] record shows how news of failures spreads, and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, and a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses them to verify one promise. [`expect`] compares the run with the
@@ -15,6 +16,7 @@
 pub mod adversary;
 pub mod audit;
 pub mod budget;
+pub mod chain;
 pub mod check;
 pub mod expect;
 pub mod ghost;
@@ -29,11 +31,13 @@ pub mod vote_ledger;
 use std::format;
 use std::vec::Vec;
 
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, OpId};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
+use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
+use crate::sim::judge::chain::Chains;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
@@ -44,6 +48,7 @@ use crate::sim::judge::vote_ledger::VoteLedger;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
+use crate::sim::world::face::Core;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
@@ -58,6 +63,7 @@ pub struct Judge {
     stable: StableStorage,
     hint_ledger: HintLedger,
     vote_ledger: VoteLedger,
+    chains: Chains,
     /// The host whose sync completes with the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     membership: Membership,
@@ -75,6 +81,7 @@ impl Judge {
             stable: StableStorage::new(hosts),
             hint_ledger: HintLedger::new(hosts),
             vote_ledger: VoteLedger::default(),
+            chains: Chains::default(),
             syncing: None,
             membership: Membership::new(hosts),
             violations: Vec::new(),
@@ -175,11 +182,12 @@ impl Judge {
                 }
                 Observation::RegisterAsked { proposer, op, key, ask } => {
                     self.vote_ledger.asked(*proposer, *op, key, ask);
+                    if let RegisterAsk::Accept(state) = ask {
+                        self.chains.proposed(key, state, now);
+                    }
                 }
-                // The ballots of two clusters cannot be compared.
-                Observation::RegisterAnswered { .. } if self.ghost.has_second_cluster() => {}
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
-                    self.vote_ledger.answered(*replica, (*proposer, *op), answer, now);
+                    self.voted(world, *replica, (*proposer, *op), answer);
                 }
                 Observation::Lost { .. } => {}
                 Observation::Replaced { host } => {
@@ -191,6 +199,9 @@ impl Judge {
                 }
                 Observation::RewriteStarted { host } => self.ghost.note_renewal(*host),
                 Observation::Founded => self.ghost.note_founding(now),
+                Observation::SeriesUsed => self.ghost.note_series_used(),
+                Observation::Yielded if self.ghost.are_dots_comparable() => {}
+                Observation::Yielded => self.audit.forget_promises(),
                 Observation::BlindAck => self.ghost.note_blind_ack(now),
                 Observation::Unexplained { host, kind, what } => {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
@@ -199,9 +210,27 @@ impl Judge {
         }
     }
 
+    fn voted(&mut self, world: &World, host: usize, question: (usize, OpId), answer: &RegisterAnswer) {
+        // The ballots of two clusters cannot be compared.
+        if self.ghost.has_second_cluster() || *answer == RegisterAnswer::Unable {
+            return;
+        }
+        let now = world.now();
+        self.vote_ledger.answered(host, question, answer, now);
+        // A node on an old copy of its disk may learn of the loss between a vote and the reply.
+        let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
+        if node.is_some_and(Core::has_unlisted_disk) {
+            let text = format!("n{} voted at {now}, although a layout lists it with another disk", host + 1);
+            self.violations.push(Finding::new("voted-on-a-new-disk", text).on_host(host).at(now));
+        }
+    }
+
     fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8), replicas: &[NodeId]) {
         let (now, operation, (durable, hints)) = (world.now(), &world.history()[index], copies);
         self.adversary.note_write(world, operation, dot, durable + hints);
+        if let Some(value) = operation.put().filter(|_| self.has_seen_proposal(world, index)) {
+            self.chains.acknowledged(&operation.key, dot, value, now);
+        }
         self.ghost.note_acknowledged(index, dot, durable, world.history());
         // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
         // promise is reduced by the number of such disks. A paused node relays acknowledgements even after the timeout.
@@ -214,6 +243,17 @@ impl Judge {
         let promise = promise.less(u8::try_from(harmed).unwrap_or(u8::MAX));
         self.audit.acknowledged(&promise, replicas, world.hosts(), &mut self.stable, now);
         self.audit.promise(promise);
+    }
+
+    /// Returns whether the chain check can identify the proposal behind an acknowledged write. A single replica makes
+    /// its own proposals without using the network, and a retry may report a change that another node proposed.
+    fn has_seen_proposal(&self, world: &World, index: usize) -> bool {
+        let (earlier, write) = (&world.history()[..index], &world.history()[index]);
+        let previous = || earlier.iter().rfind(|other| other.client == write.client);
+        write.is_strong
+            && world.scenario().fewest_replicas() > 1
+            && !self.ghost.has_forgotten(&write.key)
+            && (write.request.is_none() || previous().is_none_or(|other| other.request != write.request))
     }
 
     /// Records which data a sync has made durable. The node may already have halted, for example because its next sync
@@ -249,6 +289,10 @@ impl Judge {
 
     pub fn vote_ledger(&self) -> &VoteLedger {
         &self.vote_ledger
+    }
+
+    pub fn chains(&self) -> &Chains {
+        &self.chains
     }
 
     /// Audits all promises made since the last audit. The judge also runs audits automatically; this method is for

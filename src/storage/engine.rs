@@ -125,6 +125,8 @@ pub struct Engine {
     scrub: Option<Scrubbing>,
     /// The file number of the most recently scrubbed table.
     scrubbed: u64,
+    /// The file number of the last table in which a scrub found a damaged filter. A compaction rewrites the table.
+    unfiltered: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: BTreeSet<BlockId>,
     /// The damaged tables, with the keys whose state is unknown as a result. `None` if the damage or the set of tables
@@ -169,6 +171,7 @@ impl Engine {
             compaction: None,
             scrub: None,
             scrubbed: 0,
+            unfiltered: None,
             damaged,
             suspects: None,
             unrecorded: Vec::new(),
@@ -498,6 +501,20 @@ impl Engine {
         let poisoned = Poisoned { why, operation };
         self.status = EngineStatus::Poisoned(poisoned);
         poisoned
+    }
+
+    /// Blocks until all writes would survive a crash. [`Engine::durable`] still waits for the driver's next sync.
+    pub fn sync_now(&mut self, disk: &mut dyn Disk) -> Result<(), WriteError> {
+        if !matches!(self.status, EngineStatus::Open) {
+            return Err(WriteError::Poisoned);
+        }
+        self.wal.sync_now(disk).map_err(|failure| match failure {
+            (Operation::Append(_), DiskError::Full) => WriteError::Full,
+            (operation, why) => {
+                self.poison(operation, why);
+                WriteError::Poisoned
+            }
+        })
     }
 
     /// Closes the store cleanly: makes all writes durable and marks the end of the log. Blocks on syncs. A closed

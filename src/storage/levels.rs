@@ -42,6 +42,13 @@ impl Levels {
         self.levels.get(usize::from(level)).map_or(&[], |tables| tables)
     }
 
+    /// Returns the table with this file number, and its level.
+    pub fn find(&self, number: u64) -> Option<(u8, Arc<TableMeta>)> {
+        self.iter().find_map(|(level, tables)| {
+            Some((level, tables.iter().find(|table| table.number == number)?.clone()))
+        })
+    }
+
     /// Returns each level with its tables.
     pub fn iter(&self) -> impl Iterator<Item = (u8, &[Arc<TableMeta>])> {
         (0..).zip(self.levels.iter().map(Vec::as_slice))

@@ -9,7 +9,8 @@
 //! memtables of a few megabytes, the array fits in the CPU cache. A skip list would offer no advantage: it allows
 //! concurrent writers, but a memtable has a single owner.
 //!
-//! A tree search touches many cache lines, so point lookups use a hash index instead.
+//! A tree search touches many cache lines, so point lookups use a hash index instead. An overwrite updates only
+//! that index, and a cursor consults the index for each key that it finds in the tree.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -49,6 +50,8 @@ pub struct Memtable {
     bounds: Vec<RecordRef>,
     /// The newest record for each key [hash](filter::hash).
     newest: Map<u64, RecordPlace>,
+    /// Whether the tree may refer to records that have been overwritten.
+    has_overwrites: bool,
 }
 
 fn prefix(key: &[u8]) -> u64 {
@@ -62,7 +65,17 @@ impl Memtable {
     /// Adds a record, or replaces the record with the same key.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         let slot = self.keep((key, value));
-        self.newest.insert(filter::hash(key), slot.place);
+        if let Some(before) = self.newest.insert(filter::hash(key), slot.place) {
+            let (other, _) = self.record_at(before);
+            if other == key {
+                self.has_overwrites = true;
+                return;
+            }
+            // The hashes collide, so only the tree can lead to the other key's newest record.
+            if let Some((leaf, Ok(at))) = self.find(other) {
+                self.leaves[leaf][at].place = before;
+            }
+        }
         let Some((leaf, found)) = self.find(key) else {
             self.leaves.push(alloc::vec![slot]);
             self.bounds.push(slot);
@@ -133,6 +146,16 @@ impl Memtable {
         record::take(&mut bytes).expect("each reference points to a record")
     }
 
+    /// Returns the position of the newest record with the same key as `slot`.
+    fn newest_of(&self, slot: RecordRef) -> RecordPlace {
+        if !self.has_overwrites {
+            return slot.place;
+        }
+        let (key, _) = self.record(slot);
+        let newest = self.newest.get(&filter::hash(key)).copied();
+        newest.filter(|&place| self.record_at(place).0 == key).unwrap_or(slot.place)
+    }
+
     fn compare(&self, slot: RecordRef, prefix: u64, key: &[u8]) -> Ordering {
         slot.prefix.cmp(&prefix).then_with(|| self.record(slot).0.cmp(key))
     }
@@ -155,17 +178,19 @@ pub struct MemtableCursor {
     table: Arc<Memtable>,
     leaf: usize,
     at: usize,
+    head: Option<RecordPlace>,
 }
 
 impl MemtableCursor {
     /// Returns a cursor positioned at the first key.
     pub fn new(table: Arc<Memtable>) -> MemtableCursor {
-        MemtableCursor { table, leaf: 0, at: 0 }
+        let mut cursor = MemtableCursor { table, leaf: 0, at: 0, head: None };
+        cursor.settle();
+        cursor
     }
 
     pub fn head(&self) -> Option<Record<'_>> {
-        let slot = self.table.leaves.get(self.leaf)?.get(self.at)?;
-        Some(self.table.record(*slot))
+        self.head.map(|place| self.table.record_at(place))
     }
 
     /// Moves to the first key at or after `from`.
@@ -180,11 +205,13 @@ impl MemtableCursor {
         self.settle();
     }
 
-    /// Moves from the end of a leaf to the start of the next leaf.
+    /// Moves from the end of a leaf to the start of the next leaf, and looks up the record there.
     fn settle(&mut self) {
         if self.table.leaves.get(self.leaf).is_some_and(|slots| self.at >= slots.len()) {
             (self.leaf, self.at) = (self.leaf + 1, 0);
         }
+        let slot = self.table.leaves.get(self.leaf).and_then(|slots| slots.get(self.at));
+        self.head = slot.map(|&slot| self.table.newest_of(slot));
     }
 }
 
@@ -251,6 +278,18 @@ mod tests {
         table.insert(b"second", Some(b"2"));
         let hash = filter::hash(b"second");
         assert_eq!((table.get(b"first", hash), table.get(b"third", hash)), (Some(Some(&b"1"[..])), None));
+    }
+
+    #[test]
+    fn an_overwrite_survives_a_later_hash_collision() {
+        let mut table = Memtable::default();
+        table.insert(b"first", Some(b"old"));
+        table.insert(b"first", Some(b"new"));
+        let place = table.newest.remove(&filter::hash(b"first")).expect("the key is indexed");
+        table.newest.insert(filter::hash(b"second"), place);
+        table.insert(b"second", None);
+        let records = walk(MemtableCursor::new(Arc::new(table)));
+        assert_eq!(records, [(b"first".to_vec(), Some(b"new".to_vec())), (b"second".to_vec(), None)]);
     }
 
     #[test]

@@ -295,19 +295,23 @@ impl Wal {
         }
     }
 
-    /// Makes all writes durable, and then appends an end frame to the log. Blocks on syncs. The end frame records that
-    /// everything before it is durable, so it must be written last.
-    pub fn end(&mut self, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
-        let sync =
-            |target, disk: &mut dyn Disk| disk.sync(target).map_err(|why| (Operation::Sync(target), why));
+    /// Syncs all writes, blocking until they are on the disk. The [durable](Wal::durable) position does not advance.
+    pub fn sync_now(&mut self, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
         let file = self.active.file;
         self.write_group(disk).map_err(|why| (Operation::Append(file), why))?;
-        if let Some(closed) = self.closed.take() {
+        if let Some(closed) = &self.closed {
             sync(SyncTarget::File(closed.file), disk)?;
         }
         sync(SyncTarget::Directory, disk)?;
-        sync(SyncTarget::File(file), disk)?;
-        self.in_flight = None;
+        sync(SyncTarget::File(file), disk)
+    }
+
+    /// Makes all writes durable, and then appends an end frame to the log. Blocks on syncs. The end frame records that
+    /// everything before it is durable, so it must be written last.
+    pub fn end(&mut self, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
+        let file = self.active.file;
+        self.sync_now(disk)?;
+        (self.closed, self.in_flight) = (None, None);
         self.named = file.number;
         self.syncing = self.appended;
         self.durable = self.appended;
@@ -316,6 +320,10 @@ impl Wal {
         self.active.append(head, &(), disk).map_err(|why| (Operation::Append(file), why))?;
         sync(SyncTarget::File(file), disk)
     }
+}
+
+fn sync(target: SyncTarget, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
+    disk.sync(target).map_err(|why| (Operation::Sync(target), why))
 }
 
 #[cfg(test)]

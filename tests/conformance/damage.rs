@@ -6,6 +6,7 @@ use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
 use kvsim::storage::RepairError;
+use kvsim::storage::inspect::inspect;
 
 use crate::driver::{Store, small};
 use crate::history::{History, Model};
@@ -169,6 +170,24 @@ fn a_scrub_finds_damage_in_unread_data() {
     let mut found: Vec<u64> = store.engine.suspects(&mut store.disk).iter().map(|s| s.table).collect();
     found.sort_unstable();
     assert_eq!(found, files.iter().map(|file| file.number).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_table_with_a_damaged_filter_is_rewritten_without_other_replicas() {
+    let (mut store, history) = filled();
+    let findings = |disk: &SimDisk| inspect(true, &mut disk.clone()).expect("the disk works").findings;
+    for table in tables(&mut store) {
+        let is_in_filter = |&bit: &u64| {
+            let mut disk = store.disk.clone();
+            disk.flip_bit(table, bit) && findings(&disk).iter().any(|found| found.what.contains("filter"))
+        };
+        let bits = store.disk.clone().len(table).expect("the table exists") * 8;
+        let bit = (0..bits).rev().step_by(64).find(is_in_filter).expect("every table has a filter");
+        assert!(store.disk.flip_bit(table, bit));
+        scrub_all(&mut store);
+        assert!(findings(&store.disk).is_empty() && !store.engine.is_damaged());
+    }
+    history.check(&mut store);
 }
 
 /// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other

@@ -2,19 +2,22 @@
 
 use kvsim::base::id::{Address, ClusterId, Generation, NodeId};
 use kvsim::base::time::Duration;
+use kvsim::causal::types::edit::Update;
+use kvsim::causal::types::view::{Leaf, View};
 use kvsim::disk::{Disk, FileKind, FileName};
+use kvsim::member::gossip::Join;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::message::Message;
 use kvsim::node::open::OpenError;
 use kvsim::node::outbox::Halt;
-use kvsim::node::request::{Outcome, Rejection};
+use kvsim::node::request::{Command, Outcome, Rejection, Request};
 use kvsim::node::status::Reachability;
 use kvsim::node::wire::Sender;
 use kvsim::ring::strong::StrongPrefixes;
 use kvsim::sim::world::disk::SimDisk;
 
-use crate::table::{Table, config};
+use crate::table::{Table, config, edit, get};
 
 #[test]
 fn a_restarted_node_keeps_its_layout_its_data_and_its_actor() {
@@ -364,6 +367,74 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     table.advance(Duration::from_secs(2));
     for n in 0..50 {
         assert_eq!(table.get(1, &format!("key-{n}")).0, ["value"], "key-{n}");
+    }
+}
+
+/// The other node never became a member and knows only the first layout. More layouts may have followed it.
+#[test]
+fn a_wiped_founder_does_not_return_to_the_layout_in_which_it_was_alone() {
+    for is_cut_off in [false, true] {
+        let mut table = Table::new(1);
+        table.disks.insert(2, SimDisk::new());
+        table.boot(Config { join: Join::Manual, ..config(2, 1) }).expect("the node starts");
+        table.advance(Duration::from_secs(5));
+        let founding = |table: &Table, node| table.nodes[&node].sender().layout.founding;
+        let (first, config) = (founding(&table, 2), table.crash(1));
+        table.disks.insert(1, SimDisk::new());
+        table.partition(if is_cut_off { &[2] } else { &[] });
+        table.boot(config).expect("the node starts with an empty disk");
+        table.advance(Duration::from_secs(5));
+        table.heal();
+        table.advance(Duration::from_secs(20));
+        assert!(first != 0 && founding(&table, 1) != first && founding(&table, 2) == founding(&table, 1));
+        assert!(matches!(table.put(2, "key", "value"), Some(Outcome::Written { .. })));
+    }
+}
+
+/// Both clusters sweep before they meet, so each has a floor above the other's writes.
+#[test]
+fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
+    fn write_and_sweep(table: &mut Table, node: u64, value: &str) {
+        let count = |by| edit("count", None, Update::Count(by));
+        let delete = |key| Request { command: Command::Delete { context: None }, ..get(key) };
+        for key in ["both", value, "gone"] {
+            assert!(matches!(table.put(node, key, value), Some(Outcome::Written { .. })), "{key}");
+        }
+        for request in [count(100), delete("count"), count(2), delete("gone")] {
+            assert!(matches!(table.request(node, request), Some(Outcome::Written { .. })));
+        }
+        let sweeps = table.count(Fact::TombstoneRemoved);
+        table.advance(Duration::from_secs(60));
+        assert!(table.count(Fact::TombstoneRemoved) > sweeps);
+        // A write stores the floor in the key's clock.
+        assert!(matches!(table.put(node, "both", value), Some(Outcome::Written { .. })));
+    }
+    let mut table = Table::with(3, |config| config.sweep_every = Duration::from_secs(5));
+    write_and_sweep(&mut table, 2, "first");
+    let mut config = table.crash(1);
+    table.disks.insert(1, kvsim::sim::world::disk::SimDisk::new());
+    table.partition(&[1]);
+    config.founders = 1;
+    table.boot(config).expect("the node starts with an empty disk");
+    table.advance(Duration::from_secs(40));
+    write_and_sweep(&mut table, 1, "second");
+    table.heal();
+    while table.count(Fact::ClusterYielded) == 0 {
+        table.advance(Duration::from_millis(10));
+    }
+    let config = table.crash(1);
+    table.boot(config).expect("the node restarts");
+    table.advance(Duration::from_secs(120));
+    for node in 1..=3 {
+        assert_eq!(table.get(node, "first").0, ["first"]);
+        assert_eq!(table.get(node, "second").0, ["second"]);
+        assert_eq!(table.get(node, "both").0, ["second", "first"]);
+        let count = table.request(node, get("count"));
+        assert!(
+            matches!(count, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(4)), .. })),
+            "{count:?}"
+        );
+        assert!(table.get(node, "gone").0.is_empty());
     }
 }
 

@@ -22,6 +22,7 @@ mod retries;
 mod siblings;
 mod silence;
 mod stand_in;
+mod strong;
 mod sweep;
 mod table;
 mod transfer;

@@ -3,7 +3,6 @@
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
 use kvsim::node::message::Message;
-use kvsim::node::wire::{OLDEST, VERSION};
 
 use crate::table::{Table, put, strict};
 
@@ -117,17 +116,6 @@ fn a_node_with_a_full_disk_receives_only_one_batch_per_comparison() {
     table.facts.clear();
     table.advance(Duration::from_secs(5));
     assert!(table.count(Fact::ExchangeFull) > 0 && table.count(Fact::ExchangeContinued) == 0);
-}
-
-#[test]
-fn a_node_on_the_previous_version_is_repaired_without_new_message_types() {
-    let (mut table, keys) = far_behind();
-    table.old_builds.extend([1, 2, 3]);
-    table.advance(Duration::from_secs(30));
-    assert_eq!(missing(&mut table, &keys), 0);
-    assert!(table.delivered.iter().all(|(.., message)| message.since().is_none()));
-    let versions = table.nodes[&1].look().status().members.into_iter().map(|member| member.version);
-    assert!(versions.eq([VERSION, OLDEST, OLDEST].map(Some)));
 }
 
 /// The cost of an exchange depends on how much the replicas differ. When they are in sync, each sends one message per

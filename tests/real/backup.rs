@@ -5,8 +5,9 @@ use std::process::{Output, Stdio};
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode};
 
 const QUORUM: [&str; 4] = ["KV.WITH", "CONSISTENCY", "quorum", "DO"];
+const KEYS: [&str; 2] = ["key", "strong:key"];
 
-fn three(scratch: &Scratch) -> [Node; 3] {
+pub fn three(scratch: &Scratch) -> [Node; 3] {
     let ports = free_ports(6);
     let mut nodes = [0, 1, 2].map(|number| {
         let folder = scratch.0.join(format!("n{number}"));
@@ -58,7 +59,7 @@ fn set(client: &mut Client, key: &str, value: &str) {
 fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
-    set(&mut nodes[0].connect(), "key", "old");
+    KEYS.iter().for_each(|key| set(&mut nodes[0].connect(), key, "old"));
     // The restart flushes the log to a table.
     assert_eq!(nodes[0].terminate().code(), Some(0));
     nodes[0].start();
@@ -82,22 +83,22 @@ fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
     assert!(!nodes[0].data().join("b.partial").exists());
 
     nodes[2].kill();
-    set(&mut nodes[0].connect(), "key", "new");
+    KEYS.iter().for_each(|key| set(&mut nodes[0].connect(), key, "new"));
     nodes[1].kill();
     replace(&mut nodes[0], &backup);
     nodes[0].start();
     nodes[2].start();
     nodes[0].await_members(2);
-    let read = [&QUORUM[..], &["GET", "key"]].concat();
+    let reads = KEYS.map(|key| ["KV.WITH", "CONSISTENCY", "quorum", "TIMEOUT", "300", "DO", "GET", key]);
     for node in [&nodes[0], &nodes[2]] {
         let mut client = node.connect();
-        for _ in 0..5 {
-            let reply = client.call(&read);
+        for read in reads.iter().cycle().take(6) {
+            let reply = client.call(read);
             assert!(reply.is_error(), "two replicas without the newest write are not a quorum: {reply:?}");
         }
     }
     nodes[1].start();
-    assert_eq!(nodes[0].connect().insist(&read), Value::from("new"));
+    reads.iter().for_each(|read| assert_eq!(nodes[0].connect().insist(read), Value::from("new")));
     eventually("the rebuild to finish", || (nodes[0].info("fact_recalled") == 1).then_some(()));
     assert_eq!(held(&mut nodes[0].connect(), "key"), [Value::from("new")]);
 }

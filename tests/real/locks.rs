@@ -1,12 +1,15 @@
 //! Clients take turns holding a lock while nodes are killed, paused and replaced. Two clients must never hold the lock
 //! simultaneously, and the numbers protected by the lock must be strictly increasing.
 
+mod history;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use self::history::{Act, Record, is_linearizable};
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 use crate::members::{rounds, turn};
 
@@ -26,6 +29,8 @@ struct Roamer {
     addresses: Vec<SocketAddr>,
     at: usize,
     client: Option<Client>,
+    /// The client's operations on the lock.
+    records: Vec<Record>,
 }
 
 impl Roamer {
@@ -50,14 +55,35 @@ impl Roamer {
         eventually(&format!("success of {args:?}"), || self.ask(args))
     }
 
+    /// Sends a command that accesses the lock, and records the operation that `act` derives from the reply.
+    fn record(&mut self, args: &[&str], act: impl FnOnce(Option<&Value>) -> Option<Act>) -> Option<Value> {
+        let start = Instant::now();
+        let reply = self.ask(args);
+        let end = reply.is_some().then(Instant::now);
+        self.records.extend(act(reply.as_ref()).map(|act| Record { act, start, end }));
+        reply
+    }
+
     /// Makes one attempt to acquire the lock.
     fn takes(&mut self, token: &str) -> bool {
-        let lease = LEASE.as_millis().to_string();
-        match self.ask(&["SET", "strong:lock", token, "NX", "PX", &lease]) {
-            Some(reply) => reply == Value::from("OK"),
-            // If the outcome is unknown, a read shows whether this client holds the lock.
-            None => self.insist(&["GET", "strong:lock"]) == Value::from(token),
+        let (lease, start) = (LEASE.as_millis().to_string(), Instant::now());
+        let is_okay = |reply: &Value| *reply == Value::from("OK");
+        let act = |reply: Option<&Value>| Some(Act::Acquire(token.into(), reply.map(is_okay)));
+        if let Some(reply) = self.record(&["SET", "strong:lock", token, "NX", "PX", &lease], act) {
+            return is_okay(&reply);
         }
+        // The request may still take effect, in which case only the end of its lease releases the lock.
+        self.records.push(Record { act: Act::Release(token.into(), None), start: start + LEASE, end: None });
+        let holder = |reply: &Value| if let Value::Text(text) = reply { Some(text.clone()) } else { None };
+        let mut read = || self.record(&["GET", "strong:lock"], |reply| Some(Act::Read(holder(reply?))));
+        eventually("a read of the lock", &mut read) == Value::from(token)
+    }
+
+    fn release(&mut self, token: &str) {
+        let act = |reply: Option<&Value>| {
+            Some(Act::Release(token.into(), reply.map(|it| *it == Value::Integer(1))))
+        };
+        eventually("a release", || self.record(&["EVAL", RELEASE, "1", "strong:lock", token], act));
     }
 
     /// Increments a number that only the lock holder modifies, and returns its new value and its revision.
@@ -91,10 +117,10 @@ struct Lock {
     last: [AtomicU64; 2],
 }
 
-fn pass_on(lock: &Lock, me: u64, mut roamer: Roamer, goal: u64) {
+fn pass_on(lock: &Lock, me: u64, mut roamer: Roamer, goal: u64) -> Vec<Record> {
     for attempt in 0u64.. {
         if lock.passes.load(SeqCst) >= goal {
-            return;
+            break;
         }
         thread::sleep(PAUSE);
         let (token, begun) = (format!("{me}-{attempt}"), Instant::now());
@@ -110,8 +136,9 @@ fn pass_on(lock: &Lock, me: u64, mut roamer: Roamer, goal: u64) {
         assert!(begun.elapsed() < LEASE, "the test is too slow for its lease");
         lock.holder.store(0, SeqCst);
         lock.passes.fetch_add(1, SeqCst);
-        roamer.insist(&["EVAL", RELEASE, "1", "strong:lock", &token]);
+        roamer.release(&token);
     }
+    roamer.records
 }
 
 /// Kills, pauses or replaces nodes, one at a time.
@@ -154,7 +181,9 @@ fn a_lock_has_one_holder_while_nodes_are_killed_paused_and_replaced() {
     let (_turn, scratch, ports) = (turn(), Scratch::new(), free_ports(2 * NODES));
     let mut nodes: Vec<Node> = (0..NODES)
         .map(|number| {
-            let (folder, name) = (scratch.0.join(format!("n{number}")), format!("node = 'n{}'", number + 1));
+            // A node without a name returns from the loss of its disk as a new member, which replaces the old one.
+            let name = if number % 2 == 1 { format!("node = 'n{number}'") } else { String::new() };
+            let folder = scratch.0.join(format!("n{number}"));
             Node::new(folder, ports[number], ports[NODES + number], &ports[NODES..], &name)
         })
         .collect();
@@ -168,18 +197,22 @@ fn a_lock_has_one_holder_while_nodes_are_killed_paused_and_replaced() {
     thread::scope(|scope| {
         let faults = scope.spawn(|| disturb(&mut nodes, &is_over));
         let holders = (1..=HOLDERS).map(|me| {
-            let roamer = Roamer { addresses: addresses.clone(), at: me as usize % NODES, client: None };
+            let (addresses, at) = (addresses.clone(), me as usize % NODES);
+            let roamer = Roamer { addresses, at, client: None, records: Vec::new() };
             let lock = &lock;
             scope.spawn(move || pass_on(lock, me, roamer, goal))
         });
-        let ended: Vec<bool> =
-            holders.collect::<Vec<_>>().into_iter().map(|holder| holder.join().is_ok()).collect();
+        let ended: Vec<_> =
+            holders.collect::<Vec<_>>().into_iter().map(thread::ScopedJoinHandle::join).collect();
         is_over.store(true, SeqCst);
         let faults = faults.join().expect("the cluster recovers after each fault");
         println!(
             "{} lock acquisitions; {faults:?} nodes killed, paused and replaced",
             lock.passes.load(SeqCst)
         );
-        assert!(ended.iter().all(|&is_fine| is_fine));
+        let records: Vec<Record> =
+            ended.into_iter().flat_map(|ended| ended.expect("no holder failed")).collect();
+        println!("{} operations on the lock", records.len());
+        assert!(is_linearizable(records, |start| start + LEASE), "the lock's history is not linearizable");
     });
 }

@@ -3,6 +3,7 @@
 //! - `cluster`: a three-node cluster taken through writes, a kill, a restart and a clean shutdown, plus `kvnode dev`
 //!   clusters.
 //! - `locks`: a lock that clients take turns holding while nodes are killed, paused and replaced.
+//! - `strong`: commands on strong keys, their retries, and weakened reads.
 //! - `members`: nodes that join, leave and rejoin without their data while a client is writing.
 //! - `many_cores`: processes that run several members.
 //! - `lost_disk`: a node that restarts with an empty directory.
@@ -45,6 +46,7 @@ mod peer_tls;
 mod redis;
 mod refusals;
 mod strangers;
+mod strong;
 mod tls;
 mod top;
 mod types;

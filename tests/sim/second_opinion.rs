@@ -22,8 +22,8 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-const SCENARIOS: [&str; 5] =
-    ["strong-blackouts", "strong-duels", "strong-keys", "strong-lost-disks", "strong-moves"];
+const SCENARIOS: [&str; 6] =
+    ["strong-blackouts", "strong-duels", "strong-getset", "strong-keys", "strong-lost-disks", "strong-moves"];
 /// The number of corrupted copies made of each history.
 const COPIES: usize = 5;
 
@@ -59,6 +59,11 @@ enum Act {
 enum Change {
     Set(Option<Bytes>),
     Add(i64),
+    /// A getset that reported the value `old`.
+    Swap {
+        old: Option<Bytes>,
+        new: Option<Bytes>,
+    },
 }
 
 impl State {
@@ -76,7 +81,7 @@ impl State {
 
     fn changed(&self, change: &Change) -> Option<Bytes> {
         let step = match change {
-            Change::Set(value) => return value.clone(),
+            Change::Set(value) | Change::Swap { new: value, .. } => return value.clone(),
             Change::Add(step) => step,
         };
         let sum = self.now.value.as_ref().map_or(0, number) + step;
@@ -105,6 +110,7 @@ impl Specification for StrongKey {
             }
             Act::Write { change, condition, after } => {
                 let is_met = condition.as_ref().is_none_or(|condition| state.meets(condition));
+                let is_met = is_met && !matches!(change, Change::Swap { old, .. } if *old != state.now.value);
                 let value = state.changed(change);
                 match after {
                     Some(after) => {
@@ -170,9 +176,10 @@ fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> His
                 // A write that got no response may take effect at any later time, or never. Taking effect after all
                 // other operations is equivalent to never taking effect.
                 end = end.filter(|_| after.is_some());
-                let change = match &operation.value {
-                    Some(step) if kind == Kind::Incr => Change::Add(number(step)),
-                    value => Change::Set(value.clone()),
+                let change = match (&operation.value, &operation.expected) {
+                    (Some(step), _) if kind == Kind::Incr => Change::Add(number(step)),
+                    (new, Some(old)) => Change::Swap { old: old.clone(), new: new.clone() },
+                    (value, None) => Change::Set(value.clone()),
                 };
                 Act::Write { change, condition, after }
             }

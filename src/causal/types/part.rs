@@ -114,6 +114,28 @@ impl TypedPart {
         Some(Dot { actor: self.dot.actor, counter: step.counter })
     }
 
+    /// Returns a copy in which the part's own dot, and the dots in its content, have been passed through `change`.
+    pub(in crate::causal) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> TypedPart {
+        let mut next = TypedPart { dot: change(self.dot), ..self.clone() };
+        match &mut next.content {
+            PartContent::Counted(counted) if next.dot != self.dot => {
+                for step in &mut counted.recent {
+                    step.counter = change(Dot { counter: step.counter, ..self.dot }).counter;
+                }
+            }
+            PartContent::Cleared(all) => {
+                for cleared in all.iter_mut() {
+                    let dot = change(Dot { actor: cleared.actor, counter: cleared.upto });
+                    (cleared.actor, cleared.upto) = (dot.actor, dot.counter);
+                }
+                all.sort_by_key(|cleared| (cleared.actor, core::cmp::Reverse(cleared.upto)));
+                all.dedup_by_key(|cleared| cleared.actor);
+            }
+            _ => {}
+        }
+        next
+    }
+
     /// Returns an upper bound on the part's encoded size, in bytes. Every part's weight counts towards the key's size
     /// limits.
     pub fn weight(&self) -> usize {

@@ -66,6 +66,8 @@ pub struct Cluster {
     notes: Notes,
     /// The ID of the newest layout reported by any member.
     layout_heard: LayoutId,
+    /// The ID of the last layout that this node [ignored](Cluster::ignores).
+    ignored: LayoutId,
     proposer: Proposer,
     orders: Orders,
     scaling: Scaling,
@@ -109,6 +111,7 @@ impl Cluster {
             seeds: Seed::all(config),
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
             layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
+            ignored: LayoutId::default(),
             notes,
             proposer: Proposer::default(),
             orders: Orders::default(),
@@ -207,7 +210,7 @@ impl Cluster {
     pub fn on_gossip(&mut self, from: NodeId, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
         let changes = self.view.merge(from, gossip, env.now.mono);
         self.note_changes(&changes, env.out);
-        if gossip.layout.is_newer_than(self.layout_heard) {
+        if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
             self.layout_heard = gossip.layout;
         }
         let is_other_cluster = gossip.layout.version > 0 && gossip.layout.founding != self.layout().founding;
@@ -221,7 +224,7 @@ impl Cluster {
 
     /// Requests the layouts in force from `from` if its newest layout, `layout`, is newer than any reported so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
-        if layout.is_newer_than(self.layout_heard) {
+        if layout.is_newer_than(self.layout_heard) && layout != self.ignored {
             self.layout_heard = layout;
             out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
@@ -296,7 +299,7 @@ impl Cluster {
             return None;
         }
         self.forming += 1;
-        let is_founder = config.seeds.first() == Some(&config.address);
+        let is_founder = config.seeds.first() == Some(&config.address) || self.ignored.version > 0;
         if !is_founder && !self.is_elected(identity.node) {
             return None;
         }
@@ -329,12 +332,25 @@ impl Cluster {
             && up.next() == Some(me)
     }
 
-    /// Returns whether this node's cluster yields to the cluster in `news` and has different strong-key prefixes.
-    pub fn changes_prefixes(&self, news: &History) -> bool {
-        self.notes.history.as_ref().is_some_and(|own| {
-            let (ours, theirs) = (own.newest(), news.newest());
-            ours.founding != theirs.founding && ours.strong != theirs.strong && own.yields_to(news)
-        })
+    /// Returns whether this node must ignore `news`, because it describes a cluster that consisted only of this node on
+    /// a disk that has since been lost. That cluster may have grown, and this node would decide its layouts a second
+    /// time. The node founds a new cluster instead, which yields to any survivors.
+    pub fn ignores(&mut self, news: &History, identity: &Identity) -> bool {
+        let is_lost = |founder: &Member| founder.node == identity.node && founder.birth != identity.birth;
+        let is_ignored = news.lone_founder().is_some_and(is_lost) && news.id() != self.layout();
+        if is_ignored {
+            self.ignored = news.id();
+        }
+        if is_ignored && self.layout_heard == news.id() {
+            self.layout_heard = self.layout();
+        }
+        is_ignored
+    }
+
+    /// Returns whether `news` comes from another cluster, to which this node's cluster yields.
+    pub fn yields_to(&self, news: &History) -> bool {
+        let own = self.notes.history.as_ref();
+        own.is_some_and(|own| own.newest().founding != news.newest().founding && own.yields_to(news))
     }
 
     /// Adopts the layouts in `news` that are new to this node. They take effect only once they are on disk.

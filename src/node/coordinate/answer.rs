@@ -32,7 +32,7 @@ pub fn answer(asker: Asker, outcome: Outcome, ctx: &mut Context) {
             ctx.fact(match &outcome {
                 Outcome::Found { values, .. } if values.len() > 1 => Fact::SiblingsRead,
                 Outcome::Found { .. } | Outcome::Typed { .. } | Outcome::Listed(_) => Fact::ReadAnswered,
-                Outcome::Written { .. } => Fact::WriteAcknowledged,
+                Outcome::Written { .. } | Outcome::Swapped { .. } => Fact::WriteAcknowledged,
                 Outcome::Rejected(_) => Fact::RequestRejected,
                 Outcome::Unknown { .. } => Fact::WriteUnknown,
             });

@@ -93,6 +93,9 @@ impl Coordinator {
         if placement.is_strong(&request.key) && !asks_for_less(&request, placement.layout().n) {
             return self.route_to_register(asker, hops, route, request, consistency, replica, ctx);
         }
+        if matches!(request.command, Command::Alter(_)) {
+            return Err(Rejection::NotRegister);
+        }
         if !request.command.is_write() {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
         }
@@ -141,6 +144,8 @@ impl Coordinator {
         }
         let home = first_without_doubt(&replicas, &request.key, ctx);
         let home = home.filter(|&home| home != ctx.me() && hops == 0 && request.command.is_write());
+        // A home that runs an older version may not know the command, but it can vote on the resulting state.
+        let home = home.filter(|&home| request.command.since() <= ctx.view.version(home));
         let strict = Options::of(Word::Quorum);
         let consistency =
             Options { timeout: Some(consistency.timeout), ..strict }.resolve(&Consistency::default());

@@ -86,10 +86,7 @@ impl CatchUp {
 pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
     if 2 * differing >= ctx.config.limits.exchange_slots && may_hurry(replica, ctx) {
         let is_strained = ctx.clients.note_transfer() || is_behind(replica);
-        let invitation = Message::exchange(Exchange::Compared { last, is_strained });
-        if invitation.since().is_none_or(|since| since <= peer.version) {
-            ctx.send(peer.node, invitation);
-        }
+        ctx.send(peer.node, Message::exchange(Exchange::Compared { last, is_strained }));
     }
 }
 

@@ -9,7 +9,7 @@
 //! | the disk was lost, or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
 //! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
-//! | the node joins another cluster | the layout | [`misfits`]: drops keys that the other cluster cannot merge |
+//! | the node joins another cluster | the layout | [`dissolve`]: prepares the data for that cluster |
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
@@ -18,8 +18,8 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod dissolve;
 pub mod merkle;
-pub mod misfits;
 pub mod rebuild;
 pub mod recount;
 pub mod surplus;
@@ -32,6 +32,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{OpId, Slot};
+use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -84,6 +85,12 @@ impl Repair {
             surplus: SurplusRemoval::default(),
             sweep,
         }
+    }
+
+    /// Discards the progress that is meaningful only in this node's current cluster.
+    pub fn leave_cluster(&mut self, now: Instant) {
+        (self.table, self.surplus) = Default::default();
+        self.sweep = Sweep::new(0, now);
     }
 
     /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is

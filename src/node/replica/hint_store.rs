@@ -122,6 +122,20 @@ pub fn save(
     })
 }
 
+/// Replaces the hint for `target` and `key` with one that never expires.
+pub fn replace(
+    store: &mut Store,
+    target: NodeId,
+    key: &[u8],
+    siblings: Siblings,
+    disk: &mut dyn Disk,
+) -> Result<Saved, StoreError> {
+    store.with_key(hint_key(target, key), |store, engine_key| {
+        let (bytes, position) = store.write(engine_key, &StoredHint { since: LASTING, siblings }, disk)?;
+        Ok(Saved { bytes: engine_key.len() + bytes, since: LASTING, position })
+    })
+}
+
 /// Returns the siblings in the hint for `target` and `key`, or an empty set if there is no such hint.
 pub fn load(
     store: &mut Store,

@@ -40,7 +40,7 @@ pub struct Numbering {
     run_base: u64,
     /// The counter above which the node is guaranteed not to have lost any of its own writes.
     sure_above: u64,
-    /// The oldest series from which the node is guaranteed not to have lost any of its own writes.
+    /// The node is guaranteed to have all its own writes from this series onwards.
     sure_since: u32,
     /// The nodes that know of no later run of this node, and of no other run with the same count. If this set contains
     /// all other replicas of a key, this node's disk is not an old copy that is missing writes to the key.
@@ -227,7 +227,7 @@ impl Numbering {
         self.loss
     }
 
-    /// Returns the oldest series from which the node is guaranteed not to have lost any of its own writes.
+    /// Returns the series from which onwards the node is guaranteed to have all its own writes.
     pub fn sure_since(&self) -> u32 {
         self.sure_since
     }

@@ -8,6 +8,9 @@ use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
 
+/// The cache of promise records grows with the engine's block cache: it keeps at least one record for this many bytes.
+const CACHE_BYTES_PER_RECORD: u64 = 2_048;
+
 /// Loads the promise for a register whose stored state is `held`.
 pub fn load(
     key: &[u8],
@@ -26,18 +29,32 @@ fn recorded(
     store: &mut Store,
     disk: &mut dyn Disk,
 ) -> Result<Promise, StoreError> {
-    let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
-    let bytes = store.with_key(promise_key, |store, engine_key| store.engine.get(engine_key, disk));
-    match bytes.map_err(|_| StoreError::Damaged)? {
-        Some(bytes) => keyspace::decode_value(&bytes).map_err(|_| StoreError::Damaged),
+    match record(key, store, disk)? {
+        Some(promise) => Ok(promise),
         // A promise for this register may have been removed together with the register.
         None if held.is_empty() => Ok(Promise { least: swept(store, disk)?, ..Promise::default() }),
         None => Ok(Promise::default()),
     }
 }
 
+/// Returns a register's promise record. Every vote needs it, but it rarely changes and would usually have to be looked
+/// up in a table, so it is cached.
+fn record(key: &[u8], store: &mut Store, disk: &mut dyn Disk) -> Result<Option<Promise>, StoreError> {
+    if let Some(&record) = store.promises.get(key) {
+        return Ok(record);
+    }
+    let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
+    let bytes = store.with_key(promise_key, |store, engine_key| store.engine.get(engine_key, disk));
+    let record = bytes.map_err(|_| StoreError::Damaged)?.map(|bytes| keyspace::decode_value(&bytes));
+    let record = record.transpose().map_err(|_| StoreError::Damaged)?;
+    let count = store.engine.config().cache_bytes / CACHE_BYTES_PER_RECORD;
+    store.promises.insert(Bytes::new(key), record, count as usize);
+    Ok(record)
+}
+
 pub fn save(key: &[u8], promise: &Promise, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     store.fence.promised = store.fence.promised.max(promise.least);
+    store.promises.remove(key);
     let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
     store.with_key(promise_key, |store, engine_key| store.write(engine_key, promise, disk)).map(drop)
 }
@@ -67,6 +84,7 @@ pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(),
     if least > swept(store, disk)? {
         store.write(keyspace::SWEPT_BALLOT, &least, disk)?;
     }
+    store.promises.remove(key);
     let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
     store.with_key(promise_key, |store, engine_key| store.engine.put(engine_key, None, disk))?;
     Ok(())
@@ -80,6 +98,12 @@ fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, Store
 /// from. Revisions of a missing register resume from this series.
 pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, StoreError> {
     Ok(store.floor.series().max(store.note(keyspace::SWEPT_SERIES, disk)?))
+}
+
+/// Discards what [`inherit_swept`] has recorded, because it is meaningless in another cluster.
+pub fn forget_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+    store.engine.put(keyspace::SWEPT_SERIES, None, disk)?;
+    Ok(())
 }
 
 /// Records the [`swept_series`] of a replica that sends slots to this node. The node cannot always adopt this series as

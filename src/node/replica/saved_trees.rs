@@ -2,13 +2,16 @@
 //!
 //! The file is only a cache. Recovery removes it, and a node that cannot use the file recomputes its trees.
 
+use alloc::vec::Vec;
+
 use crate::base::codec::{Decode, Encode};
+use crate::base::id::Slot;
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, FileKind, FileName};
 use crate::node::identity::Identity;
 use crate::node::replica::store::Store;
 use crate::node::whole_file::WholeFile;
-use crate::repair::merkle::Forest;
+use crate::repair::merkle::{Forest, LEAVES};
 use crate::storage::Engine;
 
 const FILE: WholeFile = WholeFile {
@@ -23,15 +26,15 @@ pub struct SavedTrees {
     /// The disk's birth number, the count of the generation allowed to use the trees, and the log's end position. A
     /// crash can undo the file's removal, so its presence proves nothing.
     valid_for: (u64, u32, u64),
-    forest: Forest,
+    trees: Vec<(Slot, [u64; LEAVES])>,
 }
 
 impl SavedTrees {
     /// Saves the trees of a closed store, if they match its data and can be written to disk.
     pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
-        if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()).cloned() {
+        if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()) {
             let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);
-            let _optional = FILE.replace(&SavedTrees { valid_for, forest }, disk);
+            let _optional = FILE.replace(&SavedTrees { valid_for, trees: forest.trees().collect() }, disk);
         }
     }
 
@@ -43,6 +46,6 @@ impl SavedTrees {
     /// Returns the trees if they describe the data of the newly opened `engine`.
     pub fn of(self, engine: &Engine, identity: &Identity) -> Option<Forest> {
         let now = (identity.birth, identity.generation.count, engine.appended().0);
-        (self.valid_for == now).then_some(self.forest)
+        (self.valid_for == now).then(|| self.trees.into_iter().collect())
     }
 }

@@ -11,6 +11,7 @@ use crate::base::id::Slot;
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::SLOTS;
 use crate::base::map::Map;
+use crate::base::recent::Recent;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsRef};
@@ -19,6 +20,7 @@ use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::keyspace;
 use crate::node::replica::queue::in_log_order;
+use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, Position, ReadError, WriteError};
@@ -43,6 +45,8 @@ pub struct Store {
     pub(in crate::node) awaits_recount: bool,
     pub(in crate::node) floor: Floor,
     pub(in crate::node) fence: FenceState,
+    /// The [promise records](crate::node::replica::promises) that were read most recently.
+    pub(in crate::node) promises: Recent<Bytes, Option<Promise>>,
     /// The keys whose latest state is not yet durable, each with the log position of that state.
     unsynced: Map<Bytes, Position>,
     /// The keys of `unsynced` in log order, each with its position. A key written more than once has multiple entries.
@@ -194,6 +198,7 @@ impl Store {
             awaits_recount: false,
             floor,
             fence: FenceState::default(),
+            promises: Recent::default(),
             unsynced,
             syncing,
             scratch: Scratch::default(),

@@ -369,6 +369,23 @@ fn a_state_that_predates_a_sweep_is_refused() {
     assert_eq!(reply(2), RegisterAnswer::Accepted);
 }
 
+#[test]
+fn a_state_from_a_later_layout_is_newer_whatever_its_round() {
+    let state = |layout, round| {
+        let mut state = Siblings::default();
+        state.accept(Accepted::new(
+            RegisterBallot { newest: layout, round, ..RegisterBallot::default() },
+            None,
+        ));
+        Arc::new(state)
+    };
+    let mut poll = Run::new(1).poll(0);
+    for (node, (layout, round)) in poll.waits_for().into_iter().zip([(1, 9), (2, 1), (1, 9)]) {
+        poll.take(node, RegisterAnswer::Holds { state: state(layout, round), is_vote: true });
+    }
+    assert_eq!(poll.newest(), Some(state(2, 1)));
+}
+
 /// The reply to the client reports how many replicas have the write on disk.
 #[test]
 fn only_replicas_that_have_the_agreed_state_count_as_acknowledgements() {

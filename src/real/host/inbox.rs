@@ -380,6 +380,7 @@ fn payload(command: &Command) -> usize {
     match command {
         Command::Put { value, context, .. } => value.len() + len(context),
         Command::Get { context } | Command::Delete { context } => len(context),
+        Command::Alter(_) => command.value_bytes(),
         Command::Edit { edits } => {
             let field = |edit: &Edit| edit.field.as_ref().map_or(0, |field| field.len());
             edits.iter().map(|edit| edit.update.bytes() + field(edit)).sum()

@@ -85,7 +85,7 @@ impl Counters {
     pub fn outcome(&mut self, outcome: &Outcome, took: Duration) {
         let kind = match outcome {
             Outcome::Found { .. } | Outcome::Typed { .. } => 0,
-            Outcome::Written { .. } => 1,
+            Outcome::Written { .. } | Outcome::Swapped { .. } => 1,
             Outcome::Listed(_) => 2,
             Outcome::Rejected(_) | Outcome::Unknown { .. } => 3,
         };
@@ -96,7 +96,11 @@ impl Counters {
             _ => {}
         }
         match outcome {
-            Outcome::Found { .. } | Outcome::Typed { .. } | Outcome::Listed(_) | Outcome::Written { .. } => {
+            Outcome::Found { .. }
+            | Outcome::Typed { .. }
+            | Outcome::Listed(_)
+            | Outcome::Written { .. }
+            | Outcome::Swapped { .. } => {
                 self.ops_ok += 1;
             }
             Outcome::Rejected(_) => self.ops_rejected += 1,

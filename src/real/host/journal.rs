@@ -10,7 +10,7 @@ pub fn log(facts: &[Fact], generation: u32) {
     if dropped > 0 {
         warn!(
             dropped,
-            "dropping keys that are strong in only one of the two clusters, because they cannot be merged"
+            "dropping keys that the other cluster cannot merge, usually because they are strong in only one cluster"
         );
     }
     for fact in facts {

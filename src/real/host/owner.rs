@@ -34,7 +34,10 @@ use crate::ring::placement::Placement;
 use crate::storage::{Job, JobId, SyncRequest};
 
 /// The maximum number of inputs to process before sending the resulting frames and yielding to other tasks.
-const BATCH: usize = 64;
+const BATCH: usize = 256;
+/// A batch with at least this many inputs indicates load. The owner then polls the sockets once more before it finishes
+/// the batch, because each sync and each write to a peer costs about the same however many inputs it serves.
+const BUSY: usize = 4;
 /// The multiplier that converts the storage engine's inter-write delay into a per-client delay. Clients write in
 /// parallel, so each must wait longer than the engine requests: up to 32 ms.
 const REST: u32 = 32;
@@ -116,7 +119,7 @@ impl Owner {
         let wait = deadline.map(|deadline| self.clock.until(deadline));
         let mut next =
             if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
-        let mut left = BATCH;
+        let (mut left, mut has_polled) = (BATCH, false);
         while let Some(event) = next {
             let ended = self.handle(event);
             if ended.is_some() {
@@ -124,6 +127,10 @@ impl Owner {
             }
             left -= 1;
             next = if left > 0 { self.outlet.take() } else { None };
+            if next.is_none() && (1..=BATCH - BUSY).contains(&left) && !has_polled {
+                tokio::task::yield_now().await;
+                (next, has_polled) = (self.outlet.take(), true);
+            }
         }
         // The last step fires any due timers and starts a single sync for all writes in the batch.
         let ended = self.step_at(self.clock.now(), Input::Wake, false);

@@ -23,8 +23,9 @@ use crate::real::redis::{reply, view};
 /// Returns the full reply to a single-key command. `shape` is the format of the command's normal reply.
 pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
     assert!(outcomes.len() == 1, "options::parse accepts FULL only for single-key commands");
-    match (&outcomes[0], shape) {
-        (Outcome::Written { dot, acks, hints, durable, rounds, context, result }, _) => {
+    let has_result = matches!(shape, Shape::Result | Shape::Count(..) | Shape::Old);
+    match (&outcomes[0].without_old_value(), shape) {
+        (Outcome::Written { dot, acks, hints, durable, rounds, context, .. }, _) => {
             let mut pairs = Vec::from([
                 ("context", Value::Bulk(context.clone())),
                 ("dot", Value::bulk(&dot.to_string())),
@@ -33,8 +34,10 @@ pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
                 ("durable", Value::Integer((*durable).into())),
                 ("rounds", Value::Integer((*rounds).into())),
             ]);
-            let has_result = matches!(shape, Shape::Result | Shape::Count(..));
-            pairs.extend(has_result.then_some(("result", Value::Integer(*result))));
+            match has_result.then(|| reply::reply(shape, outcomes)) {
+                Some(error @ Value::Error(_)) => return error,
+                result => pairs.extend(result.map(|result| ("result", result))),
+            }
             map(pairs)
         }
         (Outcome::Found { values, context, sources, .. }, Shape::KvGet) => {

@@ -16,9 +16,9 @@ use crate::node::request::{Command, Options, Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
 use crate::real::host::inbox::{Answer, Event, Inbox, Ticket};
 use crate::real::redis::held::Held;
-use crate::real::redis::reply;
 use crate::real::redis::server::Server;
 use crate::real::redis::users::User;
+use crate::real::redis::{options, reply};
 use crate::repair::refetch::Place;
 
 /// The maximum number of attempts per write. A write is retried if the coordinator was missing data covered by the
@@ -75,10 +75,11 @@ impl Handle {
     pub async fn ask(&self, requests: Vec<Request>) -> Result<Vec<Outcome>, String> {
         self.user.admit(requests.iter().map(|request| &request.key))?;
         let mut outcomes = Vec::with_capacity(requests.len());
+        let (inherited, strong) = (self.options.or(&self.defaults), self.server.inbox.strong());
         let mut requests = requests.into_iter().peekable();
         while requests.peek().is_some() {
             let some = requests.by_ref().take(TOGETHER).map(|mut request| {
-                request.options = request.options.or(&self.options).or(&self.defaults);
+                options::inherit(&mut request, &inherited, &strong);
                 request
             });
             let some = self.ask_together(some.collect()).await;

@@ -122,7 +122,9 @@ fn grant(shape: Shape, mut requests: Vec<Request>, wishes: Wishes) -> Result<Act
             Command::Get { context } | Command::Put { context, .. } | Command::Delete { context } => {
                 *context = wishes.context.clone();
             }
-            Command::Edit { .. } => assert!(wishes.context.is_none(), "an edit takes no context"),
+            Command::Edit { .. } | Command::Alter(_) => {
+                assert!(wishes.context.is_none(), "an edit takes no context");
+            }
         }
     }
     Ok(Action::Ask { requests, shape, full: wishes.full })
@@ -135,7 +137,7 @@ fn has_options(request: &Request) -> bool {
 fn has_context(request: &Request) -> bool {
     let context = match &request.command {
         Command::Get { context } | Command::Put { context, .. } | Command::Delete { context } => context,
-        Command::Edit { .. } => &None,
+        Command::Edit { .. } | Command::Alter(_) => &None,
     };
     context.is_some()
 }

@@ -9,9 +9,10 @@ use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::node::config::Config;
 use crate::node::consistency::{Options, Word};
-use crate::node::request::Rejection;
+use crate::node::request::{Rejection, Request};
 use crate::real::redis::resp::Value;
 use crate::real::redis::word::{quoted, upper};
+use crate::ring::strong::StrongPrefixes;
 
 /// A class of commands that accept the same options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,6 +99,16 @@ pub fn parse(taker: Taker, name: &str, words: &[&[u8]]) -> Result<Wishes, String
         wishes.options = wishes.options.or(&Options::of(word));
     }
     Ok(wishes)
+}
+
+/// Adds the `inherited` options to those of a request. A read of a register never inherits R: only the request itself
+/// may ask for a value that could be stale.
+pub fn inherit(request: &mut Request, inherited: &Options, strong: &StrongPrefixes) {
+    let own = request.options.r;
+    request.options = request.options.or(inherited);
+    if request.options.r != own && strong.cover(&request.key) {
+        request.options.r = own;
+    }
 }
 
 /// Returns the names of all options that apply to commands of kind `taker`.

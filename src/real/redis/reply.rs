@@ -28,6 +28,7 @@ pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
             count.map_or_else(|failure| Value::Error(error(&failure)), Value::Integer)
         }
         &Shape::If(met) => one(outcomes, |outcome| conditional(met, outcome)),
+        Shape::Old => one(outcomes, old_value),
         Shape::Set | Shape::Del | Shape::KvWrite | Shape::Result | Shape::Count(..) => {
             written(shape, outcomes)
         }
@@ -68,12 +69,28 @@ fn siblings(outcome: Outcome) -> Result<Value, String> {
 /// Returns the reply to a conditional write.
 fn conditional(met: Met, outcome: Outcome) -> Result<Value, String> {
     match (outcome, met) {
-        (Outcome::Written { .. }, Met::Okay) => Ok(Value::Simple("OK")),
+        (Outcome::Written { .. } | Outcome::Swapped { .. }, Met::Okay) => Ok(Value::Simple("OK")),
         (Outcome::Written { .. }, Met::One) => Ok(Value::Integer(1)),
         (Outcome::Written { dot, .. }, Met::Revision) => Ok(Value::Integer(dot.counter as i64)),
         (Outcome::Rejected(Rejection::Changed), Met::One) => Ok(Value::Integer(0)),
         (Outcome::Rejected(Rejection::Changed), _) => Ok(Value::Null),
         (failure, _) => Err(error(&failure)),
+    }
+}
+
+/// Returns the reply to a command that replaces a register's value and returns the previous one.
+fn old_value(outcome: Outcome) -> Result<Value, String> {
+    match outcome {
+        Outcome::Swapped { old, .. } => Ok(Value::Bulk(old)),
+        Outcome::Found { mut values, .. } => {
+            Ok(values.pop().map_or(Value::Null, |found| Value::Bulk(found.value)))
+        }
+        Outcome::Written { result: 0, .. } | Outcome::Rejected(Rejection::Changed) => Ok(Value::Null),
+        Outcome::Written { .. } => {
+            Err("APPLIED an earlier attempt of this request replaced the value, which is no longer known"
+                .to_owned())
+        }
+        failure => Err(error(&failure)),
     }
 }
 
@@ -157,7 +174,11 @@ pub fn error(outcome: &Outcome) -> String {
                  the write{name} may have been applied, or may still be applied{context}"
             )
         }
-        Outcome::Found { .. } | Outcome::Typed { .. } | Outcome::Listed(_) | Outcome::Written { .. } => {
+        Outcome::Found { .. }
+        | Outcome::Typed { .. }
+        | Outcome::Listed(_)
+        | Outcome::Written { .. }
+        | Outcome::Swapped { .. } => {
             unreachable!("only failures have an error message")
         }
     }

@@ -412,8 +412,9 @@ impl Session {
         }
         // All of a command's requests have the same options.
         let inherited = self.defaults.except(&requests[0].options);
-        for request in &mut requests {
-            request.options = request.options.or(&self.defaults);
+        if self.defaults != Options::default() {
+            let strong = self.server.inbox.strong();
+            requests.iter_mut().for_each(|request| options::inherit(request, &self.defaults, &strong));
         }
         let form = Some(Form { shape, full, inherited });
         let seq = self.wait(Waiting { form, touches, answers: vec![None; requests.len()] });

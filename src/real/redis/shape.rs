@@ -32,6 +32,8 @@ pub enum Shape {
     Count(&'static [Holds], &'static str),
     /// The reply to a conditional write.
     If(Met),
+    /// The previous value of a register, or nil if it had none.
+    Old,
     /// The result of applying this function to the key's value.
     Look(Show),
     /// An array of the results of applying this function to each key's value.
@@ -88,7 +90,9 @@ impl Shape {
             Shape::Get | Shape::Exists | Shape::Look(_) => Taker::Get,
             Shape::KvWrite => Taker::KvWrite,
             Shape::Set | Shape::Del | Shape::Result | Shape::Count(..) if keys > 1 => Taker::Writes,
-            Shape::Set | Shape::Del | Shape::Result | Shape::Count(..) | Shape::If(_) => Taker::Write,
+            Shape::Set | Shape::Del | Shape::Result | Shape::Count(..) | Shape::If(_) | Shape::Old => {
+                Taker::Write
+            }
         }
     }
 }

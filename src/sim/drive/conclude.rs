@@ -48,6 +48,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.push(judge.audit().check());
     checks.push(judge.hint_ledger().check(&probe, judge.ghost()));
     checks.extend(judge.vote_ledger().check());
+    checks.extend(judge.chains().check());
     checks.push(check::handoff::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
     checks.extend(expect::absent(&scenario.expect, world.facts()));

@@ -234,6 +234,7 @@ fn command(command: &Command) -> String {
         Command::Get { .. } => "a get".into(),
         Command::Put { value, .. } => format!("a put of {}", story::shown(value)),
         Command::Delete { .. } => "a delete".into(),
+        Command::Alter(_) => "a getset".into(),
         Command::Edit { edits } => match edits.len() {
             1 => "an edit".to_string(),
             count => format!("{count} edits"),

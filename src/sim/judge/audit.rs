@@ -147,6 +147,11 @@ impl Audit {
     /// Disables all further audits.
     pub fn stop(&mut self) {
         self.is_stopped = true;
+        self.forget_promises();
+    }
+
+    /// Discards the promises made since the last audit, for example because their writes have been renumbered.
+    pub fn forget_promises(&mut self) {
         self.promises = Arc::default();
     }
 

@@ -21,6 +21,7 @@ pub mod durable;
 pub mod finding;
 pub mod guarantee;
 pub mod handoff;
+pub mod handover;
 pub mod hints;
 pub mod judgement;
 pub mod keys;
@@ -74,7 +75,7 @@ pub fn of_history(
 
 /// Runs the checks of what replies contain, which hold at every consistency level.
 fn of_replies(cluster: ClusterId, history: &[Operation], quorums: Quorums, ghost: &Ghost) -> Vec<Check> {
-    let all = ghost.without_lost(history);
+    let all = ghost.without_lost(comparable(history, ghost));
     let kept = without_registers(&all);
     let mut checks = std::vec![
         provenance::check(history),
@@ -126,15 +127,23 @@ pub fn of_world(
     violations.iter().for_each(|violation| nodes.add(|| violation.clone()));
     let mut checks = std::vec![
         nodes.conclude("nodes", format!("{} nodes, no unexplained failure", scenario.nodes.len())),
-        durable::check(cluster, &without_forked_registers(history, ghost), probe, ghost),
+        match ghost.are_dots_comparable() {
+            true => durable::check(cluster, &without_forked_registers(history, ghost), probe, ghost),
+            false => handover::check(history, probe, ghost),
+        },
         provenance::held(history, probe),
     ];
-    let kept = ghost.without_lost(history);
+    let kept = ghost.without_lost(comparable(history, ghost));
     let kept = without_registers(&kept);
     checks.extend(types::held(&kept, probe));
     checks.push(siblings::held(cluster, &kept, probe));
     checks.push(actors::check(probe, ghost));
     checks
+}
+
+/// Returns the history for the checks that compare dots with clocks. It is empty if [`handover`] replaces them.
+fn comparable<'a>(history: &'a [Operation], ghost: &Ghost) -> &'a [Operation] {
+    if ghost.are_dots_comparable() { history } else { &[] }
 }
 
 /// Returns the history without the reads for which quorum overlap guarantees nothing. A node whose disk was replaced by

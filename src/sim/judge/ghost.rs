@@ -67,6 +67,8 @@ pub struct Ghost {
     blind_acks: Vec<Instant>,
     /// The times at which clusters were founded. A founder that has lost its disk may found a second cluster.
     foundings: Vec<Instant>,
+    /// Whether any node has raised its floor or renumbered a key.
+    has_used_series: bool,
     predicted: BTreeSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// of the first such loss.
@@ -99,6 +101,11 @@ impl Ghost {
         self.harms.iter().filter(move |harm| now.since(harm.at) <= span).map(|harm| harm.node)
     }
 
+    /// Returns whether a fault has damaged any disk at or after this time.
+    pub fn has_harmed_since(&self, since: Instant) -> bool {
+        self.harms.iter().any(|harm| harm.at >= since)
+    }
+
     /// Returns whether a fault has damaged this node's disk.
     pub fn was_harmed(&self, node: usize) -> bool {
         self.harms.iter().any(|harm| harm.node == node)
@@ -126,6 +133,15 @@ impl Ghost {
         self.foundings.len() > 1
     }
 
+    pub fn note_series_used(&mut self) {
+        self.has_used_series = true;
+    }
+
+    /// Returns whether a clock from this run shows which writes it covers. See [`handover`](super::check::handover).
+    pub fn are_dots_comparable(&self) -> bool {
+        !(self.has_second_cluster() && self.has_used_series)
+    }
+
     pub fn note_blind_ack(&mut self, now: Instant) {
         self.blind_acks.push(now);
     }
@@ -145,9 +161,14 @@ impl Ghost {
         losses.chain(self.foundings.get(1).copied()).min()
     }
 
+    /// Returns whether any node may have lost data without noticing.
+    pub fn forgets(&self) -> bool {
+        self.forgets_since().is_some()
+    }
+
     /// Returns whether the replicas of a key may have lost data without noticing, at any time.
     pub fn has_forgotten(&self, key: &Bytes) -> bool {
-        self.forgets_since().is_some() || self.forgotten.contains_key(key)
+        self.forgets() || self.forgotten.contains_key(key)
     }
 
     /// Returns whether replicas lost data before this operation completed, in which case quorum overlap guarantees

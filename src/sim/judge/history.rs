@@ -100,7 +100,7 @@ struct Line {
     /// The number of acknowledging replicas that have the write on disk. Present only if it differs from `acks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     durable: Option<u8>,
-    /// The result of an edit. Omitted for other operations.
+    /// The result of an edit. For a getset, 1 if the key had a value. Omitted for other operations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     result: Option<i64>,
     /// The reason for a rejection. Informational only; never parsed.
@@ -162,7 +162,7 @@ pub fn to_line(operation: &Operation) -> String {
             line.rounds = if *rounds > 1 { *rounds } else { 0 };
             line.hints = *hints;
             line.durable = (durable != acks).then_some(*durable);
-            line.result = operation.kind.is_edit().then_some(*result);
+            line.result = (operation.kind.is_edit() || operation.kind == Kind::GetSet).then_some(*result);
             line.context_out = Some(hex(context));
             line.dot =
                 Some(LineDot { node: dot.actor.node.0, epoch: dot.actor.epoch.into(), counter: dot.counter });
@@ -223,8 +223,10 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
     if line.op == Kind::Incr && line.value.as_ref().is_none_or(|step| step.parse::<i64>().is_err()) {
         return Err("the value of an incr must be an integer".into());
     }
-    if line.op != Kind::Cas && line.expected.is_some() {
-        return Err("only a cas may have an expected value".into());
+    let has_expected = line.op == Kind::Cas
+        || line.op == Kind::GetSet && (line.expected.is_some() || line.result == Some(0));
+    if !has_expected && line.expected.is_some() {
+        return Err("only a cas or a getset may have an expected value".into());
     }
     Ok(Operation {
         client: line.client,
@@ -232,7 +234,7 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
         key: Bytes::from(line.key.as_str()),
         is_strong: line.strong,
         value: line.value.as_deref().map(Bytes::from),
-        expected: (line.op == Kind::Cas).then(|| line.expected.as_deref().map(Bytes::from)),
+        expected: has_expected.then(|| line.expected.as_deref().map(Bytes::from)),
         context: line.context.as_deref().map(token).transpose()?,
         lifetime: line.lifetime,
         request: line.request.map(|(client, number)| RequestId { client, number }),

@@ -101,12 +101,27 @@ fn clients(plan: &ClientPlan) -> [String; 2] {
     let until = format!("{} to {}", plan.start, plan.stop);
     let sessions = if plan.sessions { ", reads with the session's context" } else { "" };
     let keys = if plan.choice == Choice::Uniform { String::new() } else { format!(" {}", name(plan.choice)) };
-    let Mix { get, update, put, add, delete, recreate, stale, incr, sadd, srem, clash, expire, strong } =
-        plan.mix;
+    let Mix {
+        get,
+        update,
+        put,
+        add,
+        delete,
+        recreate,
+        stale,
+        incr,
+        sadd,
+        srem,
+        clash,
+        expire,
+        strong,
+        getset,
+        lock,
+    } = plan.mix;
     let rare = [(recreate, "recreate"), (stale, "stale"), (incr, "incr"), (sadd, "sadd"), (srem, "srem")];
     let rare = rare
         .into_iter()
-        .chain([(clash, "clash"), (expire, "expire"), (strong, "strong")])
+        .chain([(clash, "clash"), (expire, "expire"), (strong, "strong"), (getset, "getset"), (lock, "lock")])
         .filter(|(count, _)| *count > 0);
     let rare: String = rare.map(|(count, name)| format!(", {count} {name}")).collect();
     let retries = match plan.retry {

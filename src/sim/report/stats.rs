@@ -139,9 +139,10 @@ pub fn by_kind(world: &World) -> Vec<OfKind> {
         });
         OfKind { kind, classes: Classes::of(all()), latency: latency(all()), phases }
     };
-    // Each kind of counter or set edit is listed only if clients performed it.
+    // The rarer kinds are listed only if clients performed them.
+    let is_common = |kind: &Kind| matches!(kind, Kind::Get | Kind::Put | Kind::Delete);
     let shown =
-        |kind: &Kind| !kind.is_edit() || world.history().iter().any(|operation| operation.kind == *kind);
+        |kind: &Kind| is_common(kind) || world.history().iter().any(|operation| operation.kind == *kind);
     Kind::ALL.into_iter().filter(shown).map(of_kind).collect()
 }
 

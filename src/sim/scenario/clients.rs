@@ -149,6 +149,8 @@ struct TypedMix {
     clash: u32,
     expire: u32,
     strong: u32,
+    getset: u32,
+    lock: u32,
 }
 
 /// Validates the groups and returns their plans.
@@ -355,9 +357,40 @@ fn mix(mix: &Option<Spanned<TypedMix>>) -> Checked<Mix> {
     let Some(spanned) = mix else {
         return Ok(Mix { get: 50, update: 25, put: 15, add: 5, delete: 5, ..Mix::default() });
     };
-    let &TypedMix { get, update, put, add, delete, recreate, stale, incr, sadd, srem, clash, expire, strong } =
-        spanned.get_ref();
-    let mix = Mix { get, update, put, add, delete, recreate, stale, incr, sadd, srem, clash, expire, strong };
+    let &TypedMix {
+        get,
+        update,
+        put,
+        add,
+        delete,
+        recreate,
+        stale,
+        incr,
+        sadd,
+        srem,
+        clash,
+        expire,
+        strong,
+        getset,
+        lock,
+    } = spanned.get_ref();
+    let mix = Mix {
+        get,
+        update,
+        put,
+        add,
+        delete,
+        recreate,
+        stale,
+        incr,
+        sadd,
+        srem,
+        clash,
+        expire,
+        strong,
+        getset,
+        lock,
+    };
     if mix.total() == 0 {
         return refuse(spanned.span(), "mix cannot be all zeros".into(), "at least one weight above 0");
     }

@@ -17,6 +17,7 @@ use crate::base::bytes::Bytes;
 use crate::base::limits::{KEY_MAX, VALUE_DEFAULT_MAX};
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::operation::Kind;
+use crate::sim::world::workload::plan::is_expiring;
 use crate::sim::world::workload::script::{Carried, Listed};
 
 const CLIENTS_MAX: u32 = 10_000;
@@ -55,7 +56,8 @@ pub(super) fn check(
     let mut clients: Vec<Vec<Listed>> = Vec::new();
     for operation in typed {
         let listed = listed(operation, stage)?;
-        if let (Kind::Put, Some(value), Some(spanned)) = (listed.kind, &listed.value, &operation.value)
+        if let (Kind::Put | Kind::GetSet, Some(value), Some(spanned)) =
+            (listed.kind, &listed.value, &operation.value)
             && !written.insert(value.clone())
         {
             let message = format!("two puts write the same value, {}", spanned.get_ref());
@@ -82,11 +84,15 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
         let message = format!("a key cannot be {} bytes long", key.len());
         return refuse(operation.key.span(), message, format!("1 to {KEY_MAX} bytes"));
     }
-    if let Some(spanned) = operation.expires.as_ref().filter(|_| kind != Kind::Put || !key.starts_with('e')) {
+    if let Some(spanned) = operation
+        .expires
+        .as_ref()
+        .filter(|_| kind != Kind::Put || !is_expiring(key.as_bytes(), &stage.nodes[0].strong))
+    {
         return refuse(
             spanned.span(),
             "this operation cannot set an expiry time".into(),
-            "a put to a key that starts with e",
+            "a put to a key that starts with e, after any strong prefix",
         );
     }
     Ok(Listed {

@@ -130,6 +130,13 @@ impl Core {
         !self.0.look().is_complete()
     }
 
+    /// Returns whether a layout in force lists this node with a disk other than its current one.
+    pub fn has_unlisted_disk(&self) -> bool {
+        let mut layouts = self.placement().into_iter().flat_map(|placement| placement.history().layouts());
+        let birth = self.0.look().birth();
+        layouts.any(|layout| layout.member(self.id()).is_some_and(|member| member.birth != birth))
+    }
+
     /// Returns whether this node is still computing its Merkle trees after a crash.
     pub fn is_counting(&self) -> bool {
         self.0.look().is_counting()

@@ -23,7 +23,6 @@ pub use disks::Destruction;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
-use crate::sim::world::operation::End;
 
 impl World {
     pub(super) fn happen(&mut self, event: Event) {
@@ -53,10 +52,7 @@ impl World {
             | Event::Supervise { .. } => {}
             Event::Issue { client } => self.issue(client),
             Event::Request { client, ordinal } => self.request(client, ordinal),
-            Event::Answer { client, ordinal, outcome } => {
-                let end = outcome.map_or(End::Rejected(None), |outcome| End::from(*outcome));
-                self.answer(client, ordinal, end);
-            }
+            Event::Answer { client, ordinal, outcome } => self.answer(client, ordinal, outcome.map(|it| *it)),
             Event::Impatience { client } => self.impatience(client),
             // Skip any faults that are still queued because the calm phase started early.
             Event::Fault { .. }

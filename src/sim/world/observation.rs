@@ -56,6 +56,10 @@ pub enum Observation {
     BlindAck,
     /// A node founded a cluster.
     Founded,
+    /// A node raised its floor or renumbered a key. Either makes the dots of two clusters incomparable.
+    SeriesUsed,
+    /// A node left its cluster for another one with the same name.
+    Yielded,
     /// An anomaly occurred that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
 }

@@ -27,11 +27,14 @@ pub enum Kind {
     Sadd,
     /// Removes a member from a set.
     Srem,
+    /// Replaces the value of a register and returns the previous one.
+    GetSet,
 }
 
 impl Kind {
     /// The operations that nodes support.
-    pub const ALL: [Kind; 6] = [Kind::Get, Kind::Put, Kind::Delete, Kind::Incr, Kind::Sadd, Kind::Srem];
+    pub const ALL: [Kind; 7] =
+        [Kind::Get, Kind::Put, Kind::Delete, Kind::Incr, Kind::Sadd, Kind::Srem, Kind::GetSet];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -42,6 +45,7 @@ impl Kind {
             Kind::Incr => "incr",
             Kind::Sadd => "sadd",
             Kind::Srem => "srem",
+            Kind::GetSet => "getset",
         }
     }
 
@@ -105,6 +109,7 @@ impl From<Outcome> for End {
             Outcome::Written { dot, acks, hints, durable, rounds, context, result } => {
                 End::Written { dot, acks, hints, durable, rounds, context, result }
             }
+            Outcome::Swapped { .. } => End::from(outcome.without_old_value()),
             Outcome::Rejected(why) => End::Rejected(Some(why)),
             Outcome::Unknown { .. } => End::Unknown,
             Outcome::Listed(_) => unreachable!("simulated clients never list keys"),
@@ -165,7 +170,8 @@ pub struct Operation {
     pub is_strong: bool,
     /// The operand: the value of a put, the amount of an increment, or a set member.
     pub value: Option<Bytes>,
-    /// For a `cas`: the expected value, or `Some(None)` if the key must have no value.
+    /// For a `cas`: the expected value, or `Some(None)` if the key must have no value. For a `getset`: the previous
+    /// value, if the response reported it.
     pub expected: Option<Option<Bytes>>,
     pub context: Option<Bytes>,
     /// The client's ID for the write, shared by all attempts.

@@ -29,11 +29,11 @@ use crate::base::rng::{Ppm, Stream};
 use crate::base::time::{Duration, Instant};
 use crate::causal::context;
 use crate::causal::types::edit::{Edit, Update};
-use crate::node::request::{Command, Expiry, Options, Request};
+use crate::node::request::{Alteration, Command, Expiry, Options, Request};
 use crate::sim::world::clock;
 use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 
-use self::plan::{ClientPlan, Coordinators, Pace};
+use self::plan::{ClientPlan, Coordinators, Pace, is_expiring};
 use self::script::{Carried, Listed};
 
 /// Bounds on request and response latency. Clients are close to the nodes, and messages between them are never lost.
@@ -57,6 +57,12 @@ struct Next {
     context: Option<Bytes>,
     then: &'static [Kind],
     again: Option<Again>,
+}
+
+impl Next {
+    fn first(kind: Kind, key: Bytes, context: Option<Bytes>, then: &'static [Kind]) -> Next {
+        Next { kind, key, value: None, context, then, again: None }
+    }
 }
 
 /// A write that will be retried.
@@ -203,7 +209,7 @@ impl Client {
             None => self.node(plan),
         };
         let is_strong = plan.strong.cover(&key);
-        let expires = kind == Kind::Put && !is_strong && key.first() == Some(&b'e');
+        let expires = kind == Kind::Put && is_expiring(&key, &plan.strong);
         let until = match again {
             Some(again) => again.until,
             None => expires.then(|| now + self.lifetime(plan)),
@@ -390,23 +396,11 @@ impl Client {
                 let kind = if self.edits.below(2) == 0 { Kind::Put } else { Kind::Get };
                 (kind, None, &[])
             }
-            () if falls_on(mix.strong) => {
-                let prefixes: Vec<&str> = plan.strong.all().collect();
-                let prefix = prefixes[(number % prefixes.len() as u64) as usize];
-                key = Bytes::from(format!("{prefix}{number}").as_str());
-                match self.edits.below(8) {
-                    0 | 1 => (Kind::Get, None, &[]),
-                    6 | 7 => {
-                        key = Bytes::from(format!("{prefix}c{number}").as_str());
-                        (Kind::Incr, None, &[Kind::Get])
-                    }
-                    2 => (Kind::Put, None, &[]),
-                    // This put requires a missing value; the writes below require an unchanged one.
-                    3 => (Kind::Put, Some(Bytes::default()), &[]),
-                    4 => (Kind::Get, None, &[Kind::Put]),
-                    _ => (Kind::Get, None, &[Kind::Delete]),
-                }
+            () if falls_on(mix.strong) => return self.draw_for_register(plan, number),
+            () if falls_on(mix.getset) => {
+                return Next::first(Kind::GetSet, register_key(plan, "", number), None, &[]);
             }
+            () if falls_on(mix.lock) => return self.draw_for_lock(register_key(plan, "e", number)),
             () if falls_on(mix.srem) => {
                 typed('s');
                 (Kind::Get, None, &[Kind::Srem])
@@ -422,7 +416,30 @@ impl Client {
             }
         };
         let context = if kind == Kind::Get { self.seen.get(&key).cloned() } else { context };
-        Next { kind, key, value: None, context, then, again: None }
+        Next::first(kind, key, context, then)
+    }
+
+    fn draw_for_lock(&mut self, key: Bytes) -> Next {
+        match self.edits.below(10) {
+            0 | 1 => Next::first(Kind::Get, key, None, &[]),
+            2 => Next::first(Kind::Put, key, Some(Bytes::default()), &[]),
+            _ => Next::first(Kind::Put, key, Some(Bytes::default()), &[Kind::Delete]),
+        }
+    }
+
+    fn draw_for_register(&mut self, plan: &ClientPlan, number: u64) -> Next {
+        let (kind, context, then): (_, _, &[Kind]) = match self.edits.below(8) {
+            0 | 1 => (Kind::Get, None, &[]),
+            2 => (Kind::Put, None, &[]),
+            // This put requires a missing value; the next two writes require an unchanged one.
+            3 => (Kind::Put, Some(Bytes::default()), &[]),
+            4 => (Kind::Get, None, &[Kind::Put]),
+            5 => (Kind::Get, None, &[Kind::Delete]),
+            _ => (Kind::Incr, None, &[Kind::Get]),
+        };
+        let key = register_key(plan, if kind == Kind::Incr { "c" } else { "" }, number);
+        let context = if kind == Kind::Get { self.seen.get(&key).cloned() } else { context };
+        Next::first(kind, key, context, then)
     }
 
     /// Returns the lifetime that the scenario lists for the current operation's value. If none is listed, draws one: 10
@@ -457,7 +474,7 @@ impl Client {
     /// Returns the value that an operation of this kind writes.
     fn value(&mut self, plan: &ClientPlan, kind: Kind, key: &Bytes) -> Option<Bytes> {
         match kind {
-            Kind::Put | Kind::Cas => Some(self.unique(plan)),
+            Kind::Put | Kind::Cas | Kind::GetSet => Some(self.unique(plan)),
             Kind::Incr => {
                 let step = 1 + self.edits.below(STEP_MAX) as i64;
                 let step = if self.edits.chance(DOWN) { -step } else { step };
@@ -489,12 +506,22 @@ impl Client {
     }
 }
 
+/// Returns a register's key, which consists of one of the strong prefixes, a letter for its use, and a number.
+fn register_key(plan: &ClientPlan, letter: &str, number: u64) -> Bytes {
+    let prefixes: Vec<&str> = plan.strong.all().collect();
+    let prefix = prefixes[(number % prefixes.len() as u64) as usize];
+    Bytes::from(format!("{prefix}{letter}{number}").as_str())
+}
+
 fn command(kind: Kind, value: Option<&Bytes>, context: Option<&Bytes>, until: Option<Instant>) -> Command {
     let (value, context) = (value.cloned(), context.cloned());
     let expiry = until.map_or(Expiry::Never, |until| Expiry::At(clock::true_time(until)));
     let edit = |update: Update| Command::Edit { edits: Vec::from([Edit { field: None, update }]) };
     match (kind, value) {
         (Kind::Put | Kind::Cas, Some(value)) => Command::Put { value, context, expiry },
+        (Kind::GetSet, value @ Some(_)) => {
+            Command::Alter(Alteration::Swap { value, expiry, if_exists: None })
+        }
         (Kind::Incr, Some(step)) => edit(Update::Count(number(&step))),
         (Kind::Sadd, Some(member)) => edit(Update::Add(member)),
         (Kind::Srem, Some(member)) => edit(Update::TakeOut(member)),

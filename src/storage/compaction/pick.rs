@@ -115,6 +115,12 @@ pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option
     })
 }
 
+/// Returns the compaction that rewrites one table within its level, or `None` if the table is gone or damaged.
+pub fn in_place(levels: &Levels, number: u64, damaged: &BTreeSet<u64>) -> Option<Choice> {
+    let (level, table) = levels.find(number).filter(|_| !damaged.contains(&number))?;
+    Some(Choice { upper: alloc::vec![table], lower: Vec::new(), from: level, into: level, is_last: false })
+}
+
 fn from_level0(levels: &Levels, config: &Config, base: u8, damaged: &BTreeSet<u64>) -> Option<Choice> {
     let level0 = levels.level(0);
     let sound = level0.iter().rposition(|table| damaged.contains(&table.number)).map_or(0, |at| at + 1);

@@ -183,7 +183,8 @@ impl Engine {
             return None;
         }
         let damaged = self.damaged.iter().map(|(number, _)| *number).collect();
-        let choice = pick::pick(&self.levels, &self.config, &damaged);
+        let choice = pick::pick(&self.levels, &self.config, &damaged)
+            .or_else(|| pick::in_place(&self.levels, self.unfiltered?, &damaged));
         self.settled = choice.is_none();
         choice
     }
@@ -217,6 +218,9 @@ impl Engine {
         } else if let Some(scrub) = self.scrub.take_if(|scrub| scrub.work == Work::Running(id)) {
             self.scrubbed = scrub.table.number;
             if let Ok(output) = result {
+                if output.has_bad_filter {
+                    (self.unfiltered, self.settled) = (Some(scrub.table.number), false);
+                }
                 self.note_damage(output.damaged, disk);
             }
             Ok(())

@@ -172,7 +172,7 @@ impl Engine {
         if !entries.iter().all(|(key, _)| suspect.contains(key)) {
             return Err(RepairError::Outside);
         }
-        let (level, table) = self.find(suspect.table).expect("a suspect is a live table");
+        let (level, table) = self.levels.find(suspect.table).expect("a suspect is a live table");
         let mut memtable = self.shadows(level, &table, &suspect.ranges, disk)?;
         entries.iter().for_each(|(key, value)| memtable.insert(key, Some(&**value)));
 
@@ -197,12 +197,6 @@ impl Engine {
             numbers,
         });
         Ok(())
-    }
-
-    fn find(&self, number: u64) -> Option<(u8, Arc<TableMeta>)> {
-        self.levels.iter().find_map(|(level, tables)| {
-            Some((level, tables.iter().find(|table| table.number == number)?.clone()))
-        })
     }
 
     /// Returns deletes for all keys in `ranges` that are stored in tables older than `table`. The damaged blocks may

@@ -47,7 +47,7 @@ impl Job {
         Job(Task::Write(Box::new(WriteJob::repair(config, repair, numbers))))
     }
 
-    /// Returns a job that reads a table and verifies all its data blocks.
+    /// Returns a job that reads a table and verifies its data blocks and its filter.
     pub(super) fn scrub(table: Arc<TableMeta>) -> Job {
         Job(Task::Scrub(Scrub::new(table)))
     }

@@ -2,8 +2,7 @@
 //! silently. If damage to one copy goes unnoticed until the other copies have been lost, the data is gone
 //! (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008).
 //!
-//! A scrub skips filters. If a filter is damaged, reads become slower but still find all keys, and the next compaction
-//! replaces the filter.
+//! A damaged filter only slows down reads, so the engine rewrites such a table without help from other replicas.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -41,7 +40,9 @@ impl Scrub {
         let blocks = self.blocks.as_mut().expect("the index has been read");
         while pages.read < u64::from(budget) {
             let Some(block) = blocks.pop() else {
-                return Progress::Done(Ok(JobOutput { added: Vec::new(), damaged: self.damaged.clone() }));
+                let has_bad_filter = reader::check_filter(&self.table, &mut pages).is_err();
+                let damaged = self.damaged.clone();
+                return Progress::Done(Ok(JobOutput { added: Vec::new(), damaged, has_bad_filter }));
             };
             if let Err(error) = pages.fetch(self.table.file(), block.handle) {
                 self.damaged.push(error);

@@ -22,7 +22,7 @@ use crate::storage::wal::Position;
 pub struct RepairInput {
     /// The entries that replace the damaged blocks.
     pub entries: Arc<Memtable>,
-    /// The damaged table with its damaged blocks; `None` if no part of the table is readable.
+    /// The damaged table and the IDs of its damaged blocks; `None` if no part of the table is readable.
     pub survivor: Option<(Arc<TableMeta>, Vec<BlockId>)>,
     pub newest: u64,
     /// Whether the table is in level 0. That level is sorted by age, so the repair must produce a single table.
@@ -84,7 +84,7 @@ impl WriteJob {
         let upper = choice.upper.iter().map(|table| Run::new(alloc::vec![table.clone()]));
         let runs = upper.chain([Run::new(choice.lower.clone())]);
         let moved = choice.is_move().then(|| choice.upper.iter().map(|table| (**table).clone()).collect());
-        let done = moved.map(|added| Phase::Done(Ok(JobOutput { added, damaged: Vec::new() })));
+        let done = moved.map(|added| Phase::Done(Ok(JobOutput { added, ..JobOutput::default() })));
         WriteJob {
             phase: done.unwrap_or(Phase::Begin),
             merge: Merge::new(runs.map(MergeSource::tables).collect()),
@@ -170,7 +170,7 @@ impl WriteJob {
     }
 
     fn output(&self) -> JobOutput {
-        JobOutput { added: self.made.clone(), damaged: Vec::new() }
+        JobOutput { added: self.made.clone(), ..JobOutput::default() }
     }
 
     /// Merges until the budget is exhausted. Returns whether the merge is complete.

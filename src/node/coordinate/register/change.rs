@@ -17,7 +17,7 @@ use crate::causal::types::view::integer;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::numbering::Numbering;
-use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request, Sources};
+use crate::node::request::{Alteration, Command, Expiry, Found, Outcome, Rejection, Request, Sources};
 
 /// Applies a request to `state`, and returns the outcome that the client receives if the resulting state is chosen.
 ///
@@ -60,7 +60,7 @@ fn change(
         }
         Command::Edit { edits } => match &edits[..] {
             [Edit { field: None, update: Update::Count(by) }] => {
-                let number = old.map_or(Some(0), |old| integer(&old));
+                let number = old.as_ref().map_or(Some(0), |old| integer(old));
                 let number = number.ok_or(Rejection::Type { holds: Holds::Plain })?;
                 let sum = number.checked_add(*by).ok_or(Rejection::Overflow)?;
                 (Some(Bytes::from(sum.to_string().as_str())), until(Expiry::Keep, state), sum)
@@ -74,9 +74,25 @@ fn change(
             }
             _ => return Err(Rejection::Register),
         },
+        Command::Alter(Alteration::Swap { value, expiry, if_exists }) => match (if_exists, &old) {
+            (Some(true), None) => return Err(Rejection::Changed),
+            (Some(false), Some(_)) => return Ok(found(state)),
+            _ => (value.clone(), until(*expiry, state), i64::from(old.is_some())),
+        },
+        Command::Alter(Alteration::Append(more)) => {
+            let next = [old.as_deref().unwrap_or_default(), more].concat();
+            if next.len() > ctx.config.value_max as usize {
+                return Err(Rejection::ValueLength { max: ctx.config.value_max });
+            }
+            let length = next.len() as i64;
+            (Some(next.into()), until(Expiry::Keep, state), length)
+        }
     };
     let dot = assign(state, next, until, *id, result, numbering, ctx);
-    Ok(written(dot, result))
+    Ok(match (command, old) {
+        (Command::Alter(Alteration::Swap { .. }), Some(old)) => Outcome::Swapped { dot, acks: 0, old },
+        _ => written(dot, result),
+    })
 }
 
 /// Replaces a register's value and returns the new version's dot.

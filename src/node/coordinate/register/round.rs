@@ -166,6 +166,7 @@ pub fn with_replicas(outcome: Outcome, replicas: u8) -> Outcome {
         Outcome::Written { dot, hints, rounds, context, result, .. } => {
             Outcome::Written { dot, acks: replicas, hints, durable: replicas, rounds, context, result }
         }
+        Outcome::Swapped { dot, old, .. } => Outcome::Swapped { dot, acks: replicas, old },
         other => other,
     }
 }

@@ -158,8 +158,8 @@ impl Writes {
         Ok(())
     }
 
-    /// Remembers the dot of a write if this node is about to keep a hint with that dot. Otherwise, its earlier hints
-    /// for the key lack the dot, so its next write to the key must use a new actor.
+    /// Remembers the dot of a write if this node is about to keep a hint with that dot. If it keeps no such hint,
+    /// its hints for the key lack the dot, so the node's next write to the key must use a new actor.
     fn remember_as_stand_in(&self, op: OpId, replica: &mut Replica, ctx: &Context) {
         let Some(write) = self.open.get(&op) else { return };
         if write.tally.stands_in(ctx.me()) {
@@ -576,7 +576,9 @@ fn kind(command: &Command) -> WriteKind {
             Some(edit) if edit.counts() => WriteKind::Count(edit.clone()),
             _ => WriteKind::Edit,
         },
-        Command::Put { .. } | Command::Delete { .. } | Command::Get { .. } => WriteKind::WithContext,
+        Command::Put { .. } | Command::Delete { .. } | Command::Get { .. } | Command::Alter(_) => {
+            WriteKind::WithContext
+        }
     }
 }
 

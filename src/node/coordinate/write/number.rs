@@ -227,7 +227,7 @@ fn number<V: Value>(
         Command::Delete { .. } => {
             (before.after_put(write, seen.as_ref(), None), i64::from(before.is_live(ctx.now.wall)))
         }
-        Command::Get { .. } => unreachable!("reads are not assigned dots"),
+        Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
     check_bounds(&siblings, before.value_bytes(), ctx).inspect_err(|why| {

@@ -9,7 +9,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::limits::VALUE_MAX;
-use crate::node::request::{Command, Expiry, Request};
+use crate::node::request::{Alteration, Command, Expiry, Request};
 use crate::real::redis::action::{Action, get, request};
 use crate::real::redis::commands::wrong_number;
 use crate::real::redis::decimal::{Decimal, is_infinite};
@@ -47,10 +47,12 @@ pub const TABLE: &[Spec] = &[
     Spec::new("MGET", -2, "readonly fast", ALL, mget),
     Spec::new("MSET", -3, "write denyoom", (1, -1, 2), mset)
         .but("Other clients can see some of the new values before the rest."),
-    Spec::new("GETSET", 3, "write denyoom fast", ONE, |args| Ok(exchange(args[0], args[1], Expiry::Never)))
+    Spec::strong("GETSET", 3, "write denyoom fast", ONE, |args, strong| {
+        Ok(exchange(args[0], args[1], Expiry::Never, strong))
+    })
         .but(RACE),
-    Spec::new("GETDEL", 2, "write fast", ONE, getdel).but(RACE),
-    Spec::new("APPEND", 3, "write denyoom fast", ONE, append).but(RACE),
+    Spec::strong("GETDEL", 2, "write fast", ONE, getdel).but(RACE),
+    Spec::strong("APPEND", 3, "write denyoom fast", ONE, append).but(RACE),
     Spec::new("SETRANGE", 4, "write denyoom", ONE, setrange)
         .differs("The string length is limited by `limits.value_max`. Otherwise, see `APPEND`."),
     Spec::new("INCRBYFLOAT", 3, "write denyoom fast", ONE, incrbyfloat)
@@ -97,30 +99,21 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
         }
     }
     let expiry = expiry.unwrap_or_default();
-    match (exists, gets) {
-        (Some(false), false) => {
-            return Ok(Action::ask(Shape::If(Met::Okay), vec![create(args[0], args[1], expiry)]));
+    let (key, value) = (args[0], args[1]);
+    Ok(match (exists, gets) {
+        (None, false) => Action::ask(Shape::Set, vec![put(key, value, expiry)]),
+        (None, true) => exchange(key, value, expiry, strong),
+        (Some(false), false) => Action::ask(Shape::If(Met::Okay), vec![create(key, value, expiry)]),
+        (Some(true), false) => {
+            Action::ask(Shape::If(Met::Okay), vec![swap(key, Some(value), expiry, exists)])
         }
-        (Some(exists), _) => return Ok(set_if(args[0], args[1], expiry, exists, gets)),
-        (None, true) => return Ok(exchange(args[0], args[1], expiry)),
-        (None, false) => {}
-    }
-    Ok(Action::ask(Shape::Set, vec![put(args[0], args[1], expiry)]))
+        (Some(_), true) => Action::ask(Shape::Old, vec![swap(key, Some(value), expiry, exists)]),
+    })
 }
 
-/// Returns an action that writes a register only if it exists (or, if `exists` is false, only if it does not). With
-/// `gets`, the reply is the old value.
-fn set_if(key: &[u8], value: &[u8], expiry: Expiry, exists: bool, gets: bool) -> Action {
-    let value = Bytes::new(value);
-    modify(key, expiry, move |old| {
-        let next = (old.is_some() == exists).then(|| value.clone());
-        let reply = match (&next, old) {
-            (_, old) if gets => old.map_or(Value::Null, Value::Bulk),
-            (Some(_), _) => Value::Simple("OK"),
-            (None, _) => Value::Null,
-        };
-        Ok((next, reply))
-    })
+/// Returns a request that replaces or deletes the value of a register; see [`Alteration::Swap`].
+fn swap(key: &[u8], value: Option<&[u8]>, expiry: Expiry, if_exists: Option<bool>) -> Request {
+    request(key, Command::Alter(Alteration::Swap { value: value.map(Bytes::new), expiry, if_exists }))
 }
 
 const KEEP: (&str, Expiry) = ("KEEPTTL", Expiry::Keep);
@@ -211,29 +204,37 @@ fn modify(
 pub const BUSY: &str = "OVERLOADED too much contention on this key: try again later";
 
 /// Returns an action that writes a value and replies with the previous value.
-fn exchange(key: &[u8], next: &[u8], expiry: Expiry) -> Action {
+fn exchange(key: &[u8], next: &[u8], expiry: Expiry, strong: &StrongPrefixes) -> Action {
+    if strong.cover(key) {
+        return Action::ask(Shape::Old, vec![swap(key, Some(next), expiry, None)]);
+    }
     let next = Bytes::new(next);
     modify(key, expiry, move |old| Ok((Some(next.clone()), old.map_or(Value::Null, Value::Bulk))))
 }
 
-fn getdel(args: &[&[u8]]) -> Result<Action, String> {
+fn getdel(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
+    if strong.cover(args[0]) {
+        return Ok(Action::ask(Shape::Old, vec![swap(args[0], None, Expiry::Never, Some(true))]));
+    }
     let key = Bytes::new(args[0]);
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        for _ in 0..ATTEMPTS {
-            let held = node.read(&key).await?;
-            let context = Some(held.context.clone());
-            let Some(value) = held.text()? else { return Ok(Value::Null) };
-            if node.write_if(&key, Command::Delete { context }).await?.is_some() {
-                return Ok(Value::Bulk(value));
-            }
-        }
-        Err(BUSY.to_owned())
+        let held = node.read(&key).await?;
+        let context = Some(held.context.clone());
+        let Some(value) = held.text()? else { return Ok(Value::Null) };
+        node.write(&key, Command::Delete { context }).await?;
+        Ok(Value::Bulk(value))
     })))
 }
 
-fn append(args: &[&[u8]]) -> Result<Action, String> {
+fn append(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     let more = Bytes::new(args[1]);
+    if strong.cover(args[0]) {
+        return Ok(Action::ask(
+            Shape::Result,
+            vec![request(args[0], Command::Alter(Alteration::Append(more)))],
+        ));
+    }
     Ok(modify(args[0], Expiry::Keep, move |old| {
         let next = [&*old.unwrap_or_default(), &*more].concat();
         let length = next.len() as i64;

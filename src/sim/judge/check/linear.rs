@@ -62,7 +62,8 @@ fn judge_some(
     let mut count = 0;
     for (key, operations) in &keys {
         let is_typed = |operation: &&Operation| operation.kind.is_edit() && !operation.is_strong;
-        if operations.iter().any(|operation| is_typed(operation) || operation.lifetime.is_some()) {
+        let expires = operations.iter().any(|operation| operation.lifetime.is_some());
+        if operations.iter().any(is_typed) || expires && !register::is_meant(operations) {
             let text = || {
                 format!(
                     "{}: a key with a convergent type or expiring values is not a register",

@@ -114,7 +114,9 @@ pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
     let keys = by_key(history.iter().filter(|operation| edited.contains(&operation.key)));
     let mut keys: BTreeMap<&Bytes, Edits> =
         keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect();
-    keys.retain(|_, key| key.edits.iter().all(|edit| !matches!(edit.kind, Kind::Put | Kind::Cas)));
+    keys.retain(|_, key| {
+        key.edits.iter().all(|edit| !matches!(edit.kind, Kind::Put | Kind::Cas | Kind::GetSet))
+    });
     keys
 }
 

@@ -14,7 +14,7 @@ use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
 /// The kinds of action, each with the percentage of groups that perform it.
-const ACTIONS: [(&str, u32); 13] = [
+const ACTIONS: [(&str, u32); 15] = [
     ("get", 100),
     ("update", 60),
     ("put", 60),
@@ -28,6 +28,8 @@ const ACTIONS: [(&str, u32); 13] = [
     ("clash", 10),
     ("expire", 15),
     ("strong", 30),
+    ("getset", 15),
+    ("lock", 10),
 ];
 /// The maximum number of operations planned for one client group.
 const OPERATIONS_MAX: u64 = 6_000;

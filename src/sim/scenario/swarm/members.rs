@@ -16,11 +16,8 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("fault") || size.nodes < 2 {
         return;
     }
-    // A lone founder that loses its disk founds a second cluster. If that cluster sweeps before the two meet, writes
-    // are lost: a known limit, recorded in the regression `second-cluster-sweeps`.
-    let fewest = if draft.get("cluster", "sweep_every").is_some() { 2 } else { 1 };
     draft.set("cluster", "founders", |draws| {
-        percent(draws, 30).then(|| Value::Integer((1 + draws.below(size.nodes)).max(fewest) as i64))
+        percent(draws, 30).then(|| Value::Integer(1 + draws.below(size.nodes) as i64))
     });
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer);
     let late = founders.map_or(0..0, |founders| founders..size.nodes as i64);

@@ -24,7 +24,7 @@ const SHARE: u32 = 90;
 const LEVELS: [&str; 7] = ["r", "w", "pr", "pw", "dw", "zones", "sloppy"];
 const PLAIN: &[&str] = &["get", "update", "put", "add", "delete", "recreate", "stale"];
 const TYPED: &[&str] = &["incr", "sadd", "srem", "clash"];
-const STRONG: &[&str] = &["strong"];
+const STRONG: &[&str] = &["strong", "getset", "lock"];
 
 /// Returns whether the seed produces a storm.
 pub fn is_storm(draft: &Draft) -> bool {

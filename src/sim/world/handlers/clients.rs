@@ -6,10 +6,11 @@ use std::sync::Arc;
 use crate::base::id::ClientTag;
 use crate::base::time::Duration;
 use crate::node::input::Input;
+use crate::node::request::Outcome;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
-use crate::sim::world::operation::End;
+use crate::sim::world::operation::{End, Kind};
 use crate::sim::world::timing::Subject;
 use crate::sim::world::workload::plan::ClientPlan;
 use crate::sim::world::workload::{Client, LATENCY_MIN};
@@ -66,13 +67,19 @@ impl World {
         }
     }
 
-    pub(super) fn answer(&mut self, number: u32, ordinal: u32, end: End) {
+    pub(super) fn answer(&mut self, number: u32, ordinal: u32, outcome: Option<Outcome>) {
         let client = &mut self.clients[number as usize];
         let Some(open) = client.open.as_ref().filter(|open| open.ordinal == ordinal) else {
             return; // The client has given up on this operation.
         };
         let operation = &mut Arc::make_mut(&mut self.history)[open.index];
         operation.end = Some(self.now);
+        operation.expected = match &outcome {
+            Some(Outcome::Swapped { old, .. }) => Some(Some(old.clone())),
+            Some(Outcome::Written { result: 0, .. }) if operation.kind == Kind::GetSet => Some(None),
+            _ => None,
+        };
+        let end = outcome.map_or(End::Rejected(None), End::from);
         let plan = &self.scenario.clients[client.group];
         client.end(plan, self.scenario.nodes[0].cluster, operation, &end);
         operation.result = end;

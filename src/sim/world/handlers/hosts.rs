@@ -191,6 +191,8 @@ impl World {
                 Fact::MemberDown | Fact::MemberUp => self.note_beliefs(node),
                 Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
+                Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
+                Fact::ClusterYielded => self.observations.push(Observation::Yielded),
                 Fact::LayoutAdopted => self.share_placement(node),
                 _ => {}
             }
@@ -256,10 +258,13 @@ impl World {
     fn note_acknowledgement(&mut self, client: u32, ordinal: u32, outcome: &Outcome) {
         let open = self.clients[client as usize].open.as_ref();
         let Some(open) = open.filter(|open| open.ordinal == ordinal) else { return };
-        let &Outcome::Written { dot, hints, durable, .. } = outcome else {
-            let is_read = matches!(outcome, Outcome::Found { .. } | Outcome::Typed { .. });
-            self.observations.extend(is_read.then_some(Observation::Answered { operation: open.index }));
-            return;
+        let (dot, hints, durable) = match *outcome {
+            Outcome::Written { dot, hints, durable, .. } => (dot, hints, durable),
+            Outcome::Swapped { dot, acks, .. } => (dot, 0, acks),
+            Outcome::Found { .. } | Outcome::Typed { .. } => {
+                return self.observations.push(Observation::Answered { operation: open.index });
+            }
+            _ => return,
         };
         let Some(core) = &self.hosts[open.node].node else { return };
         let replicas = core.replicas(&self.history[open.index].key).to_vec();

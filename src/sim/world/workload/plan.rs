@@ -137,14 +137,25 @@ pub struct Mix {
     pub expire: u32,
     /// A get, put or delete of a register, with or without a condition, or an increment. Registers use separate keys.
     pub strong: u32,
+    /// Replaces the value of a register and returns the previous one. Uses the same keys as `strong`.
+    pub getset: u32,
+    /// Acquires a lock with a short-lived put that requires a missing value. The holder then releases the lock with a
+    /// conditional delete, or lets it expire. Sometimes, the action only reads the lock.
+    pub lock: u32,
 }
 
 impl Mix {
     pub fn total(&self) -> u64 {
         let plain = [self.get, self.update, self.put, self.add, self.delete, self.stale, self.recreate];
-        let typed = [self.incr, self.sadd, self.srem, self.clash, self.expire, self.strong];
-        plain.into_iter().chain(typed).map(u64::from).sum()
+        let typed = [self.incr, self.sadd, self.srem, self.clash, self.expire];
+        plain.into_iter().chain(typed).chain([self.strong, self.getset, self.lock]).map(u64::from).sum()
     }
+}
+
+/// Returns whether the values that simulated clients put under this key expire.
+pub fn is_expiring(key: &[u8], strong: &StrongPrefixes) -> bool {
+    let name = strong.all().find_map(|prefix| key.strip_prefix(prefix.as_bytes())).unwrap_or(key);
+    name.first() == Some(&b'e')
 }
 
 /// How a client chooses the node for an operation.

@@ -30,9 +30,8 @@ pub fn windows(operations: &[&Operation]) -> Vec<Option<Window>> {
             // If the store has forgotten the request, each attempt may have taken effect.
             windows[place] = (!is_remembered).then_some((operations[place].start.0, None));
         }
-        if is_remembered {
-            windows[last] = Some((start, end));
-        }
+        // Even then, the response to the last attempt may report the effect of the first.
+        windows[last] = Some((start, end));
     }
     windows
 }

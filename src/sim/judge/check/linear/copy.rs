@@ -169,11 +169,11 @@ impl OneCopy {
         match operation.kind {
             // Convergent types are handled by other checks.
             Kind::Get | Kind::Incr | Kind::Sadd | Kind::Srem => None,
-            Kind::Cas => {
+            Kind::Cas | Kind::GetSet if operation.expected.is_some() => {
                 let from = operation.expected.iter().flatten().map(|value| versions[value]);
                 Some(Op::Swap { from: self.number(from.collect()), to: version? })
             }
-            Kind::Put | Kind::Delete => {
+            Kind::Put | Kind::Delete | Kind::Cas | Kind::GetSet => {
                 Some(Op::Write { version, replaces: replaces(cluster, operation, shown) })
             }
         }

@@ -9,7 +9,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::string::ToString;
 use std::vec::Vec;
 
@@ -63,6 +63,8 @@ pub enum Condition {
     NoValue,
     /// Requires the key to be at this revision. The index is `None` if the revision does not appear in any response.
     Is(Option<Place>),
+    /// Requires the key to have this value. A getset that returns a value has met this condition.
+    Holds(Value),
 }
 
 #[derive(Clone, Debug)]
@@ -129,10 +131,36 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Spa
         }
         spans.push(Span { op, start, end });
     }
+    let expiries = register.expiries(operations, &spans);
+    spans.extend(expiries);
     (register, spans)
 }
 
 impl Register {
+    /// Returns a delete for each value that may have expired. Like an unanswered write, it takes effect at any time
+    /// after the value's lifetime, or never. Values that a conditional write is known to have replaced are omitted.
+    fn expiries(&mut self, operations: &[&Operation], spans: &[Span<Op>]) -> Vec<Span<Op>> {
+        let replaced = spans.iter().filter_map(|span| match span.op {
+            Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), .. } => {
+                Some(self.known[at as usize].value)
+            }
+            _ => None,
+        });
+        let mut settled: BTreeSet<Value> = replaced.collect();
+        let puts = operations.iter().filter(|put| put.class() != Class::Rejected);
+        let expiries = puts.filter_map(|put| {
+            let (start, value) =
+                (put.lifetime?.sure_until_ns.max(put.start.0), self.number(put.value.clone()));
+            let op = Op::Write {
+                change: Change::Set(NOTHING),
+                condition: Some(Condition::Holds(value)),
+                made: None,
+            };
+            settled.insert(value).then_some(Span { op, start, end: None })
+        });
+        expiries.collect()
+    }
+
     fn number(&mut self, value: Option<Bytes>) -> Value {
         let next = self.values.len() as Value;
         let number = *self.numbers.get_or_insert_with(value.clone(), || next);
@@ -169,6 +197,8 @@ impl Register {
             let clock = context::open(cluster, &operation.key, token).unwrap_or_default();
             if clock.is_empty() { Condition::NoValue } else { Condition::Is(self.place(revision(&clock))) }
         });
+        let condition =
+            condition.or_else(|| Some(Condition::Holds(self.number(operation.expected.clone()?))));
         let made =
             self.seen(cluster, operation).and_then(|(revision, value)| Some((self.place(revision)?, value)));
         match (operation.kind, &operation.result) {
@@ -213,6 +243,7 @@ fn is_met(condition: Condition, state: State) -> bool {
         Condition::NoValue => state.value == NOTHING,
         Condition::Is(Some(at)) => state.at == at && !state.is_hidden,
         Condition::Is(None) => state.is_hidden,
+        Condition::Holds(value) => state.value == value,
     }
 }
 

@@ -1,0 +1,100 @@
+//! Prepares this node's data for another cluster with the same name, to which this node's cluster yields.
+//!
+//! - The two clusters have numbered their series independently, so a floor of one would cover writes of the other. The
+//!   node [renumbers](crate::causal::renumber) its writes and discards its floors.
+//! - The clusters may have different strong prefixes, and a key's stored form depends on whether it is strong. A strong
+//!   key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must not
+//!   appear under a strong key. The node drops such *misfits*, and also keys whose clock would overflow if it had to
+//!   list the actors below its floor.
+
+use alloc::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
+use crate::node::context::Context;
+use crate::node::fact::Fact;
+use crate::node::hints::Hints;
+use crate::node::replica::fingerprint::fingerprint;
+use crate::node::replica::floor::Floor;
+use crate::node::replica::store::StoreError;
+use crate::node::replica::{Replica, hint_store, keyspace, promises};
+use crate::ring::strong::StrongPrefixes;
+use crate::storage::Engine;
+
+/// Prepares all keys and hints for a cluster with the given strong prefixes, and syncs the result. After an error, the
+/// node can continue in its own cluster and try again.
+pub fn prepare(
+    strong: &StrongPrefixes,
+    hints: &mut Hints,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Result<(), StoreError> {
+    prepare_keys(strong, replica, ctx)?;
+    prepare_hints(strong, hints, replica, ctx)?;
+    let store = &mut replica.store;
+    promises::forget_swept_series(store, ctx.disk)?;
+    Floor::default().record(&mut store.engine, ctx.disk)?;
+    store.floor = Floor::default();
+    Ok(store.engine.sync_now(ctx.disk)?)
+}
+
+fn prepare_keys(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<(), StoreError> {
+    let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
+    let scanned =
+        replica.store.scan_with(Engine::scan_around, from, &to, ctx.disk, |_, engine_key, value| {
+            if let Some((_, key)) = keyspace::parse_data_key(engine_key)
+                && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
+            {
+                keys.push(Bytes::new(key));
+            }
+            true
+        });
+    scanned.map_err(|_| StoreError::Damaged)?;
+    for key in &keys {
+        let held = replica.store.load(key, ctx.disk)?;
+        if let Some(next) = prepared(key, &held, strong) {
+            replica.store.save(key, fingerprint(&held), &next, ctx.disk)?;
+            ctx.fact(Fact::KeyRenumbered);
+        } else {
+            promises::forget(key, &mut replica.store, ctx.disk)?;
+            replica.store.remove(key, ctx.disk)?;
+            replica.numbering.has_dropped();
+            ctx.fact(Fact::MisfitDropped);
+        }
+    }
+    Ok(())
+}
+
+fn prepare_hints(
+    strong: &StrongPrefixes,
+    hints: &mut Hints,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> Result<(), StoreError> {
+    let due = hint_store::select(&mut replica.store, ctx.disk, |key, kept| is_due(key, kept, strong));
+    for (target, key) in due.map_err(|_| StoreError::Damaged)? {
+        let kept = hint_store::load(&mut replica.store, target, &key, ctx.disk)?;
+        if let Some(next) = prepared(&key, &kept, strong) {
+            hints.replace(target, &key, next, replica, ctx)?;
+            ctx.fact(Fact::KeyRenumbered);
+        } else {
+            hints.forget(target, &key, replica, ctx).then_some(()).ok_or(StoreError::Full)?;
+            ctx.fact(Fact::MisfitDropped);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the siblings to hand over, or `None` if the key has to be dropped.
+fn prepared(key: &[u8], held: &Siblings, strong: &StrongPrefixes) -> Option<Siblings> {
+    Some(held.renumbered()).filter(|next| next.is_valid() && !is_misfit(key, held, strong))
+}
+
+fn is_due<V: Value>(key: &[u8], held: &SiblingsOf<V>, strong: &StrongPrefixes) -> bool {
+    held.depends_on_series() || is_misfit(key, held, strong)
+}
+
+fn is_misfit<V: Value>(key: &[u8], held: &SiblingsOf<V>, strong: &StrongPrefixes) -> bool {
+    let has_data = !held.versions().is_empty() || !held.parts().is_empty();
+    has_data && held.ballot().is_some() != strong.cover(key)
+}

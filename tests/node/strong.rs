@@ -1,0 +1,208 @@
+//! Tests for strong keys: what a change costs, and what happens if its coordinator fails halfway.
+
+use kvsim::base::bytes::Bytes;
+use kvsim::base::id::RequestId;
+use kvsim::base::time::Duration;
+use kvsim::causal::types::edit::Update;
+use kvsim::node::message::Message;
+use kvsim::node::pace::PATIENCE_MAX;
+use kvsim::node::request::{Alteration, Command, Expiry, Outcome, Rejection, Request};
+use kvsim::node::wire::{OLDEST, VERSION};
+use kvsim::quorum::tally::Level;
+
+use crate::table::{Table, at, edit, get, put, put_with};
+
+const KEY: &str = "strong:key";
+
+/// Returns a three-node cluster in which [`KEY`] has the value "old", and the key's replicas, starting with its home.
+fn cluster() -> (Table, [u64; 3]) {
+    let mut table = Table::new(3);
+    let replicas: [u64; 3] = table.replicas(KEY).0.try_into().expect("three replicas");
+    assert!(matches!(table.put(replicas[0], KEY, "old"), Some(Outcome::Written { .. })));
+    (table, replicas)
+}
+
+fn alter(alteration: Alteration) -> Request {
+    Request { command: Command::Alter(alteration), ..get(KEY) }
+}
+
+fn swap(value: Option<&str>, if_exists: Option<bool>) -> Request {
+    alter(Alteration::Swap { value: value.map(Bytes::from), expiry: Expiry::Never, if_exists })
+}
+
+fn old_value(outcome: Option<Outcome>) -> Bytes {
+    let Some(Outcome::Swapped { old, .. }) = outcome else { panic!("{outcome:?}") };
+    old
+}
+
+/// Returns the number of frames and syncs that a successful request causes.
+fn cost(table: &mut Table, node: u64, request: Request) -> (usize, usize) {
+    (table.delivered, table.syncs) = (Vec::new(), 0);
+    let outcome = table.request(node, request);
+    assert!(!matches!(outcome, None | Some(Outcome::Rejected(_) | Outcome::Unknown { .. })), "{outcome:?}");
+    (table.delivered.len(), table.syncs)
+}
+
+/// A round trip to the two other replicas takes four frames, and each replica syncs once.
+#[test]
+fn every_change_takes_one_round_trip_and_one_sync_and_a_read_takes_no_sync() {
+    let (mut table, [home, other, _]) = cluster();
+    let (_, revision) = table.get(home, KEY);
+    for request in [
+        put_with(KEY, "1", Some(revision)),
+        put(KEY, "2"),
+        edit(KEY, None, Update::Count(1)),
+        swap(Some("4"), Some(true)),
+        alter(Alteration::Append("5".into())),
+        swap(None, None),
+        put_with(KEY, "6", Some("0".into())),
+    ] {
+        assert_eq!(cost(&mut table, home, request.clone()), (4, 3), "{request:?}");
+    }
+    assert_eq!(cost(&mut table, other, put(KEY, "7")), (6, 3), "forwarding takes two more frames");
+    assert_eq!(cost(&mut table, other, get(KEY)), (4, 0));
+}
+
+#[test]
+fn a_swap_changes_the_value_only_if_its_condition_is_met() {
+    let (mut table, [_, node, _]) = cluster();
+    assert!(matches!(table.request(node, swap(Some("no"), Some(false))), Some(Outcome::Found { .. })));
+    assert_eq!(old_value(table.request(node, swap(None, Some(true)))), Bytes::from("old"));
+    assert_eq!(
+        table.request(node, swap(Some("no"), Some(true))),
+        Some(Outcome::Rejected(Rejection::Changed))
+    );
+    let created = table.request(node, swap(Some("new"), Some(false)));
+    assert!(matches!(created, Some(Outcome::Written { result: 0, .. })), "{created:?}");
+    assert_eq!(table.get(node, KEY).0, ["new"]);
+}
+
+#[test]
+fn a_retried_append_is_applied_once_and_cannot_exceed_the_size_limit() {
+    let (mut table, replicas) = cluster();
+    let append =
+        Request { id: Some(RequestId { client: 1, number: 1 }), ..alter(Alteration::Append("er".into())) };
+    for node in replicas {
+        assert!(matches!(table.request(node, append.clone()), Some(Outcome::Written { result: 5, .. })));
+    }
+    let max = table.nodes[&1].look().config().value_max;
+    let outcome = table.request(1, alter(Alteration::Append(vec![0; max as usize].into())));
+    assert_eq!(outcome, Some(Outcome::Rejected(Rejection::ValueLength { max })));
+    assert_eq!(table.get(1, KEY).0, ["older"]);
+}
+
+#[test]
+fn a_home_does_not_keep_a_large_old_value_for_a_repeated_forward() {
+    for (old, is_kept) in [("x".repeat(1_024), true), ("x".repeat(1_025), false)] {
+        let (mut table, [home, other, _]) = cluster();
+        table.put(home, KEY, &old);
+        table.cut.insert((home, other));
+        let tag = table.ask(other, swap(Some("new"), None));
+        table.deliver();
+        table.heal();
+        table.advance(Duration::from_secs(1));
+        match &table.replies[&tag] {
+            Outcome::Swapped { .. } => assert!(is_kept),
+            outcome => {
+                assert!(!is_kept && matches!(outcome, Outcome::Written { result: 1, .. }), "{outcome:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn strong_and_ordinary_keys_reject_each_others_commands() {
+    let (mut table, _) = cluster();
+    let add = edit(KEY, None, Update::Add("member".into()));
+    assert_eq!(table.request(1, add), Some(Outcome::Rejected(Rejection::Register)));
+    let ordinary = Request { key: "key".into(), ..swap(None, None) };
+    assert_eq!(table.request(1, ordinary), Some(Outcome::Rejected(Rejection::NotRegister)));
+}
+
+#[test]
+fn a_home_on_the_previous_version_receives_no_new_commands() {
+    let (mut table, [home, other, _]) = cluster();
+    table.old_builds.insert(home);
+    table.advance(Duration::from_secs(5));
+    assert_eq!(old_value(table.request(other, swap(Some("new"), None))), Bytes::from("old"));
+    assert!(table.delivered.iter().all(|(.., message)| message.since().is_none()));
+    let members = table.nodes[&other].look().status().members;
+    let version =
+        |node| members.iter().find(|member| member.node.0 == node).and_then(|member| member.version);
+    assert_eq!((version(home), version(other)), (Some(OLDEST), Some(VERSION)));
+}
+
+/// Returns a cluster whose home has proposed "new" to only one other replica and has then been cut off for good.
+fn half_proposed() -> (Table, [u64; 3]) {
+    let (mut table, [home, reached, missed]) = cluster();
+    table.cut.extend([(home, missed), (reached, home)]);
+    assert_eq!(table.put(home, KEY, "new"), None);
+    table.partition(&[home]);
+    (table, [home, reached, missed])
+}
+
+/// Sends a request, and waits for its outcome.
+fn await_outcome(table: &mut Table, node: u64, request: Request) -> Outcome {
+    let tag = table.ask(node, request);
+    table.advance(Duration::from_secs(3));
+    table.replies.remove(&tag).expect("every request has an outcome")
+}
+
+fn value(outcome: Outcome) -> Bytes {
+    let Outcome::Found { values, .. } = outcome else { panic!("{outcome:?}") };
+    values[0].value.clone()
+}
+
+#[test]
+fn once_a_read_has_returned_an_unfinished_change_every_majority_returns_it() {
+    let (mut table, [home, reached, missed]) = half_proposed();
+    assert_eq!(value(await_outcome(&mut table, missed, get(KEY))), Bytes::from("new"));
+    for (absent, node) in [(reached, missed), (missed, home), (home, reached)] {
+        table.heal();
+        table.advance(Duration::from_secs(10));
+        table.partition(&[absent]);
+        assert_eq!(value(await_outcome(&mut table, node, get(KEY))), Bytes::from("new"));
+    }
+}
+
+/// Only the home has accepted its proposal, so the other two replicas decide a condition without it. They then change
+/// the key, and the old proposal must not surface when the home returns (compare scylladb/scylladb#6299).
+#[test]
+fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_change() {
+    let (mut table, [home, one, other]) = cluster();
+    table.partition(&[home]);
+    assert!(matches!(await_outcome(&mut table, home, put(KEY, "new")), Outcome::Unknown { .. }));
+    table.advance(Duration::from_secs(20));
+    let create = put_with(KEY, "created", Some("0".into()));
+    assert_eq!(await_outcome(&mut table, one, create), Outcome::Rejected(Rejection::Changed));
+    assert_eq!(old_value(Some(await_outcome(&mut table, one, swap(Some("last"), None)))), Bytes::from("old"));
+    table.heal();
+    table.advance(Duration::from_secs(20));
+    table.partition(&[one]);
+    assert_eq!(value(await_outcome(&mut table, other, get(KEY))), Bytes::from("last"));
+}
+
+#[test]
+fn only_a_read_that_asks_for_one_replica_succeeds_without_a_majority() {
+    let (mut table, [_, node, _]) = cluster();
+    table.partition(&[node]);
+    assert!(matches!(await_outcome(&mut table, node, get(KEY)), Outcome::Rejected(_)));
+    assert_eq!(value(await_outcome(&mut table, node, at(get(KEY), Level::One))), Bytes::from("old"));
+}
+
+/// The first change after the cut is lost. It reveals that the home is silent, long before gossip declares it down.
+#[test]
+fn one_patience_after_the_home_is_cut_off_a_change_takes_three_round_trips() {
+    let (mut table, [home, next, _]) = cluster();
+    for _ in 0..200 {
+        table.put(next, "ordinary", "value");
+    }
+    table.partition(&[home]);
+    table.advance(Duration::from_millis(1));
+    assert_eq!(table.put(next, KEY, "lost"), None);
+    table.advance(PATIENCE_MAX);
+    table.delivered.clear();
+    assert!(matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. })));
+    let asked = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Register { .. }));
+    assert_eq!(asked.count(), 3, "a refused promise, a promise and a vote");
+}
