@@ -50,7 +50,7 @@ bench-storage entries="200000" value="100" rounds="3":
 fuzz *args:
     tests/fuzz/run {{args}}
 
-# Upgrade a cluster under load from the previous version (or from a git revision) to the working tree, and roll it back.
+# Upgrade a cluster under load from the previous version (or a git revision) to the working tree, then roll it back.
 upgrade *revision:
     tests/upgrade/run {{revision}}
 
@@ -60,7 +60,7 @@ record-formats:
     tests/upgrade/record.py target/release/kvnode
 
 # `just mutants hint-counted-as-acknowledgement` tries only the named bug.
-# Apply each planted bug in tests/mutants to a copy of the source, and show which scenario and seed catch it.
+# Apply each planted bug in tests/mutants to a copy of the source and show which scenario and seed catch it.
 mutants *names:
     tests/mutants/run {{names}}
 
@@ -68,7 +68,7 @@ mutants *names:
 mutants-causes *names:
     tests/mutants/causes {{names}}
 
-# Apply small random mutations to the core and show which tests catch them. The commit hash is the random seed.
+# Apply small random mutations to the core and show which tests catch them. The commit hash seeds the mutations.
 mutants-sampled count="50":
     tests/mutants/sampled {{count}}
 
@@ -85,7 +85,7 @@ bench-redis rounds="5":
     cargo build --profile dist --bin kvnode
     benches/against_redis.py {{rounds}}
 
-# Compare a three-node cluster with three etcd servers (requires `etcd`). The two clusters run alternately.
+# Compare a three-node cluster with three etcd servers (needs `etcd`). Runs alternate between the two clusters.
 bench-etcd rounds="5" seconds="3":
     cargo build --profile dist --bin kvnode
     KVNODE=target/dist/kvnode cargo bench --features compare --bench against_etcd -- {{rounds}} {{seconds}}

@@ -1,10 +1,10 @@
-//! Compares a three-node cluster with three etcd servers. Both sync every write, and take turns under the same
-//! closed-loop client: one request in flight per connection, 10,000 keys, 100-byte values. Afterwards, each server is
-//! suspended in turn, to measure how long the others take to accept writes again.
+//! Compares a three-node `kvnode` cluster with a three-node etcd cluster. Both sync every write, and the same
+//! closed-loop client drives each in turn: one request in flight per connection, 10,000 keys, 100-byte values. The
+//! benchmark then suspends one server at a time and measures how long the others take to accept writes again.
 //!
 //!     cargo bench --features compare --bench against_etcd -- [ROUNDS] [SECONDS]
 //!
-//! Needs Linux and `etcd`. The environment variable `KVNODE` names a different build of `kvnode` to measure.
+//! Needs Linux and `etcd`. To measure a different build of `kvnode`, set `KVNODE` to its path.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -214,8 +214,8 @@ async fn measure(load: Load, cluster: &Cluster, span: Duration) -> Result<Figure
     Ok([count / elapsed, all[all.len() / 2], all[all.len() * 99 / 100], (cluster.busy() - busy) / count])
 }
 
-/// Suspends each server in turn. Meanwhile, a new put to the same key arrives at another server every 5 ms. Returns the
-/// longest time until one of these puts succeeded.
+/// Suspends each server in turn and, every 5 ms, sends a put for the same key to another server. Returns the longest
+/// delay between a suspension and the first successful put.
 async fn longest_gap(store: Store, cluster: &Cluster) -> Result<Duration> {
     let mut longest = Duration::ZERO;
     for (number, server) in (0..).zip(&cluster.0) {
@@ -259,7 +259,7 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// Prints the median of each figure, and the median of its ratio to etcd's figure in the same round.
+/// Prints the median of each figure and of its per-round ratio to etcd's figure.
 fn print(results: &BTreeMap<Load, Vec<Figures>>) {
     println!("| connections | request | store | requests/s | p50 in µs | p99 in µs | CPU time in µs |");
     println!("|---|---|---|---|---|---|---|");
@@ -279,7 +279,7 @@ async fn compare(directory: &Path, rounds: u64, span: Duration) -> Result<()> {
     let ours = Cluster::start(|number| kvnode(directory, number))?;
     await_start(Store::Etcd).await?;
     await_start(Store::Plain).await?;
-    // The layout changes of the new cluster complete during this time.
+    // Wait for the new cluster to complete its layout changes.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let mut results: BTreeMap<Load, Vec<Figures>> = BTreeMap::new();
     for round in 0..=rounds {
@@ -288,7 +288,7 @@ async fn compare(directory: &Path, rounds: u64, span: Duration) -> Result<()> {
             for store in [Store::Etcd, Store::Strong, Store::StrongAtHome, Store::Plain] {
                 let load = Load { connections, is_read, store };
                 let cluster = if store == Store::Etcd { &theirs } else { &ours };
-                // Round 0 only fills the keys.
+                // Round 0 only populates the keys.
                 if round > 0 {
                     let span = if connections == 1 { span / 3 } else { span };
                     results.entry(load).or_default().push(measure(load, cluster, span).await?);

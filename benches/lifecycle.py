@@ -94,7 +94,7 @@ def p99(seconds):
     values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
     errors = sum(sum(second["errors"].values()) for second in seconds)
     median = values[len(values) // 2]
-    return f"per-second read p99: median {median:.1f} ms, worst {values[-1]:.1f} ms, {errors} errors"
+    return f"read p99 per 1 s interval: median {median:.1f} ms, worst {values[-1]:.1f} ms, {errors} errors"
 
 
 def restart(keys=1_000_000):

@@ -1,9 +1,9 @@
 //! Compares this project's linearizability checker with the `todc-utils` crate, a simple implementation of the
 //! Wing-Gong-Lowe algorithm. Both checkers process the same register histories and must reach the same verdict. The
-//! benchmark prints each checker's throughput in operations per second, and the ratio between the two.
+//! benchmark prints each checker's throughput in operations per second and the ratio of the two throughputs.
 //!
 //! ```text
-//! cargo bench --bench linear -- [rounds] [operations in the row with 10 clients on one key]
+//! cargo bench --bench linear -- [rounds] [operations for the 10-client, single-key case]
 //! ```
 //!
 //! Each operation in a history takes effect at some point between its invocation and its response. About half of the
@@ -27,7 +27,7 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-/// One operation on a register. The value 0 means that the register has not been written yet.
+/// One operation on a register. A value of 0 means that the register has not been written yet.
 #[derive(Clone, Copy)]
 struct Timed {
     client: usize,
@@ -38,7 +38,7 @@ struct Timed {
     value: u64,
 }
 
-/// Generates random operations on a single key for the given number of clients, in linearization order.
+/// Generates a random single-key history for the given number of clients, with the operations in linearization order.
 fn register(clients: usize, operations: usize, draws: &mut Stream, is_bad: bool) -> Vec<Timed> {
     let each = operations / clients;
     let mut all = Vec::with_capacity(operations);

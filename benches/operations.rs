@@ -1,20 +1,19 @@
-//! Measures the cost of an operation in frames, bytes, syncs, allocations and CPU time. The benchmark has three parts,
-//! of which `core` and `loopback` each print a table.
+//! Measures the cost of an operation in frames, bytes, syncs, allocations and CPU time. The benchmark has three parts;
+//! `core` and `loopback` each print a table.
 //!
 //! ```text
 //! cargo bench --bench operations -- [part] [number]
 //! ```
 //!
-//! - `core [operations]` runs five nodes with N = 3 and R = W = 2 and sends them one operation at a time, using
-//!   1,000-byte values. The nodes write to real files. Frames are encoded and decoded as on a real node but bypass the
-//!   network, and every sync is reported as complete immediately. The measurements therefore cover only the nodes' own
-//!   work.
+//! - `core [operations]` runs five nodes with N = 3, R = W = 2 and 1,000-byte values, and sends them one operation at a
+//!   time. The nodes write to real files. Frames are encoded and decoded as on a real node but bypass the network, and
+//!   every sync is reported as complete immediately. The measurements therefore cover only the nodes' own work.
 //! - `loopback [operations]` runs three full nodes in-process, with one client sending requests over a single
 //!   connection. The measurements cover all three nodes and their sockets. The client does not allocate.
 //! - `instructions [operations]` sends the given number of gets to replicas, followed by the same number of puts. Run
 //!   this part under a profiler that counts instructions or allocations.
 //!
-//! By default, the `core` and `loopback` parts are run.
+//! By default, the benchmark runs `core` and `loopback`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -97,7 +96,7 @@ struct Spent {
     time: Duration,
 }
 
-/// Runs `work` and returns its result, adding its allocations and elapsed time to `spent`.
+/// Runs `work`, adds its allocations and elapsed time to `spent`, and returns its result.
 fn spend<T>(spent: &mut Spent, work: impl FnOnce() -> T) -> T {
     let before = ALLOCATOR.stats();
     let began = Instant::now();
@@ -233,7 +232,7 @@ impl Table {
         assert!(matches!(reply, Some(Outcome::Written { .. } | Outcome::Found { .. })), "{reply:?}");
     }
 
-    /// Returns the index of one of the key's replicas or, if `is_replica` is false, of a non-replica node.
+    /// Returns the index of one of the key's replicas or, if `is_replica` is false, of a node that is not a replica.
     fn coordinator(&self, key: &str, is_replica: bool) -> usize {
         let replicas = self.nodes[0].0.look().replicas(key.as_bytes());
         let found = (1..=self.nodes.len() as u64)
@@ -281,8 +280,8 @@ impl Operation {
 
     /// Returns the minimum number of allocations that the operation needs across all nodes: one for each new piece of
     /// data that must outlive the step that creates it. Fixed-size data can be stored in place, and multi-part data
-    /// needs only one allocation. Long-lived buffers and tables are not counted because they already exist, and neither
-    /// are the client's key and value.
+    /// needs only one allocation. The count excludes long-lived buffers and tables, which already exist, and the
+    /// client's key and value.
     fn least_allocations(self, is_replica: bool) -> u64 {
         const KEY: u64 = 1;
         const VALUE: u64 = 1;
@@ -291,8 +290,8 @@ impl Operation {
         match (self, is_replica) {
             // These allocations hold the data returned by the read. Replicas that send only a fingerprint keep no data.
             (Operation::Get, true) => SET + VALUE + ANSWER,
-            // The node that the client contacted receives a copy of the data from a replica, so both nodes allocate
-            // memory for it.
+            // A replica sends a copy of the data to the node that the client contacted, so both nodes allocate memory
+            // for that data.
             (Operation::Get, false) => 2 * (SET + VALUE) + ANSWER,
             // Every replica retains the key until the write is on disk. The operation and all its messages share one
             // set of siblings.
@@ -351,7 +350,7 @@ fn core(operations: usize) {
             let least = operation.least_allocations(is_replica);
             assert!(
                 all.allocations >= least * operations as u64,
-                "{} made fewer than the minimum of {least} allocations",
+                "{} made fewer allocations than the minimum of {least}",
                 operation.name()
             );
             println!(
@@ -409,7 +408,7 @@ impl Served {
         let held: Vec<TcpListener> =
             (0..2 * count).map(|_| TcpListener::bind(local(0)).expect("a free port")).collect();
         let ports: Vec<u16> =
-            held.iter().map(|held| held.local_addr().expect("it is bound").port()).collect();
+            held.iter().map(|held| held.local_addr().expect("a bound socket").port()).collect();
         drop(held);
         let (clients, peers) = ports.split_at(count);
         let advertised = |port: &u16| Address(format!("127.0.0.1:{port}").as_str().into());
@@ -433,7 +432,7 @@ impl Served {
             };
             let stop = stop.clone();
             thread::spawn(move || {
-                serve::run(&config, || async move { stop.notified().await }).expect("the node runs");
+                serve::run(&config, || async move { stop.notified().await }).expect("the node should run");
             })
         });
         let threads = threads.collect();
@@ -470,10 +469,10 @@ impl Connection {
 
     /// Sends a command and returns the full reply.
     fn ask(&mut self, command: &[u8]) -> &[u8] {
-        self.stream.write_all(command).expect("the node listens");
+        self.stream.write_all(command).expect("the node should accept the command");
         let mut len = 0;
         loop {
-            let more = self.stream.read(&mut self.buffer[len..]).expect("the node answers");
+            let more = self.stream.read(&mut self.buffer[len..]).expect("the node should reply");
             assert!(more > 0, "the node closed the connection");
             len += more;
             if is_whole(&self.buffer[..len]) {

@@ -6,19 +6,19 @@
 //! ```
 //!
 //! - `loop [messages]` measures only the event loop: a world's queue, network, events and trace. Each of five nodes
-//!   keeps one request in flight to every other node, and sends a new request if no reply arrives within 100 ms. The
+//!   keeps one request in flight to every other node and sends a new request if no reply arrives within 100 ms. The
 //!   network has a latency of 1 to 10 ms and drops 1% of messages.
 //! - `scenarios [seeds]` runs each shipped scenario with all faults and checks enabled. Each scenario runs in its own
 //!   process so that its peak memory usage can be measured separately.
 //! - `oracles [seeds]` measures the time spent on audits, on copies of the world in which all faults are lifted, and on
 //!   final checks. It also measures a run with a twin, which is a second world with the same seed.
-//! - `small [seeds]` measures a tiny world (3 nodes, 1 key, 100 ms of requests), whose speed matters for searches, and
-//!   the `partition` scenario at 1,000 actions per second.
+//! - `small [seeds]` measures the `partition` scenario at 1,000 actions per second. It also measures a tiny world (3
+//!   nodes, 1 key, 100 ms of requests), because searches depend on the speed of such worlds.
 //! - `back` measures how long the debugger takes to rewind to random points in `partition`.
 //! - `clone` measures how long it takes to copy a world with five nodes and 10,000 keys.
-//! - `jobs [seeds]` compares performance with one and two threads.
+//! - `jobs [seeds]` compares performance with one thread and with two.
 //!
-//! By default, all parts of the benchmark are run.
+//! By default, the benchmark runs all parts.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -116,7 +116,7 @@ fn read(path: &Path) -> Arc<Scenario> {
 const NODES: usize = 5;
 const RETRY: Duration = Duration::from_millis(100);
 
-/// A node in the event loop, with one pending request and deadline for each of the other nodes.
+/// A node in the event loop, with one pending request and one deadline per peer.
 #[derive(Clone, Default)]
 struct Pinger {
     next: u64,
@@ -154,12 +154,12 @@ impl Loop {
         self.send(from, to, 0, id);
     }
 
-    /// Schedules a wake event for the next deadline, unless one is already scheduled at or before that time. [`World`]
-    /// does the same.
+    /// Schedules a wake event for the next deadline, unless one is already scheduled for that time or earlier.
+    /// [`World`] does the same.
     fn arm(&mut self, me: usize) {
         let node = &mut self.nodes[me];
         let others = node.pending.iter().enumerate().filter(|&(to, _)| to != me);
-        let at = others.map(|(_, pending)| pending.1).min().expect("there are others");
+        let at = others.map(|(_, pending)| pending.1).min().expect("another node");
         if node.wake_at.is_none_or(|scheduled| at < scheduled) {
             node.wake_at = Some(at);
             self.queue.schedule(at, Event::Wake { node: me as u32, boot: 0 });
@@ -248,7 +248,7 @@ fn scenarios(seeds: u64) {
             .args(["scenario", &seeds.to_string()])
             .arg(path)
             .status()
-            .expect("this program starts");
+            .expect("the benchmark should start");
         assert!(status.success());
     }
 }
@@ -388,7 +388,7 @@ fn clone() {
     // The kernel reports CPU time with a resolution of a few milliseconds, which is too coarse to time a single copy.
     const COPIES: u32 = 2_000;
     let (_, together) = timed(|| (0..COPIES).for_each(|_| drop(black_box(world.clone()))));
-    // A copy shares data with its original until either one modifies it, so a copy's first events are slower.
+    // A copy shares data with its original until one of them modifies that data, so the copy's first events are slower.
     let events = |mut world: World| timed(|| (0..1000).for_each(|_| assert!(world.step().is_some()))).1 * 1e3;
     let (alone, copied) = (events(large()), (0..50).map(|_| events(world.clone())).sum::<f64>() / 50.0);
     println!(
@@ -417,7 +417,7 @@ fn jobs(seeds: u64) {
         };
         let processor: f64 = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-            threads.into_iter().map(|thread| thread.join().expect("no thread panics")).sum()
+            threads.into_iter().map(|thread| thread.join().expect("no thread should panic")).sum()
         });
         (began.elapsed().as_secs_f64(), processor)
     };

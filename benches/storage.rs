@@ -1,5 +1,5 @@
-//! Compares the storage engine with the `fjall` crate on real files. Runs alternate between the two engines, each in
-//! its own process. For each measurement, the benchmark prints each engine's median rate, along with the median and
+//! Compares the storage engine with the `fjall` crate on real files. The two engines take turns, and each run uses a
+//! separate process. For each measurement, the benchmark prints each engine's median rate, along with the median and
 //! range of the ratio between the two. In most rows, run-to-run variation exceeds the difference between the engines,
 //! so only the ratio between consecutive runs is meaningful.
 //!
@@ -7,11 +7,11 @@
 //! cargo bench --features compare --bench storage -- [entries] [value bytes] [rounds] [directory]
 //! ```
 //!
-//! By default, the benchmark runs 3 rounds with 200,000 entries and 100-byte values, which takes about a minute. Apart
-//! from the cache size, both engines use their default settings for all rate measurements. The cache is 64 MiB, except
-//! in one row, where it is large enough to hold all the data. All reads and writes are issued from a single thread,
-//! though each engine has its own background threads. Values compress to about half their size. Reads start only after
-//! all compactions have finished.
+//! By default, the benchmark runs 3 rounds with 200,000 entries and 100-byte values, which takes about a minute. For
+//! all rate measurements, both engines use their default settings apart from the cache size. The cache is 64 MiB in
+//! every row but one, where it is large enough to hold all the data. All reads and writes are issued from a single
+//! thread, though each engine has its own background threads. Values compress to about half their size. Reads start
+//! only after all compactions have finished.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -105,13 +105,13 @@ impl Ours {
                 Event::JobDone { id, result } => self.engine.job_done(id, result, &mut self.disk),
                 other => panic!("{other:?}"),
             }
-            .expect("the disk works");
+            .expect("a working disk");
             next = self.outlet.take();
         }
     }
 
     fn hand_out(&mut self) {
-        while let Some(request) = self.engine.poll_sync(&mut self.disk).expect("the disk works") {
+        while let Some(request) = self.engine.poll_sync(&mut self.disk).expect("a working disk") {
             self.busy += 1;
             self.syncs.send(request).expect("the thread should be running");
         }
@@ -140,12 +140,12 @@ impl Store for Ours {
     }
 
     fn sync(&mut self) {
-        // Like the other engine, sync on the calling thread instead of waiting for the sync thread.
+        // Sync on the calling thread, as the other engine does, instead of waiting for the sync thread.
         while self.engine.durable() < self.engine.appended() {
-            match self.engine.poll_sync(&mut self.disk).expect("the disk works") {
+            match self.engine.poll_sync(&mut self.disk).expect("a working disk") {
                 Some(request) => {
                     let result = kvsim::disk::Disk::sync(&mut self.disk, request.target);
-                    self.engine.synced(request.ticket, result, &mut self.disk).expect("the disk works");
+                    self.engine.synced(request.ticket, result, &mut self.disk).expect("a working disk");
                 }
                 None => self.pump(Duration::from_secs(10)),
             }
@@ -282,7 +282,7 @@ impl Bench {
     }
 
     fn run(&mut self, path: &Path, open: Open) {
-        // Syncs are measured first so that they do not compete with writes left in the kernel's queues by other
+        // Syncs are measured first so that they do not compete with writes left in the kernel's queue by other
         // measurements.
         self.sync(path, open);
         let before = self.write(path, open);
@@ -384,7 +384,7 @@ const ENGINES: [(&str, Open); 2] = [
     ("fjall", |path, how| Box::new(Fjall::open(path, how))),
 ];
 
-/// Runs all measurements for one engine in a new process, so that its memory figure excludes the other engine.
+/// Runs all measurements for one engine in a new process, so that the other engine's memory is not counted.
 fn measure(name: &str, entries: u64, value_len: usize, folder: &Path) -> Figures {
     let path = folder.join(format!("kvsim-bench-{}", std::process::id()));
     std::fs::create_dir_all(&path).expect("failed to create the benchmark directory");
@@ -392,7 +392,7 @@ fn measure(name: &str, entries: u64, value_len: usize, folder: &Path) -> Figures
         .args([&entries.to_string(), &value_len.to_string(), name])
         .arg(&path)
         .output()
-        .expect("this program runs");
+        .expect("the benchmark should start");
     std::fs::remove_dir_all(&path).expect("failed to remove the benchmark directory");
     assert!(child.status.success(), "{}", String::from_utf8_lossy(&child.stderr));
     let text = String::from_utf8(child.stdout).expect("text");
@@ -420,8 +420,8 @@ fn main() {
     let mut results: Vec<[Figures; 2]> = Vec::new();
     for round in 0..rounds {
         let run = |(name, _): (&str, Open)| measure(name, entries, value_len, &folder);
-        // The engines take turns going first, because the I/O that one run leaves queued in the kernel slows down the
-        // next.
+        // The engines take turns going first, because each run leaves I/O queued in the kernel, which slows down the
+        // next run.
         let figures = if round.is_multiple_of(2) {
             ENGINES.map(run)
         } else {

@@ -52,10 +52,10 @@ spec:
     metadata:
       labels: { app: kvnode }
     spec:
-      enableServiceLinks: false      # the variables that they add would look like settings
+      enableServiceLinks: false      # kvnode would mistake the injected variables for settings
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001 }
-      topologySpreadConstraints:     # two replicas on one machine would fail together
+      topologySpreadConstraints:     # two replicas on the same machine would fail together
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
@@ -82,7 +82,7 @@ spec:
             - { name: clients, containerPort: 6379 }
             - { name: peers, containerPort: 7379 }
             - { name: http, containerPort: 9379 }
-          startupProbe:              # recovering a large log takes time
+          startupProbe:              # replaying a large log takes time
             httpGet: { path: /health, port: http }
             periodSeconds: 2
             failureThreshold: 300
@@ -94,7 +94,7 @@ spec:
             httpGet: { path: /ready, port: http }
             periodSeconds: 2
             timeoutSeconds: 5
-          lifecycle:                 # the service stops sending clients to the pod before the node stops
+          lifecycle:                 # lets the service stop routing to this pod before the node shuts down
             preStop: { exec: { command: [sleep, "5"] } }
           volumeMounts:
             - { name: data, mountPath: /data }

@@ -1,4 +1,4 @@
-# Alerting rules for a cluster. Prometheus needs a user's password to scrape the metrics:
+# Alerting rules for a cluster. Prometheus must authenticate to scrape the metrics:
 #
 #     rule_files: [prometheus-rules.yaml]
 #     scrape_configs:

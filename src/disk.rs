@@ -34,8 +34,8 @@ pub enum FileKind {
     Wal,
     /// A sorted table.
     Table,
-    /// A temporary file that is renamed once it is complete. Any left behind by a crash are removed the next time the
-    /// store is opened.
+    /// A temporary file that is renamed once it is complete. If a crash leaves one behind, it is removed the next time
+    /// the store is opened.
     Temp,
     /// Space reserved in case the disk fills up. The file number is always 0.
     Reserve,
@@ -82,7 +82,7 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// The temporary file through which a node replaces a small file. A crash may leave it behind.
+    /// The temporary file used to replace a small file. It may be left behind after a crash.
     pub const REPLACEMENT: FileName = FileName { kind: FileKind::Temp, number: u64::MAX };
 
     pub const fn new(kind: FileKind, number: u64) -> FileName {
@@ -150,8 +150,8 @@ pub trait Disk {
     /// durable until the file is synced.
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError>;
 
-    /// Like [`Disk::append`], but appends `len` bytes of padding that are never read. The bytes are generated from
-    /// `seed` and look random, so that no file system can compress them.
+    /// Like [`Disk::append`], but appends `len` bytes of padding that are never read. The bytes are generated
+    /// pseudorandomly from `seed`, so that no file system can compress them.
     fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
         let mut bytes = alloc::vec![0; len];
         crate::base::checksum::fill_with_noise(seed, &mut bytes);
@@ -169,9 +169,9 @@ pub trait Disk {
     /// Returns the names of all files, sorted. Skips names that [`FileName::parse`] rejects.
     fn list(&mut self) -> Result<Vec<FileName>, DiskError>;
 
-    /// Syncs `target`, blocking until the sync completes. The node calls this only during startup and shutdown, when
-    /// it replaces one of its small files, such as its identity, and before it joins another cluster. The driver runs
-    /// all other syncs in the background.
+    /// Syncs `target`, blocking until the sync completes. The node calls this method only during startup and shutdown,
+    /// when replacing one of its small files (such as its identity), and before joining another cluster. The driver
+    /// runs all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 }
 

@@ -13,8 +13,8 @@ use core::hash::{Hash, Hasher};
 use arrayvec::ArrayVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Returns the XXH3-64 checksum of `bytes`, seeded with `context`. Deriving the context from, say, a file number and an
-/// offset makes otherwise valid bytes fail the check if they are in the wrong place.
+/// Returns the XXH3-64 checksum of `bytes`, seeded with `context`. If the context is derived from, say, a file number
+/// and an offset, misplaced data fails the check even though it is intact.
 pub fn checksum(context: u64, bytes: &[u8]) -> u64 {
     xxh3_64_with_seed(bytes, context)
 }
@@ -22,13 +22,13 @@ pub fn checksum(context: u64, bytes: &[u8]) -> u64 {
 /// The maximum number of bytes that a [`Digest`] buffers before it creates a BLAKE3 hasher. Most inputs are shorter.
 const GATHERED: usize = 256;
 
-/// An incremental BLAKE3 hash, truncated to 128 bits. Callers feed in one small integer at a time, but BLAKE3 processes
-/// whole blocks, so the input is buffered first.
+/// An incremental BLAKE3 hash, truncated to 128 bits. It buffers its input, because callers supply one small integer at
+/// a time but BLAKE3 processes whole blocks.
 #[derive(Clone, Debug, Default)]
 pub struct Digest {
     gathered: ArrayVec<u8, GATHERED>,
     /// The hasher, which has processed all input that precedes the buffered bytes; `None` while the whole input fits in
-    /// the buffer. It is boxed because it takes up 2 KB and is rarely needed.
+    /// the buffer. The hasher is boxed because it takes up 2 KB and is rarely needed.
     before: Option<Box<blake3::Hasher>>,
 }
 
@@ -73,13 +73,13 @@ pub fn state_hash<T: Hash + ?Sized>(state: &T) -> u64 {
     hasher.finish()
 }
 
-/// Byte strings of at least this many bytes are hashed with a single XXH3 call.
+/// Byte strings of at least this length are hashed with a single XXH3 call.
 const LONG: usize = 32;
 
 /// A [`Hasher`] that produces the same result on every little-endian platform. Each integer is fed to [`mix`] as one
-/// word; long byte strings are first reduced to one word with XXH3. At each checkpoint, a simulation hashes entire
-/// states, which consist mostly of small integers. A streaming XXH3 hasher would spend most of its time copying them
-/// into its buffer.
+/// word; long byte strings are first reduced to one word with XXH3. At each checkpoint, a simulation hashes its entire
+/// state, which consists mostly of small integers. A streaming XXH3 hasher would spend most of its time copying those
+/// integers into its buffer.
 #[derive(Default)]
 pub struct StableHasher(u64);
 
@@ -152,8 +152,9 @@ impl Hasher for StableHasher {
 
 /// Fills `bytes` with incompressible pseudorandom data derived from `seed`.
 pub fn fill_with_noise(seed: u64, bytes: &mut [u8]) {
-    // A cryptographic generator would account for half of the work in a short simulation. This is a linear congruential
-    // generator with the PCG64 multiplier. Its low bits are weak, so they are mixed with the high bits.
+    // A cryptographic generator would account for half of the work in a short simulation, so this code uses a linear
+    // congruential generator with the PCG64 multiplier. That generator's low bits are weak, so they are mixed with its
+    // high bits.
     let mut state = u128::from(mix(1, seed));
     let mut next = || {
         state = state.wrapping_mul(0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645).wrapping_add(1);

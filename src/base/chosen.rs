@@ -1,8 +1,8 @@
-//! Tables of per-node limits, such as page, window, queue and cache sizes. Peers accept any value, so nodes with
-//! different limits can interoperate. Each limit has a valid range from which simulations draw values. For example, a
-//! simulation in which every queue holds a single entry exercises the code that handles full queues.
+//! Tables of per-node limits, such as page, window, queue and cache sizes. Nodes with different limits can
+//! interoperate, because peers accept any value. Each limit has a valid range from which simulations draw values. For
+//! example, a simulation in which every queue holds a single entry exercises the code that handles full queues.
 //!
-//! Limits that must be the same on all nodes are constants. Most of them are in [`limits`](crate::base::limits).
+//! Limits that must be the same on all nodes are constants, most of which are in [`limits`](crate::base::limits).
 
 use alloc::format;
 use alloc::string::String;

@@ -2,12 +2,12 @@
 //! [`decode`], and derive the re-exported [`Encode`] and [`Decode`] traits. Replacing the library would therefore
 //! affect only this file. (Every format has its own version number, so old data would remain recognisable.)
 //!
-//! The library is bincode 2, which is no longer maintained. It has three weaknesses:
+//! The library, bincode 2, is no longer maintained and has three weaknesses:
 //!
 //! - Without a memory limit, a forged length can make bincode panic or abort the process, so this module always sets a
 //!   limit.
 //! - Bincode accepts trailing bytes, so `decode` checks that the value consumes the entire input.
-//! - Bincode decodes recursive types recursively, which can overflow the stack, so no encodable type is recursive.
+//! - Decoding a recursive type can overflow the stack, so no encodable type is recursive.
 
 use alloc::vec::Vec;
 
@@ -64,8 +64,8 @@ pub fn encode<T: Encode>(value: &T) -> Vec<u8> {
     buffer
 }
 
-/// Decodes a value that must span all of `bytes`. Safe on arbitrary input: it never allocates more than
-/// [`DECODE_LIMIT`] bytes.
+/// Decodes a value that must span all of `bytes`. This function is safe on arbitrary input: it never allocates more
+/// than [`DECODE_LIMIT`] bytes.
 pub fn decode<T: Decode<()>>(bytes: &[u8]) -> Result<T, Malformed> {
     let (value, used) = bincode::decode_from_slice(bytes, CONFIG).map_err(|_| Malformed)?;
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
@@ -77,8 +77,8 @@ pub fn decode_borrowed<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
 }
 
-/// Implements encoding for a type by converting it to another type and encoding that. Decoding reverses the conversion
-/// and fails if the value cannot be converted back.
+/// Implements encoding for a type by converting each value to another type and encoding the result. Decoding reverses
+/// the conversion and fails if the value cannot be converted back.
 macro_rules! encode_as {
     ($type:ty, $encoded:ty) => {
         impl bincode::Encode for $type {

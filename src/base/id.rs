@@ -1,4 +1,4 @@
-//! Identifier types. Each kind of identifier has its own type so that they cannot be mixed up.
+//! Identifier types. Each kind of identifier has its own type, so one cannot be mistaken for another.
 
 use core::fmt;
 
@@ -9,7 +9,7 @@ use crate::base::name::Name;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct NodeId(pub u64);
 
-/// Formats small IDs (used in simulations) as `n3`, for example, and generated IDs as 16 hex digits.
+/// Formats small IDs (used in simulations) in the form `n3`, and generated IDs as 16 hex digits.
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 < 1_000_000 { write!(f, "n{}", self.0) } else { write!(f, "{:016x}", self.0) }
@@ -30,19 +30,19 @@ impl ClusterId {
 /// [outdated](Generation::outdates) generations.
 ///
 /// A count alone does not identify an incarnation: a node restored from an older copy of its disk resumes from the
-/// count in that copy and so reuses some counts.
+/// count in that copy and therefore reuses some counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Generation {
     /// The incarnation number, which increases with every restart.
     pub count: u32,
     /// A random number that distinguishes incarnations with the same count. The value [`Generation::SHARED`] represents
-    /// all of them.
+    /// all incarnations with that count.
     pub chance: u32,
 }
 
 impl Generation {
-    /// The `chance` value that represents all incarnations with the same count, used once two such incarnations have
-    /// been seen. No incarnation ever draws this value.
+    /// The `chance` value that represents all incarnations with the same count. A node uses it after seeing two such
+    /// incarnations. No incarnation ever draws this value.
     const SHARED: u32 = u32::MAX;
 
     /// Returns the lowest generation with this count.
@@ -59,7 +59,7 @@ impl Generation {
     /// Returns whether a node that has seen this generation must reject messages from `other`. This is the case if
     /// `other` has a lower count, or the same count but a different random number. Two incarnations with the same count
     /// outdate each other, because each may lack writes made by the other. A node whose own generation is outdated must
-    /// increase its count.
+    /// raise its count.
     pub fn outdates(self, other: Generation) -> bool {
         other.count <= self.count && other != self
     }
@@ -96,7 +96,7 @@ impl fmt::Display for Names<'_> {
     }
 }
 
-/// Prints only the count, which is the only part that is meaningful to a human reader.
+/// Prints only the count; the random number means nothing to a human reader.
 impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.count)
@@ -128,7 +128,7 @@ impl fmt::Display for Zone {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Slot(pub u16);
 
-/// The ID of an in-flight request on a node. It is unique until the node restarts.
+/// The ID of an in-flight request, unique within one incarnation of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct OpId(pub u64);
 

@@ -1,6 +1,6 @@
-//! Size limits for all inputs. The relationships between them are checked at compile time.
+//! Size limits for all inputs. The relationships between the limits are checked at compile time.
 
-/// The number of slots in the key space. It matches Redis Cluster, so Redis Cluster clients can compute a key's slot.
+/// The number of slots in the key space. Redis Cluster uses the same number, so its clients can compute a key's slot.
 pub const SLOTS: u16 = 16_384;
 /// The maximum key length, in bytes.
 pub const KEY_MAX: usize = 1024;
@@ -21,7 +21,7 @@ pub type PerReplica<T> = arrayvec::ArrayVec<T, SEATS_MAX>;
 pub type Mask = u16;
 /// The maximum number of members in a cluster.
 pub const MEMBERS_MAX: usize = 4096;
-/// The maximum number of siblings per key. Coordinators reject writes that would exceed it.
+/// The maximum number of siblings per key. Coordinators reject writes that would exceed this limit.
 pub const SIBLINGS_MAX: usize = 64;
 /// The largest possible result of [`siblings_bytes_max`].
 pub const SIBLINGS_BYTES_MAX: usize = siblings_bytes_max(VALUE_MAX);
@@ -43,10 +43,10 @@ pub const EDITS_MAX: usize = 256;
 pub const STORED_MAX: usize = SIBLINGS_MERGED_BYTES_MAX + (256 << 10);
 /// The maximum length of a network frame, including its header, in bytes.
 pub const FRAME_MAX: usize = frame_max(VALUE_MAX);
-/// The maximum memory used to decode one value, in bytes, regardless of the lengths declared in the encoding.
+/// The maximum number of bytes that decoding one value may allocate, whatever lengths the encoding declares.
 pub const DECODE_LIMIT: usize = 2 * FRAME_MAX;
-/// The total size, in bytes, at which a node pauses sending. It applies to in-flight hints and to the values that
-/// repair sends for one leaf.
+/// The batch size, in bytes, at which a node pauses sending. The limit applies to in-flight hints and to the values
+/// sent to repair one leaf.
 pub const BATCH_BYTES: usize = 8 << 20;
 /// The maximum length of a zone name or node address, in bytes.
 pub const NAME_MAX: usize = 256;
@@ -72,7 +72,7 @@ const _: () = {
     assert!(VALUE_DEFAULT_MAX <= VALUE_MAX);
     // In addition to the values, a stored sibling set contains the siblings' dots and stamps (at most 40 bytes per
     // sibling), the clock (at most 60 bytes per actor or dot), the recent requests (at most 80 bytes per request) and
-    // the ballots (at most 40 bytes each). Parts of typed values count as values, including their overhead.
+    // the ballots (at most 40 bytes each). The parts of a typed value count as values, overhead included.
     assert!(
         SIBLINGS_MERGED_MAX * 40 + 2 * ACTORS_MAX * 60 + DONE_MAX * 80 + (PROPOSERS_MAX + 2) * 40
             <= STORED_MAX - SIBLINGS_MERGED_BYTES_MAX

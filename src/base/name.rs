@@ -53,7 +53,7 @@ mod tests {
     use crate::base::codec::{Malformed, decode, encode};
 
     #[test]
-    fn only_names_of_an_allowed_length_are_valid() {
+    fn a_name_is_valid_only_within_the_length_limits() {
         let is_valid = |length: usize| Name::from(&*"n".repeat(length)).is_valid();
         assert!(is_valid(1) && is_valid(NAME_MAX));
         assert!(!is_valid(0) && !is_valid(NAME_MAX + 1));

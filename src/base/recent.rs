@@ -1,12 +1,14 @@
-//! [`Recent`]: a cache of the most recently inserted entries.
+//! Remembers the last N entries: [`Recent`] by the order of insertion, and [`keep_last`] by the order of the keys.
 
+use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
 use core::hash::Hash;
 
 use crate::base::map::Map;
 
-/// A map that forgets old entries. It has two generations: once the young one is full, it replaces the old one. Unlike
-/// an exact LRU cache, it needs no list of the entries, which would cost several cache misses per access.
+/// A map that evicts old entries. Entries are kept in two generations; when the young generation fills up, it replaces
+/// the old one. Unlike an exact LRU cache, the map needs no recency list, which would cost several cache misses per
+/// access.
 #[derive(Clone, Debug, Hash)]
 pub struct Recent<K: Eq + Hash, V> {
     young: Map<K, V>,
@@ -35,7 +37,7 @@ impl<K: Eq + Hash, V> Recent<K, V> {
         self.young.remove(key).or(old)
     }
 
-    /// Inserts an entry. The cache keeps at least the last `count` entries, and at most twice as many.
+    /// Inserts an entry. The cache keeps at least the `count` most recent entries and at most twice that many.
     pub fn insert(&mut self, key: K, value: V, count: usize) {
         if self.young.len() >= count {
             self.old = core::mem::take(&mut self.young);
@@ -46,12 +48,18 @@ impl<K: Eq + Hash, V> Recent<K, V> {
     }
 }
 
+/// Evicts the entries with the lowest keys until at most `count` remain. Returns the highest evicted key.
+pub fn keep_last<K: Ord, V>(entries: &mut BTreeMap<K, V>, count: usize) -> Option<K> {
+    let excess = entries.len().saturating_sub(count);
+    (0..excess).fold(None, |_, _| entries.pop_first().map(|(key, _)| key))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_last_entries_are_kept_and_older_ones_are_forgotten() {
+    fn recent_entries_are_kept_and_older_ones_are_evicted() {
         let mut recent = Recent::default();
         for number in 0..20 {
             recent.insert(number, (), 3);

@@ -3,7 +3,7 @@
 //! Each use of randomness has its own [`Stream`], keyed by the seed, the purpose and the entity (a link, a node or a
 //! client). Adding a new kind of fault therefore does not perturb existing streams, and old seeds remain useful with
 //! new code. The generator is ChaCha8 (Bernstein 2008), whose output is the same on every machine. Ranges and shuffles
-//! are implemented here because libraries do not guarantee that their algorithms are stable.
+//! are implemented here because libraries may change their algorithms between releases.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};

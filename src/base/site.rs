@@ -8,21 +8,21 @@ use crate::base::codec::{Malformed, encode_as_bytes};
 use crate::base::id::Zone;
 use crate::base::name::Name;
 
-/// The byte that separates the zone from the host in an encoded site. It never occurs in UTF-8, so a build without host
-/// support rejects such a site instead of computing a different placement from it.
+/// The byte that separates the zone from the host in an encoded site. This byte never occurs in UTF-8, so a build
+/// without host support rejects such a site instead of computing a different placement.
 const SEPARATOR: u8 = 0xff;
 
 /// A node's zone and the machine it runs on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Site {
     pub zone: Zone,
-    /// The name of the machine within its zone, or `None` if the node has a machine to itself. Nodes on the same host
-    /// fail together, so at most one of them counts for a key.
+    /// The machine's name within its zone, or `None` if the node has a machine to itself. Nodes on the same host fail
+    /// together, so at most one of them serves as a replica or stand-in for any given key.
     pub host: Option<Name>,
 }
 
 impl Site {
-    /// Returns whether two distinct nodes, one at each site, run on the same host.
+    /// Returns whether the nodes at these two sites share a host. The nodes must be distinct.
     pub fn shares_host(&self, other: &Site) -> bool {
         self.host.is_some() && self == other
     }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_belongs_to_one_zone_and_hostless_nodes_share_no_host() {
+    fn nodes_share_a_host_only_if_they_name_the_same_zone_and_host() {
         let sites = [("a", Some("x")), ("a", Some("x")), ("b", Some("x")), ("a", None), ("a", None)];
         let sites = sites.map(|(zone, host)| site(zone, host));
         assert_eq!(Site::count_hosts(sites.iter()), 4);

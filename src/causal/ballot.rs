@@ -1,9 +1,9 @@
 //! [`RegisterBallot`]: the number that identifies an attempt to change a register.
 //!
-//! A *register* is a key with a single value on which its replicas agree. Each change to a register is an attempt to
-//! get a majority of the replicas to accept a new state (Rystsov, "CASPaxos", 2018). A replica accepts a state only if
-//! it has not promised to ignore that state's ballot. [`quorum::register`](crate::quorum::register) explains the
-//! protocol. (Decisions on the next layout use simpler [ballots](crate::quorum::ballot) of their own.)
+//! A *register* is a key whose replicas agree on a single value. Each change to a register is an attempt to get a
+//! majority of the replicas to accept a new state (Rystsov, "CASPaxos", 2018). A replica accepts a state only if it has
+//! not promised to reject that state's ballot. [`quorum::register`](crate::quorum::register) explains the protocol.
+//! (Decisions on the next layout use simpler [ballots](crate::quorum::ballot) of their own.)
 
 use alloc::vec::Vec;
 
@@ -15,9 +15,9 @@ use crate::base::limits::PROPOSERS_MAX;
 /// ballot corresponds to exactly one state.
 ///
 /// Ballots are compared field by field, in declaration order, so every ballot issued after a layout change is higher
-/// than any issued before it. Suppose instead that the ordering ignored layouts and that a high-round attempt reached a
-/// single replica before the change. If the new replicas then agreed on a state in a lower round, a late proposer could
-/// mistake the earlier state for the newest.
+/// than any issued before it. Suppose instead that the ordering ignored layouts and that an attempt with a high round
+/// number reached only one replica before the change. If the new replicas then agreed on a state in a lower round, a
+/// later proposer could mistake the earlier state for the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RegisterBallot {
     /// The version of the newest layout in effect when the attempt started.
@@ -57,7 +57,7 @@ pub struct Accepted {
     pub ballot: RegisterBallot,
     /// The ballot under which the state was first proposed.
     pub origin: RegisterBallot,
-    /// The ballots of other nodes' last changes, sorted, with at most one per node.
+    /// The sorted ballots of other nodes' last changes, at most one per node.
     earlier: Vec<RegisterBallot>,
 }
 
@@ -79,9 +79,9 @@ impl Accepted {
         Accepted { ballot, ..self.clone() }
     }
 
-    /// Returns whether the state includes the change proposed under `ballot`, whose proposer must not have proposed
-    /// another change since. Returns `None` if the answer is no longer known because too many other nodes have since
-    /// changed the register.
+    /// Returns whether the state includes the change proposed under `ballot`, which must be its proposer's latest
+    /// change. Returns `None` if the answer is no longer known because too many other nodes have since changed the
+    /// register.
     pub fn includes(&self, ballot: RegisterBallot) -> Option<bool> {
         let is_included = self.origin == ballot || self.earlier.contains(&ballot);
         // Only the lowest ballots are ever dropped from the list.
@@ -90,7 +90,7 @@ impl Accepted {
         (is_included || is_complete).then_some(is_included)
     }
 
-    /// Returns false if this state certainly does not build on the state `earlier`.
+    /// Returns false if this state definitely does not build on the state `earlier`.
     pub fn may_follow(&self, earlier: &Accepted) -> bool {
         let is_later =
             |ballot: &RegisterBallot| ballot.node == earlier.origin.node && *ballot >= earlier.origin;
@@ -98,7 +98,7 @@ impl Accepted {
     }
 
     /// Returns whether the list of earlier changes is sorted and within the length limit. Only ballots decoded from
-    /// untrusted bytes can violate this.
+    /// untrusted bytes can fail this check.
     pub fn is_valid(&self) -> bool {
         self.earlier.len() <= PROPOSERS_MAX && self.earlier.is_sorted()
     }
@@ -118,7 +118,7 @@ mod tests {
         let state = changes
             .iter()
             .fold(None, |base, &(round, node)| Some(Accepted::new(ballot(round, node), base.as_ref())));
-        let state = state.expect("there were changes").repeated(ballot(9, 2));
+        let state = state.expect("at least one change").repeated(ballot(9, 2));
         assert_eq!(state.earlier, [ballot(3, 2), ballot(5, 1)]);
         for (round, node) in [(3, 2), (5, 1), (8, 3)] {
             assert_eq!(state.includes(ballot(round, node)), Some(true));
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_dropped_from_the_list_is_neither_included_nor_missing() {
+    fn the_outcome_of_a_change_dropped_from_the_list_is_unknown() {
         let last = PROPOSERS_MAX as u64 + 2;
         let state = (2..=last).fold(Accepted::new(ballot(1, 1), None), |base, round| {
             Accepted::new(ballot(round, round), Some(&base))

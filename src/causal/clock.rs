@@ -16,13 +16,13 @@ use crate::causal::dot::{Actor, Dot, last_before};
 ///
 /// The cloud makes the set exact. Suppose that a client made the write (a,3), the third write by actor a, without
 /// having read (a,2). The client has seen only (a,3), not everything up to (a,3). With a plain version vector, its next
-/// write would discard (a,2), which it never saw. Clouds are almost always empty, because a write leaves the cloud as
-/// soon as the gap below it is filled.
+/// write would discard (a,2), which the client never saw. Clouds are almost always empty, because a write leaves the
+/// cloud as soon as the gap below it is filled.
 ///
-/// A clock would grow without bound if it kept an entry for every actor that has ever written to the key. It therefore
-/// also has a *floor*, which is a series number (see [`Dot`]). The set contains every write in all series below the
-/// floor, by any actor, so the clock needs no entries for those writes. A replica raises the floor once every replica
-/// has received them all (see `node::repair::tombstones`).
+/// A clock would grow without bound if it kept an entry for every actor that has ever written to the key. A clock
+/// therefore also has a *floor*, which is a series number (see [`Dot`]). The set contains every write in all series
+/// below the floor, by any actor, so the clock needs no entries for those writes. A replica raises the floor once all
+/// replicas have received those writes (see `node::repair::tombstones`).
 ///
 /// Entries are sorted by actor, and the dots in the cloud by actor and counter. Entries and dots below the floor are
 /// removed so that each set has a unique representation. [`Clock::is_valid`] checks these invariants for clocks decoded
@@ -56,8 +56,8 @@ impl Clock {
             && !self.highest_counters().any(|counter| counter == u64::MAX)
     }
 
-    /// Returns whether the clock has neither entries nor a cloud. Even then, the set contains all writes below the
-    /// floor, although none of them need have been to this key.
+    /// Returns whether the clock has neither entries nor a cloud. An empty clock still covers all writes below the
+    /// floor, whether or not this key had any.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty() && self.cloud.is_empty()
     }
@@ -107,8 +107,8 @@ impl Clock {
         Dot { actor, counter: highest + 1 }
     }
 
-    /// Returns the highest possible counter among `actor`'s writes in the set, or zero if the set cannot contain any of
-    /// them.
+    /// Returns an upper bound on the counters of `actor`'s writes in the set, or zero if the set cannot contain any
+    /// such writes.
     pub fn highest(&self, actor: Actor) -> u64 {
         self.highest_named(actor).max(last_before(self.floor))
     }
@@ -119,14 +119,14 @@ impl Clock {
         self.highest_named(actor) > 0
     }
 
-    /// Returns the highest counter of `actor` in the entries and the cloud, or zero if it appears in neither.
+    /// Returns the highest counter for `actor` in the entries and the cloud, or zero if it appears in neither.
     fn highest_named(&self, actor: Actor) -> u64 {
         let clouded = self.cloud.iter().filter(|dot| dot.actor == actor).map(|dot| dot.counter).max();
         self.entry(actor).max(clouded.unwrap_or(0))
     }
 
-    /// Returns a write by an actor of `life` that is newer than all of that actor's writes in `other`, if any. If there
-    /// are several, returns the one with the highest counter.
+    /// Returns a write by an actor of `life` that is newer than all of that actor's writes in `other`, if one exists.
+    /// If there are several, returns the one with the highest counter.
     pub fn ahead_of(&self, other: &Clock, life: Actor) -> Option<Dot> {
         let last = self.of_life(life).map(|actor| Dot { actor, counter: self.highest(actor) });
         last.filter(|dot| dot.counter > other.highest(dot.actor)).max_by_key(|dot| dot.counter)
@@ -146,9 +146,9 @@ impl Clock {
         debug_assert!(self.covers(dot));
     }
 
-    /// Adds a write whose coordinator had seen the writes in `before`. If the set already contains all of the same
-    /// actor's writes in `before`, the new write leaves no gap. (If a coordinator has no record of its own writes above
-    /// the floor, it uses a new actor, so writes below the floor leave no gap either.)
+    /// Adds a write whose coordinator had seen the writes in `before`. The new write leaves no gap if the set already
+    /// contains every write in `before` by the same actor. (If a coordinator has no record of its own writes above the
+    /// floor, it uses a new actor, so writes below the floor leave no gap either.)
     pub fn record_after(&mut self, before: &Clock, dot: Dot) {
         if self.contiguous(dot.actor) >= before.highest_named(dot.actor) {
             self.claim(dot);

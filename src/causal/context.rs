@@ -1,13 +1,13 @@
-//! The context token: an opaque string that encodes the clock of the writes that a client has seen. The client sends
-//! the token back with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode
+//! The context token: an opaque string that encodes a clock of the writes that a client has seen. The client sends the
+//! token back with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode
 //! every reply as text.
 //!
-//! The first letter of a token is its version. The rest is the Base64 encoding of the encoded [`Clock`] followed by a
+//! The first letter of a token is its version. The rest is Base64 and holds the encoded [`Clock`] followed by a
 //! checksum (8 bytes, little-endian). The version is `t` if the key held a convergent type and `c` otherwise. The
-//! coordinator of the next write needs this distinction: before replacing a value of a convergent type, it must have
-//! seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is rejected if
-//! it is corrupt or was issued for a different key or cluster. Accepting such a token could let the client's next write
-//! silently discard writes that the client never saw.
+//! coordinator of the next write needs to know which: to overwrite a value of a convergent type, the coordinator must
+//! have seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is
+//! rejected if it is corrupt or was issued for a different key or cluster. If such a token were accepted, the client's
+//! next write could silently discard writes that the client never saw.
 //!
 //! A register's token is simply its revision in decimal. It needs no checksum, because a write with the wrong revision
 //! has no effect. The two kinds of token are distinguished by their first character.
@@ -44,7 +44,7 @@ pub fn is_typed(token: &[u8]) -> bool {
     token.first() == Some(&TYPED)
 }
 
-/// Returns the token for a register, which is the revision recorded in `clock`.
+/// Returns a register's token: the revision recorded in `clock`.
 pub fn seal_revision(clock: &Clock) -> Bytes {
     Bytes::from(register::revision(clock).to_string().as_str())
 }

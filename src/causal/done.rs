@@ -13,10 +13,10 @@ use crate::causal::dot::Dot;
 pub struct Entry {
     /// The write's timestamp, or a later time; see [`Done::note`].
     pub stamp: WallTime,
-    /// The request's last dot. A request with several edits has one dot per edit, in edit order.
+    /// The request's last dot. A request has one dot per edit, in edit order.
     pub dot: Dot,
     pub id: RequestId,
-    /// The number of dots that the request used before its last one.
+    /// The number of dots that the request used before its last dot.
     pub before: u64,
     pub replaced: Replaced,
 }
@@ -26,8 +26,8 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Replaced {
     Nothing,
-    /// The versions covered by the client's context, which are the same on every coordinator. The payload is a checksum
-    /// of the context.
+    /// The versions that the client's context covers. These are the same on every coordinator. The payload is a
+    /// checksum of the context.
     Seen(u64),
     /// All versions that the coordinator had stored at the time.
     Held,
@@ -42,9 +42,9 @@ impl Entry {
     /// replaced.
     ///
     /// This attempt must be kept if it replaced a version that `other` did not: the write that replaced `other` did not
-    /// cover that version, so this attempt is its only remaining successor. It must also be kept if the client retried
-    /// with a *new* context, because the client may have seen the result of its first attempt, in which case the second
-    /// attempt replaced the first.
+    /// cover that version, so this attempt is its only remaining successor. The attempt must also be kept if the client
+    /// retried with a *new* context, because the client may have seen the result of its first attempt, in which case
+    /// the second attempt replaced the first.
     fn goes_with(&self, other: &Entry) -> bool {
         match (self.replaced, other.replaced) {
             (Replaced::Nothing, Replaced::Nothing | Replaced::Held) => true,
@@ -62,12 +62,12 @@ impl Entry {
     }
 }
 
-/// The most recent requests for a key, sorted by stamp. Only requests with an ID are stored. A merge keeps the newest
-/// entries from both lists, up to a fixed limit. Merging is commutative, associative and idempotent, so all replicas
-/// evict the same entries.
+/// The most recent requests for a key, sorted by stamp. Only requests that carry an ID are stored. A merge keeps the
+/// newest entries from both lists, up to a fixed limit. Merging is commutative, associative and idempotent, so all
+/// replicas evict the same entries.
 ///
-/// If a client retries a request whose entry has been evicted, the request is coordinated again as a new write, which
-/// is concurrent with any write that replaced the first attempt.
+/// If a client retries a request whose entry has been evicted, the request is coordinated again as a new write that is
+/// concurrent with any write that replaced the first attempt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Done(Vec<Entry>);
 
@@ -86,13 +86,13 @@ impl Done {
         })
     }
 
-    /// Returns the dot of the write produced by this request. If several coordinators processed the request, returns
-    /// the smallest dot.
+    /// Returns the dot of this request's write. If several coordinators processed the request, returns the smallest
+    /// dot.
     pub fn find(&self, id: RequestId) -> Option<Dot> {
         self.0.iter().filter(|entry| entry.id == id).map(|entry| entry.dot).min()
     }
 
-    /// Returns whether the write with this `dot` is a duplicate, that is, whether `shown` returns true for a smaller
+    /// Returns whether the write with this `dot` is a duplicate: that is, whether `shown` returns true for a smaller
     /// dot from another attempt at the same request.
     pub fn is_twin(&self, dot: Dot, shown: impl Fn(Dot) -> bool) -> bool {
         let Some(own) = self.0.iter().find(|entry| entry.dot == dot) else { return false };
@@ -100,7 +100,7 @@ impl Done {
     }
 
     /// Returns the dots of the writes that must be dropped because another attempt at the same request was replaced. A
-    /// write that replaces the result of one attempt is meant to replace the results of all attempts.
+    /// write that replaces one attempt is meant to replace all of them.
     ///
     /// The set of writes to drop grows monotonically as more writes are seen and replaced, and dropping one write never
     /// causes another to be dropped. Writes can therefore be dropped after every merge: as long as no entry is evicted,
@@ -125,9 +125,9 @@ impl Done {
     /// Adds an entry for a request that this node has just coordinated. The new entry becomes the newest in the list.
     ///
     /// The entry takes the write's stamp, bumped above every stamp in the list if necessary. Otherwise, a node with a
-    /// fast clock could leave entries whose stamps other clocks would not reach for hours, and every new entry would
-    /// sort before them and be evicted immediately. (A peer that forges a stamp near 2^64 can still cause this problem
-    /// for a key. From then on, all new stamps for that key are equal, and entries are ordered by dot.)
+    /// fast clock could leave entries stamped hours in the future, and every new entry would sort before those entries
+    /// and be evicted immediately. (A peer that forges a stamp near 2^64 can still cause this problem. From then on,
+    /// all new stamps for the affected key are equal, and entries are ordered by dot.)
     pub fn note(&mut self, entry: Entry) {
         let above = self.0.last().map_or(0, |last| last.stamp.0.saturating_add(1));
         self.add(Entry { stamp: entry.stamp.max(WallTime(above)), ..entry });
@@ -140,7 +140,7 @@ impl Done {
         self.0.drain(..self.0.len().saturating_sub(DONE_MAX));
     }
 
-    /// Returns a copy in which every dot has been passed through `change`.
+    /// Returns a copy with every dot mapped through `change`.
     pub(super) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> Done {
         let mut next = Done::EMPTY;
         self.0.iter().for_each(|entry| next.add(Entry { dot: change(entry.dot), ..*entry }));
@@ -179,8 +179,8 @@ mod tests {
         Entry { stamp: WallTime(stamp), dot, id, before: 0, replaced: Replaced::Nothing }
     }
 
-    /// Regression: a node whose clock was 100 minutes ahead filled the request list before its clock was corrected.
-    /// Every later request was evicted as soon as it completed.
+    /// Regression: after a node filled the request list while its clock was 100 minutes fast, every later request was
+    /// evicted as soon as it completed.
     #[test]
     fn requests_are_remembered_after_a_clock_runs_ahead() {
         let mut done = Done::default();
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_remembered_after_the_largest_possible_stamp() {
+    fn requests_are_remembered_even_after_stamps_reach_the_maximum() {
         let mut done = Done::default();
         (0..DONE_MAX as u64).for_each(|number| done.note(entry(u64::MAX, 1, number)));
         done.note(entry(7, 2, 1000));

@@ -24,22 +24,22 @@ const SPARE: u32 = 1 << (KEY_BITS + LIFE_BITS);
 const GUEST: u32 = 2 << (KEY_BITS + LIFE_BITS);
 
 impl Actor {
-    /// Returns the actor for the life of `node` identified by the random number `chance`.
+    /// Returns the actor for one life of `node`. The random number `chance` identifies the life.
     pub fn of_life(node: NodeId, chance: u64) -> Actor {
         Actor { node, epoch: (chance as u32 & low(LIFE_BITS)) << KEY_BITS }
     }
 
-    /// Returns an actor of the same life for a key with no known writes from this life. `chance` makes the actor
-    /// different each time. This matters if the node wrote to the key earlier in this life and then lost its copy
-    /// without a trace: with a different actor, the new writes do not reuse the old writes' identifiers. (There is a
-    /// one-in-65,536 chance of drawing the old actor again.)
+    /// Returns an actor in the same life, for a key with no known writes from this life. `chance` makes the actor
+    /// different each time. This matters if the node wrote to the key earlier in this life and then silently lost its
+    /// copy: with a different actor, the new writes do not reuse the old writes' identifiers. (There is a one-in-65,536
+    /// chance of drawing the old actor again.)
     pub fn for_key(self, chance: u64) -> Actor {
         Actor { node: self.node, epoch: self.epoch & !low(KEY_BITS) | chance as u32 & low(KEY_BITS) }
     }
 
     /// Returns the spare actor, which the node uses while it cannot determine which writes it lost in a crash. A write
-    /// by a spare actor is acknowledged only once it is on the node's own disk, so the node holds all of that actor's
-    /// acknowledged writes.
+    /// by a spare actor is not acknowledged until it is on the node's own disk, so the node always has all of that
+    /// actor's acknowledged writes.
     pub fn spare(self) -> Actor {
         Actor { node: self.node, epoch: self.epoch | SPARE }
     }
@@ -76,9 +76,9 @@ impl fmt::Display for Actor {
 /// The identifier of one write to one key. An actor numbers its writes in ascending order.
 ///
 /// The upper bits of a counter hold a *series* number and a random number. A node opens a new series on every startup,
-/// so it assigns higher counters after a restart than before. All nodes also open a new series when the cluster starts
-/// sweeping deleted keys (see `node::repair::tombstones`). Counters are unique even if the node has forgotten some of
-/// its writes or has been started from two copies of the same disk.
+/// so its counters keep increasing across restarts. All nodes also open a new series when the cluster starts sweeping
+/// deleted keys (see `node::repair::tombstones`). Counters are unique even if the node has forgotten some of its writes
+/// or has been started from two copies of the same disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
     pub actor: Actor,
@@ -89,7 +89,7 @@ pub struct Dot {
 /// bits, and the series number. If the sequence number overflows its field, it carries into the random bits.
 const COUNT_BITS: u32 = 24;
 const CHANCE_BITS: u32 = 16;
-/// The number of series at the top of the range that no sweep can ever reach.
+/// The number of series reserved at the top of the range, beyond the reach of any sweep.
 const SERIES_BEYOND_SWEEPS: u32 = 1 << 14;
 /// The highest series number that a sweep can reach.
 pub const SERIES_MAX: u32 = (1 << (64 - CHANCE_BITS - COUNT_BITS)) - 2 - SERIES_BEYOND_SWEEPS;
@@ -99,8 +99,8 @@ pub fn base_of_series(series: u32, chance: u64) -> u64 {
     base(series.min(SERIES_MAX), chance)
 }
 
-/// Returns a base in a series that no sweep ever reaches. The base increases with `series` until the numbers wrap
-/// around, which happens after thousands of series.
+/// Returns a base in a series that no sweep ever reaches. The base increases with `series`, but wraps around after
+/// thousands of series.
 pub fn base_beyond_sweeps(series: u32, chance: u64) -> u64 {
     base(SERIES_MAX + 1 + series % SERIES_BEYOND_SWEEPS, chance)
 }
@@ -109,8 +109,8 @@ fn base(series: u32, chance: u64) -> u64 {
     (u64::from(series) << CHANCE_BITS | chance & ((1 << CHANCE_BITS) - 1)) << COUNT_BITS
 }
 
-/// Returns a counter that is greater than or equal to the counter of every write in a series below `series`, and less
-/// than that of every other write.
+/// Returns the boundary counter for `series`: writes in lower series have counters at or below it, and all other writes
+/// have counters above it.
 pub fn last_before(series: u32) -> u64 {
     base_of_series(series, 0)
 }
@@ -120,18 +120,18 @@ pub fn next_base(base: u64) -> u64 {
     base + (1 << COUNT_BITS)
 }
 
-/// The bit that [`Dot::renumbered`] sets in a counter. A cluster that sweeps every minute needs 16 years to reach the
-/// series that have this bit.
+/// The bit that [`Dot::renumbered`] sets in a counter. A cluster that sweeps every minute would take 16 years to reach
+/// a series with this bit set.
 const RENUMBERED: u64 = 1 << 63;
 
 impl Dot {
-    /// Returns whether a floor may come to cover this dot.
+    /// Returns whether a floor can ever cover this dot.
     pub fn is_sweepable(self) -> bool {
         self.counter & RENUMBERED == 0
     }
 
-    /// Returns the dot under which another cluster [takes over](crate::causal::renumber) this write. Its actor is both
-    /// a guest and a spare, so no node ever writes with it.
+    /// Returns the dot under which another cluster [takes over](crate::causal::renumber) this write. The new dot's
+    /// actor is both a guest and a spare, so no node ever writes as that actor.
     pub fn renumbered(self) -> Dot {
         let actor = Actor { epoch: self.actor.epoch | GUEST | SPARE, ..self.actor };
         if self.is_sweepable() { Dot { actor, counter: self.counter | RENUMBERED } } else { self }
@@ -148,8 +148,8 @@ impl Dot {
     }
 }
 
-/// The encoded form of a [`Dot`]. The counter's fields are encoded separately because they are small numbers and take
-/// fewer bytes that way than the whole counter would.
+/// The encoded form of a [`Dot`]. The counter's fields are small numbers, so encoding them separately takes fewer bytes
+/// than encoding the whole counter.
 #[derive(Clone, Copy, Encode, Decode)]
 struct Parts {
     actor: Actor,

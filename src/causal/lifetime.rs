@@ -1,11 +1,11 @@
-//! The lifetime of a key. It is stored as part of the data, so that all replicas agree on it even if their clocks
+//! Key lifetimes. A key's lifetime is stored as part of its data, so that all replicas agree on it even if their clocks
 //! differ. Each value is stored with its expiry time. If a client changes the lifetime later, the new expiry time is
-//! stored as a separate part ([`PartContent::Expires`]), leaving the value itself unchanged.
+//! stored as a separate part ([`PartContent::Expires`]), and the value itself is unchanged.
 //!
 //! Replicas do not remove data as soon as it expires. A read coordinator filters out data that has expired according to
-//! its own clock, and an edit's coordinator first removes such data as if a client had deleted it. If each replica
-//! removed expired data by its own clock, replicas with lagging clocks would resurrect it. The expired data is
-//! eventually deleted by [`expiry`](crate::node::expiry).
+//! its own clock, and an edit coordinator removes such data before applying the edit, as if a client had deleted it. If
+//! each replica removed expired data according to its own clock, replicas with lagging clocks would resurrect the data.
+//! The [`expiry`](crate::node::expiry) module eventually deletes the expired data.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -17,8 +17,8 @@ use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version};
 use crate::causal::types::part::{Holds, PartContent};
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns a version's expiry time: the one set when the version was written, unless a client has since changed the
-    /// key's lifetime.
+    /// Returns a version's expiry time. This is the time set by the original write, unless a client has since changed
+    /// the key's lifetime.
     pub fn version_until(&self, version: &Version<V>) -> Option<WallTime> {
         match self.last_change() {
             Some((at, until)) if at > (version.stamp, version.dot) => until,
@@ -35,7 +35,7 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the last change to the key's lifetime: its stamp and dot, and the new expiry time.
+    /// Returns the latest change to the key's lifetime: its stamp and dot, and the new expiry time.
     fn last_change(&self) -> Option<((WallTime, Dot), Option<WallTime>)> {
         let changes = self.parts().iter().filter_map(|part| match part.content {
             PartContent::Expires(until) => Some(((part.stamp, part.dot), until)),
@@ -54,8 +54,8 @@ impl<V: Value> SiblingsOf<V> {
 }
 
 impl Siblings {
-    /// Returns the siblings minus any data that has expired by `now`, or `None` if nothing has expired. The clock still
-    /// covers the expired data.
+    /// Returns the siblings minus any data that has expired by `now`, or `None` if nothing has expired. The returned
+    /// clock still covers the expired data.
     pub fn without_expired(&self, now: WallTime) -> Option<Siblings> {
         let (versions, parts) = self.expired(now);
         if versions.is_empty() && !parts {

@@ -1,8 +1,8 @@
-//! Registers: keys with a single value on which the replicas agree, also called *strong keys*. A key's prefix
-//! determines whether it is a register (see `ring::strong`).
+//! Registers, also called *strong keys*, are keys whose replicas agree on a single value. A key's prefix determines
+//! whether it is a register (see `ring::strong`).
 //!
 //! The state of a register is stored as a sibling set with a single version, so storage, repair, transfers and backups
-//! treat registers like all other keys. Only the merge rule differs: the state with the higher [ballot](super::ballot)
+//! treat registers like any other key. Only the merge rule differs: the state with the higher [ballot](super::ballot)
 //! wins.
 
 use crate::base::id::NodeId;

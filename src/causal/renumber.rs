@@ -1,12 +1,12 @@
 //! Renumbers the writes of a cluster that is being dissolved, so that another cluster can take them over.
 //!
-//! A clock's floor covers all writes in the series below it, and each cluster counts its own series. The surviving
-//! cluster would therefore regard the dissolved cluster's writes as deleted long ago, and the other way round. To
-//! prevent this, each write receives a new dot that no floor covers ([`Dot::renumbered`]), and the clock loses its
-//! floor. All replicas compute the same dots. Until all of them have done so, a merge may yield both copies of a write,
-//! which become one again when the result is renumbered.
+//! A clock's floor covers all writes in the series below it, and each cluster numbers its series independently. The
+//! surviving cluster would therefore regard the dissolved cluster's writes as deleted long ago, and vice versa. To
+//! prevent this, each write receives a new dot that no floor covers ([`Dot::renumbered`]), and the clock's floor is
+//! removed. All replicas compute the same dots. Until every replica has renumbered its data, a merge may yield both
+//! copies of a write, but renumbering the result collapses them into one.
 //!
-//! Registers only lose their floor. Their counters are revisions, which clients use as fencing numbers.
+//! A register loses its floor but keeps its counters: they are revisions, which clients use as fencing tokens.
 
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_floor_covers_the_writes_of_the_other_cluster() {
+    fn a_floor_never_covers_the_other_clusters_writes() {
         let (mut kept, mut dissolved) = (holding("kept", write(1, 2)), holding("dissolved", write(2, 3)));
         kept.raise_floor(50);
         dissolved.raise_floor(9);
@@ -91,9 +91,9 @@ mod tests {
         assert_eq!(merged, new.renumbered());
     }
 
-    /// A node that could not finish renumbering continues in its old cluster for a while.
+    /// A node that could not finish renumbering stays in its old cluster for a while.
     #[test]
-    fn a_counter_survives_merges_with_copies_that_have_not_been_renumbered() {
+    fn a_counter_survives_merges_with_copies_not_yet_renumbered() {
         let count = |siblings: &mut Siblings, number, by| {
             let write = Write { id: Some(RequestId { client: 1, number }), ..write(1, 2) };
             siblings.edit(write, &[Edit { field: None, update: Update::Count(by) }]).expect("a counter");
@@ -115,13 +115,13 @@ mod tests {
         let mut siblings = holding("value", Write { id: Some(id), ..write(1, 2) });
         siblings.raise_floor(3);
         let renumbered = siblings.renumbered();
-        assert!(renumbered.holds(renumbered.coordinated(id).expect("the request is remembered")));
+        assert!(renumbered.holds(renumbered.coordinated(id).expect("a remembered request")));
         assert!(siblings.depends_on_series() && !renumbered.depends_on_series());
         assert_eq!(renumbered.renumbered(), renumbered);
     }
 
     #[test]
-    fn writes_that_no_sweep_reaches_need_no_new_dots() {
+    fn unsweepable_writes_keep_their_dots() {
         let interim = Write { above: base_beyond_sweeps(1, 7), ..write(1, 1) };
         assert!(!holding("value", interim).depends_on_series());
     }

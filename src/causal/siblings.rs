@@ -24,7 +24,7 @@ use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{PartContent, TypedPart};
 
-/// The result of one write: a value or a tombstone.
+/// A value or tombstone created by one write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Version<V = Bytes> {
     /// The dot of the write that created this version.
@@ -38,7 +38,7 @@ pub struct Version<V = Bytes> {
     pub value: Option<V>,
 }
 
-/// The versions of a key that have not been superseded by any known write, and a clock that covers all known writes.
+/// The versions of a key that no known write has superseded, and a clock that covers all known writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SiblingsOf<V> {
     clock: Clock,
@@ -148,7 +148,7 @@ impl<V: Value> SiblingsOf<V> {
                 .all(|part| matches!(part.content, PartContent::Cleared(_) | PartContent::Expires(_)))
     }
 
-    /// Returns the latest known time at which a write to the key was coordinated.
+    /// Returns the time at which the latest known write to the key was coordinated.
     pub fn last_coordinated(&self) -> WallTime {
         let requests = self.done.entries().last().map(|entry| entry.stamp);
         self.last_stamp().max(requests.unwrap_or_default())
@@ -160,8 +160,8 @@ impl<V: Value> SiblingsOf<V> {
         self.clock.raise_floor(floor);
     }
 
-    /// Returns whether the siblings satisfy the type's invariants and the limits on merged siblings. Only siblings
-    /// decoded from untrusted bytes, or merged with such siblings, can violate them.
+    /// Returns whether the siblings satisfy the type's invariants and the post-merge limits. A violation is possible
+    /// only if some of the data was decoded from untrusted bytes.
     pub fn is_valid(&self) -> bool {
         self.clock.is_valid()
             && self.done.is_valid()
@@ -213,8 +213,8 @@ impl<V: Value> SiblingsOf<V> {
         if self.accepted.is_some() || other.accepted.is_some() {
             return !self.yields_to(other) && other.clock.floor() <= self.clock.floor();
         }
-        // If a version is present here but already replaced in `other`, a merge would drop it, which counts as a
-        // change.
+        // If a version is present here but has already been replaced in `other`, a merge would drop it, which counts as
+        // a change.
         let replaced = |dot: Dot, stands: bool| other.clock.covers(dot) && !stands;
         self.clock.descends(&other.clock)
             && !self.versions.iter().any(|version| replaced(version.dot, other.holds(version.dot)))
@@ -324,8 +324,8 @@ impl Siblings {
         self.accepted = Some(Box::new(accepted));
     }
 
-    /// Returns a copy with another clock, in which every dot has been passed through `change`. Writes that end up with
-    /// the same dot are kept only once.
+    /// Returns a copy that uses `clock` and has every dot mapped through `change`. Writes that end up with the same dot
+    /// are kept only once.
     pub(in crate::causal) fn with_dots(&self, clock: Clock, change: impl Fn(Dot) -> Dot) -> Siblings {
         let versions =
             self.versions.iter().map(|version| Version { dot: change(version.dot), ..version.clone() });
@@ -381,8 +381,8 @@ impl Siblings {
     }
 
     /// Drops the results of all attempts at a request once any one of them has been replaced. Otherwise, a first
-    /// attempt that survived only on a partitioned replica could reappear long after a later attempt was acknowledged
-    /// and replaced.
+    /// attempt that survived only on an isolated replica could reappear long after a later attempt was acknowledged and
+    /// replaced.
     ///
     /// Counter parts are kept because each holds its actor's running total. An increment that was applied twice is
     /// detected by its request ID ([`counter`](crate::causal::types::counter)).
@@ -410,7 +410,7 @@ impl Siblings {
         self.parts.insert(at, part);
     }
 
-    /// Adds a part with a new dot and returns that dot.
+    /// Adds a part under a new dot and returns the dot.
     pub(in crate::causal) fn leave(
         &mut self,
         write: Write,
@@ -422,8 +422,8 @@ impl Siblings {
         dot
     }
 
-    /// Records the totals that a counter had reached when its parts, `gone`, were deleted. Does nothing if none of
-    /// those parts belonged to a counter.
+    /// Records a counter's totals as of the deletion of the parts in `gone`. Does nothing if none of those parts
+    /// belonged to a counter.
     pub(in crate::causal) fn leave_cleared(
         &mut self,
         write: Write,
@@ -455,7 +455,7 @@ impl Siblings {
         is_news
     }
 
-    /// Merges `other` without first checking whether that would change anything.
+    /// Merges `other` without first checking whether the merge would change anything.
     pub fn join<W: Value>(&mut self, other: &SiblingsOf<W>) {
         if self.accepted.is_some() || other.accepted.is_some() {
             let floor = self.clock.floor().max(other.clock.floor());
@@ -490,13 +490,13 @@ fn are_named<T: Dotted>(all: &[T], clock: &Clock) -> bool {
         && all.iter().all(|one| one.dot().counter > 0 && clock.covers(one.dot()))
 }
 
-/// Returns whether a version survives a merge, which it does if the other replica either also has it or has not seen
-/// the write that created it.
+/// Returns whether a version survives a merge. A version survives if the other replica also has it or has not seen the
+/// write that created it.
 fn stays<T: Dotted>(dot: Dot, theirs: &[T], their_clock: &Clock) -> bool {
     holds(theirs, dot) || !their_clock.covers(dot)
 }
 
-/// Returns the other replica's versions whose writes this replica has not seen.
+/// Returns the other replica's versions that this replica has not seen.
 fn news<'a, T: Dotted>(theirs: &'a [T], our_clock: &Clock) -> impl Iterator<Item = &'a T> {
     theirs.iter().filter(|one| !our_clock.covers(one.dot()))
 }

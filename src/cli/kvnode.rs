@@ -47,7 +47,7 @@ struct Typed {
 enum Command {
     /// Run a single node.
     Serve(Serve),
-    /// Run a small local cluster for experimentation.
+    /// Run a small local cluster to experiment with.
     Dev(Dev),
     /// Show or change the members of a running cluster.
     ///
@@ -61,7 +61,7 @@ enum Command {
     Top(Top),
     /// Measure the throughput and latency of a running cluster, or of any Redis-compatible server.
     ///
-    /// This command preloads all keys (`bench:000000000000` and so on) before measuring, and does not delete them
+    /// This command preloads all keys (`bench:000000000000` and so on) before measuring and does not delete them
     /// afterwards. If the node requires a password, set the KVNODE_PASSWORD environment variable (and KVNODE_USER for
     /// users other than `default`).
     Bench(Bench),
@@ -72,7 +72,7 @@ enum Command {
     Backup(Backup),
     /// Restore a backup into a node's data directory before starting the node.
     Restore(Restore),
-    /// Generate a random secret to put in the configuration of every node in a cluster.
+    /// Generate a random secret for all nodes in a cluster to share.
     Secret,
     /// Check or explain a node's configuration.
     #[command(subcommand)]
@@ -137,7 +137,7 @@ struct Backup {
 
 #[derive(Debug, Args)]
 struct Restore {
-    /// The backup.
+    /// The backup directory.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
     #[command(flatten)]

@@ -1,7 +1,7 @@
 //! Layer 5: the command-line interfaces of `kvnode` and `kvsim`.
 
-/// Prints a line to standard output. It is not an error if standard output is closed early, as in `kvsim list | head
-/// -1`: the command must still write its files and return its usual exit code.
+/// Prints a line to standard output. A closed pipe, as in `kvsim list | head -1`, is not an error: the command must
+/// still write its files and return its usual exit code.
 macro_rules! say {
     ($($text:tt)*) => {{
         let line = std::format!($($text)*);

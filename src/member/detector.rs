@@ -1,7 +1,7 @@
 //! The two-observer rule, which determines when a member is declared down.
-//! [`ClusterView`](crate::member::view::ClusterView) measures how long members have been silent, and applies the rule.
+//! [`ClusterView`](crate::member::view::ClusterView) measures how long members have been silent and applies the rule.
 //!
-//! One observer is not enough: a member may appear silent merely because a link is broken, or because the observer
+//! One observer is not enough: a member may appear silent merely because a link is broken or because the observer
 //! itself is overloaded or paused. An accusation counts only if this node has received it directly from the accuser. A
 //! node makes an accusation only if it has observed the silence itself or learned of it from two other nodes. By
 //! induction, a member is declared down only on the evidence of at least two distinct observers. A repeated accusation
@@ -9,7 +9,8 @@
 //! accusation refers to one heartbeat of one generation, so any later sign of life refutes it.
 //!
 //! Known limitations: frames are not signed, so a malicious peer that can connect under several identities counts as
-//! several observers. If a peer forges a higher heartbeat or generation for another member, other nodes accept it.
+//! several observers. A peer can also forge a higher heartbeat or generation for another member, and other nodes will
+//! accept the forgery.
 
 use alloc::collections::BTreeMap;
 
@@ -18,31 +19,31 @@ use crate::base::time::{Duration, Instant};
 
 /// The number of distinct observers required to declare a member down.
 const OBSERVERS: usize = 2;
-/// The largest cluster size at which one observer is enough, because each member has at most one possible observer. The
-/// drawback is that two members may declare each other down when only the link between them is broken.
+/// The largest cluster size at which one observer is enough. At this size, each member has at most one possible
+/// observer. The drawback is that two members may declare each other down when only the link between them is broken.
 pub const ONE_CONVICTS: usize = 2;
 /// The maximum number of accusers stored per member. Storing more would not affect the outcome.
 const KEPT_MAX: usize = 8;
 
-/// A sign of life: a generation, and the last heartbeat seen in that generation.
+/// A sign of life: a generation and the last heartbeat seen in that generation.
 pub type Sign = (Generation, u64);
 
-/// One observer's accusation: the last sign of life that the observer has seen, and the time at which this node last
-/// received the accusation.
+/// One observer's accusation: the last sign of life that the observer saw, and when this node last received the
+/// accusation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Voice {
     last: Sign,
     heard: Instant,
 }
 
-/// The accusations against a member, with at most one per observer.
+/// The accusations against a member, at most one per observer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Charges {
     by: BTreeMap<NodeId, Voice>,
 }
 
 impl Charges {
-    /// Records an accusation from the observer `voice`, which has seen no sign of life after `last`. Returns whether
+    /// Records an accusation from the observer `voice`, which has seen no sign of life since `last`. Returns whether
     /// the accuser is new.
     pub fn hear(&mut self, voice: NodeId, last: Sign, now: Instant) -> bool {
         let room = self.by.len() < KEPT_MAX || self.by.contains_key(&voice);
@@ -56,9 +57,9 @@ impl Charges {
         self.by.len() < before
     }
 
-    /// Drops accusations that have not been renewed within `ttl`, because the accusers may have failed or seen a sign
-    /// of life. If the member is down, accusations are kept until a sign of life refutes them, because nodes stop
-    /// repeating an accusation once every member knows of it. Returns whether any accusation was dropped.
+    /// Drops accusations that have not been renewed within `ttl`: their authors may have failed or seen a sign of life.
+    /// If the member is down, accusations are kept until a sign of life refutes them, because nodes stop repeating an
+    /// accusation once every member knows of it. Returns whether any accusation was dropped.
     pub fn lapse(&mut self, ttl: Duration, members: usize, now: Instant) -> bool {
         let before = self.by.len();
         if !self.convict(members) {
@@ -77,8 +78,7 @@ impl Charges {
         self.by.contains_key(&voice)
     }
 
-    /// Returns whether all accusations are valid: none of them comes from `accused` itself, and `sign` refutes none of
-    /// them.
+    /// Returns whether all accusations are valid: none comes from `accused` itself, and none is refuted by `sign`.
     pub fn stand(&self, accused: NodeId, sign: Sign) -> bool {
         self.by.iter().all(|(&by, voice)| by != accused && voice.last >= sign)
     }
@@ -97,9 +97,9 @@ impl Charges {
         self.by.len() >= if members <= ONE_CONVICTS { 1 } else { OBSERVERS }
     }
 
-    /// Returns the sign of life that this node's own accusation refers to. This is the second-highest sign of life
-    /// reported by the observers, or the only one if there is just one. The highest could have been forged by a single
-    /// malicious peer, and no genuine sign of life could refute an accusation based on it.
+    /// Returns the sign of life that this node's own accusation refers to: the second-highest one reported by the
+    /// observers, or the only one if there is a single observer. The highest could have been forged by a single
+    /// malicious peer, in which case no genuine sign of life could refute an accusation based on it.
     pub fn last(&self) -> Option<Sign> {
         let mut signs: alloc::vec::Vec<Sign> = self.by.values().map(|voice| voice.last).collect();
         signs.sort_unstable();

@@ -1,5 +1,5 @@
 //! Gossip messages: heartbeat counters (van Renesse, Minsky and Hayden, "A Gossip-Style Failure Detection Service",
-//! 1998), and accusations against silent members.
+//! 1998) and accusations against silent members.
 
 use alloc::vec::Vec;
 
@@ -12,10 +12,10 @@ use crate::member::keepers::TARGETS_MAX;
 use crate::member::load::Load;
 use crate::ring::layout::LayoutId;
 
-/// The maximum number of members that one message can describe in addition to its sender. This bounds the cost of
+/// The maximum number of members that one message can describe in addition to its sender. This limit bounds the cost of
 /// gossip, regardless of cluster size.
 pub const NEWS_MAX: usize = 64;
-/// The maximum number of members whose descriptions one message can request.
+/// The maximum number of member descriptions that one message can request.
 pub const WANTED_MAX: usize = 16;
 /// The maximum number of accusations in one message.
 pub const ACCUSATIONS_MAX: usize = 64;
@@ -58,11 +58,11 @@ pub struct News {
 /// The layout-related status that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Standing {
-    /// The ID of the newest layout for which the node has all of its slots' data on disk.
+    /// The ID of the newest layout under which the node has all the data for its slots on disk.
     pub whole: LayoutId,
     pub join: Join,
-    /// Whether the node has left the cluster but still has its data. It must not rejoin with this data, because the
-    /// cluster may have forgotten that some of the keys were deleted in the meantime.
+    /// Whether the node has left the cluster but still has its data. The node must not rejoin with this data, because
+    /// the cluster may since have deleted some of the keys and purged their tombstones.
     pub has_old_data: bool,
     /// Whether the node may have lost the record of its vote on the next layout, even though it still has its disk.
     pub has_lost_vote: bool,
@@ -72,8 +72,8 @@ pub struct Standing {
     pub stored_kib: u64,
     /// The progress of the node's incoming transfer, or `None` if it is not missing any slots.
     pub transfer: Option<TransferProgress>,
-    /// The throughput of the node's most recent large incoming transfer, in bytes per second, or zero if there has been
-    /// none.
+    /// The throughput of the node's most recent large incoming transfer, in bytes per second, or zero if no such
+    /// transfer has occurred.
     pub pace: u64,
 }
 
@@ -83,7 +83,7 @@ pub enum Join {
     /// The node becomes a member when an operator adds it.
     #[default]
     Manual,
-    /// At once.
+    /// The node becomes a member immediately.
     Auto,
     /// The node is a member only while the [load](crate::member::load) requires additional members.
     Spare,
@@ -108,14 +108,14 @@ pub struct TransferProgress {
     pub seconds_left: Option<u32>,
 }
 
-/// A node's progress in the [sweeps](crate::node::repair::tombstones) of its cluster. Each field is a write series
+/// A node's progress through its cluster's [sweeps](crate::node::repair::tombstones). Each field is a write series
 /// number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SweepProgress {
-    /// The series to which the node assigns its new writes. All operations that it started in earlier series have
+    /// The series to which the node assigns its new writes. All operations that the node started in earlier series have
     /// completed.
     pub numbered: u32,
-    /// The newest series that all nodes had reached in `numbered` at a time when this node kept no hints.
+    /// The newest series that all nodes had reached in `numbered` at a point when this node held no hints.
     pub delivered: u32,
     /// The newest series that all nodes had reached in `delivered` before this node verified that its data matched that
     /// of every other replica.
@@ -183,7 +183,7 @@ impl Gossip {
 
 impl News {
     /// Returns the news as it applies to `generation`. If the news is from a different generation (for example, because
-    /// two incarnations share a counter value), its heartbeat is ignored, and the described member must republish its
+    /// two incarnations share a counter value), the heartbeat is ignored, and the described member must republish its
     /// layout status.
     pub fn in_generation(&self, generation: Generation) -> News {
         if self.card.generation == generation {

@@ -1,6 +1,6 @@
 //! Local health: a measure of how far a node can trust its own observations. To a node that is paused, overloaded or
-//! isolated, all other nodes appear silent. A node in poor health therefore waits longer before accusing other nodes
-//! (the "local health multiplier" of Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate
+//! isolated, all other nodes appear silent. A node in poor health therefore waits longer before accusing its peers (the
+//! "local health multiplier" of Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness for More Accurate
 //! Failure Detection", 2018).
 
 use crate::base::time::Duration;
@@ -17,7 +17,7 @@ pub struct Health(u8);
 pub struct Symptoms {
     /// Whether the round started late, which means that the node was not scheduled in time.
     pub late: bool,
-    /// Whether no messages arrived even though several were expected.
+    /// Whether the node received no messages despite expecting several.
     pub deaf: bool,
     /// Whether other members have accused this node.
     pub accused: bool,
@@ -32,7 +32,7 @@ impl Health {
         };
     }
 
-    /// Scales `span`, the timeout of a healthy node, according to this node's health.
+    /// Scales `span`, the timeout that a healthy node would use, by this node's health multiplier.
     pub fn stretch(self, span: Duration) -> Duration {
         span.saturating_mul(1 + u64::from(self.0))
     }

@@ -1,8 +1,8 @@
-//! [`Keepers`]: the members that keep hints, and the targets of those hints.
+//! [`Keepers`]: the members that keep hints and the targets of those hints.
 //!
 //! A read must also contact the members that keep hints for the key's replicas, because the hints may contain
 //! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with
-//! its heartbeat, so a node learns of a member's hints as soon as it learns that the member is back up.
+//! its heartbeat, so a node learns of a member's hints as soon as it sees that the member is back up.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ const MANY: NodeId = NodeId(u64::MAX);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Keepers(BTreeMap<NodeId, BTreeSet<NodeId>>);
 
-/// Returns the target list that a member publishes when it keeps hints for `targets`.
+/// Returns the list to publish for a member that keeps hints for `targets`.
 pub fn published(targets: Vec<NodeId>) -> Vec<NodeId> {
     if targets.len() > TARGETS_MAX { [MANY].into() } else { targets }
 }

@@ -1,7 +1,7 @@
 //! Measures the load on each member and derives the required cluster size.
 //!
-//! Latency is not used as a signal, because it also rises when a single key is hot, and more members do not help in
-//! that case.
+//! Latency is not used as a signal, because it also rises when a single key is hot, in which case adding members does
+//! not help.
 
 use core::cmp::Ordering;
 
@@ -15,7 +15,7 @@ const BUSY: usize = 70;
 const FULL: usize = 80;
 /// The mean disk usage above which a cluster grows even if a member is down or data is moving.
 const URGENT: usize = 90;
-/// The load threshold for shrinking: a cluster shrinks if the load on the remaining members would stay below it.
+/// A cluster shrinks if the load on the remaining members would stay below this threshold.
 const IDLE: usize = 50;
 
 /// Resource usage, as measured by the driver.
@@ -70,8 +70,8 @@ pub struct ClusterLoad {
 }
 
 impl ClusterLoad {
-    /// Returns the desired cluster size for this load. A cluster at most doubles in size, and shrinks by one member at
-    /// a time.
+    /// Returns the desired cluster size for this load. A cluster at most doubles in one step and shrinks by one member
+    /// at a time.
     pub fn wanted(self) -> usize {
         let ClusterLoad { members, busy, fill, least, is_disturbed, has_hints } = self;
         let (load, fewer) = (busy.max(fill), members.saturating_sub(1));
@@ -89,12 +89,12 @@ impl ClusterLoad {
 /// Defers resizing until the load has been high or low for a sustained period.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Trend {
-    /// The member count and resize direction, and the time when either last changed.
+    /// The member count, the resize direction, and the time at which either last changed.
     steady: Option<((usize, Ordering), Instant)>,
 }
 
 impl Trend {
-    /// Returns the current desired cluster size.
+    /// Returns the cluster size that is currently desired.
     pub fn follow(
         &mut self,
         load: ClusterLoad,
@@ -159,7 +159,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ten_percent_load_noise_never_reverses_a_resize(
+        fn load_noise_of_ten_percent_never_reverses_a_resize(
             members in 3..200usize, busy in 0..=100usize, noise in 90..=110usize
         ) {
             let before = load(members, busy, 0);

@@ -34,8 +34,8 @@ impl Ring {
     }
 
     /// Returns the members that `me` watches, sorted by ID: its nearest neighbours in both directions on the ring.
-    /// Neighbours that are `down` do not count towards [`WATCHED`], so a node whose neighbours fail finds new
-    /// neighbours.
+    /// Neighbours that are `down` do not count towards [`WATCHED`], so a node watches another member in place of each
+    /// one that fails.
     pub fn neighbours(&self, me: NodeId, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let here = place(me);
         let after = self.0.range(here..).chain(self.0.range(..here));

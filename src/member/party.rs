@@ -90,10 +90,9 @@ fn a_dead_node_is_declared_down_by_all_peers_and_recovers() {
     assert!((0..3).all(|by| !party.down(by, 3) && party.usable(by, 3)));
 }
 
-/// The link between nodes 0 and 1 is broken. At first, the two nodes suspect each other, but then they receive each
-/// other's heartbeats through node 2.
+/// The link between nodes 0 and 1 is broken. Each suspects the other until the other's heartbeats arrive via node 2.
 #[test]
-fn members_with_a_broken_link_are_not_declared_down() {
+fn members_separated_by_a_broken_link_are_not_declared_down() {
     let mut party = Party::new(3);
     party.run(20, |from, to| from + to != 1, |_| true);
     assert!((0..3).all(|by| (0..3).all(|node| !party.down(by, node))));
@@ -126,7 +125,7 @@ fn an_echoed_accusation_does_not_count_as_a_second_observer() {
         party.now += EVERY;
         let now = party.now;
         party.views[0].beat(now);
-        // Node 1 receives every heartbeat from node 2, but forwards none of them to node 0.
+        // Node 1 receives every heartbeat from node 2 but forwards none of them to node 0.
         party.views[2].beat(now);
         let alive = party.views[2].tell(&mut party.rng, Audience::Anybody, LayoutId::default());
         party.views[1].merge(NodeId(2), &alive, now);
@@ -207,7 +206,7 @@ fn a_member_marked_down_learns_of_its_previous_incarnation() {
     }
 }
 
-/// Node 0 pauses for a minute. When it resumes, all other nodes appear silent, but only because of its own pause.
+/// Node 0 pauses for a minute. When it resumes, all other nodes appear silent, but only because of that pause.
 #[test]
 fn a_paused_node_does_not_declare_healthy_members_down() {
     let mut party = Party::new(4);
@@ -230,9 +229,9 @@ fn two_paused_nodes_do_not_declare_healthy_members_down() {
     assert!((0..5).all(|by| (0..5).all(|node| !party.down(by, node))));
 }
 
-/// Nodes 0 and 1 receive messages only from each other, and start rounds at twice the usual interval, which does not
-/// count as a pause. To both of them, all other nodes appear silent. However, both wait longer than usual before
-/// accusing anyone, because late rounds are a symptom of poor health.
+/// Nodes 0 and 1 receive messages only from each other and start rounds at half the usual rate. The delay is too short
+/// to count as a pause. All other nodes appear silent to these two, but both wait longer than usual before making an
+/// accusation, because late rounds are a symptom of poor health.
 #[test]
 fn slow_nodes_wait_longer_before_accusing() {
     let silent_for = |slow: bool| {
@@ -281,8 +280,8 @@ fn a_lower_generation_is_rejected_and_a_higher_one_replaces_the_member() {
 }
 
 /// Node 1's disk was replaced by a copy from before its latest restart, so two different incarnations have the same
-/// number. Eventually, every node rejects both, regardless of which it hears of first. Node 1 learns that it must
-/// increase its generation.
+/// number. Every node eventually rejects both, whichever it hears of first. Node 1 learns that it must increase its
+/// generation.
 #[test]
 fn two_incarnations_with_the_same_generation_count_are_both_outdated() {
     let start = |count, chance| Card { generation: Generation { count, chance }, ..card(1, 0) };
@@ -381,8 +380,8 @@ fn the_number_of_members_in_a_view_is_limited() {
     assert_eq!(hear(MEMBERS_MAX as u64), MEMBERS_MAX);
 }
 
-/// A group of members that gossip like real nodes. Each member sends gossip to two random members, which reply, and to
-/// two of its watchers.
+/// A group of members that gossip like real nodes. Each member sends gossip to two of its watchers and to two random
+/// members. Only the random members reply.
 struct Crowd {
     party: Party,
     told: u64,
@@ -413,7 +412,7 @@ impl Crowd {
         Crowd { party, told: 0, heard: alloc::vec![0; count as usize], longest: 0 }
     }
 
-    /// Sends one message and returns the members whose descriptions it requests.
+    /// Sends one message and returns the members that it asks about.
     fn tell(
         &mut self,
         from: usize,
@@ -496,9 +495,8 @@ fn per_member_gossip_cost_does_not_grow_with_cluster_size() {
     }
 }
 
-/// If a node has a layout but does not yet know its members, it does not wait for random gossip to describe the last
-/// few members. It explicitly requests the descriptions of all unknown members until it has received them. Requesting a
-/// nonexistent member costs only the bytes of its ID.
+/// A node keeps requesting the descriptions of unknown layout members rather than waiting for random gossip to supply
+/// them. Asking about a nonexistent member costs only the bytes of its ID.
 #[test]
 fn descriptions_of_unknown_layout_members_are_requested_explicitly() {
     let rounds = |expected: u64| {

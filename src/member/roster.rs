@@ -1,7 +1,7 @@
-//! [`Roster`]: the other members that this node knows of. Each member gets a permanent index when this node first
-//! learns of the member. A gossip message describes dozens of members, and the records of all members of a large
-//! cluster do not fit in the CPU cache. A single lookup therefore finds a member's index, and the records are stored
-//! contiguously in index order.
+//! [`Roster`]: the other members that this node knows of. Each member is assigned a permanent index when it is first
+//! discovered. A gossip message describes dozens of members, and a large cluster's member records do not all fit in the
+//! CPU cache. The records are therefore stored contiguously in index order, and finding a member's index takes a single
+//! lookup.
 
 use core::ops::{Index, IndexMut};
 

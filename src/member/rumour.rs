@@ -1,8 +1,8 @@
 //! Rumours: news that spreads quickly. Most gossip describes randomly chosen members. With random gossip alone, the
 //! number of rounds needed for a change to reach every node would be linear in the cluster size. Each node therefore
-//! sends recent changes first, and repeats them a number of times proportional to the logarithm of the cluster size.
-//! These changes then reach every node within a logarithmic number of rounds (Demers et al., "Epidemic Algorithms for
-//! Replicated Database Maintenance", 1987; SWIM, 2002, uses the same technique).
+//! sends recent changes first and repeats them O(log n) times in a cluster of n nodes. As a result, a change reaches
+//! every node within a logarithmic number of rounds (Demers et al., "Epidemic Algorithms for Replicated Database
+//! Maintenance", 1987; SWIM, 2002, uses the same technique).
 
 use alloc::vec::Vec;
 
@@ -10,15 +10,15 @@ use crate::member::roster::PeerIndex;
 
 /// The number of times that a rumour is repeated for each doubling of the cluster size.
 const TOLD_PER_DOUBLING: u8 = 3;
-/// The sentinel value of the repetition count for a member with no news.
+/// The sentinel repetition count for a member with no news.
 const NOTHING: u8 = u8::MAX;
 
 /// Tracks which members have news, and how many times this node has sent each rumour or received a duplicate of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Rumours {
     /// The count for each member, by index. For most members, the count is [`NOTHING`]. When a large cluster forms,
-    /// every node has rumours about all members and updates the counts with each message, so the counts are stored in a
-    /// flat byte array.
+    /// every node has a rumour about every member and updates the counts with each message, so the counts are stored in
+    /// a flat byte array.
     counts: Vec<u8>,
     /// The number of active rumours.
     running: usize,
@@ -29,8 +29,8 @@ pub fn doublings(members: usize) -> u32 {
     usize::BITS - members.leading_zeros()
 }
 
-/// Returns how many times a rumour is repeated in a cluster with the given number of `members`: `per_doubling` for each
-/// doubling of the cluster size.
+/// Returns how many times a rumour is repeated in a cluster of size `members`: `per_doubling` times for each doubling
+/// of the cluster size.
 fn times(per_doubling: u8, members: usize) -> u8 {
     per_doubling * u8::try_from(doublings(members)).expect("a 64-bit number has at most 64 doublings")
 }
@@ -41,9 +41,9 @@ impl Rumours {
         self.start_at(member, 0);
     }
 
-    /// Starts a rumour about a new member. This rumour is repeated only a third as often as other rumours. When a
-    /// cluster forms, every node introduces all other members, and a node that misses an introduction soon learns of
-    /// the member from random gossip.
+    /// Starts a rumour about a new member. This rumour is repeated only a third as often as other rumours. That is
+    /// enough because every node introduces all the other members when a cluster forms, and a node that misses an
+    /// introduction soon learns of the member from random gossip.
     pub fn introduce(&mut self, member: PeerIndex, members: usize) {
         self.start_at(member, times(TOLD_PER_DOUBLING - 1, members));
     }
@@ -70,7 +70,7 @@ impl Rumours {
         }
         let mut with_count = [0usize; NOTHING as usize + 1];
         self.counts.iter().for_each(|&count| with_count[usize::from(count)] += 1);
-        // All rumours with a count less than `below` fit in the message, as do some with exactly that count.
+        // All rumours whose count is less than `below` fit in the message, as do some with exactly that count.
         let (mut below, mut room) = (0, limit);
         while below < NOTHING && with_count[usize::from(below)] <= room {
             room -= with_count[usize::from(below)];
@@ -89,7 +89,7 @@ impl Rumours {
         newest
     }
 
-    /// Records one repetition of a rumour: this node has sent the rumour, or has learned that another node already
+    /// Records one repetition of a rumour: this node has either sent the rumour or learned that another node already
     /// knows it.
     pub fn count(&mut self, member: PeerIndex, members: usize) {
         let Some(count) = self.counts.get_mut(member.0 as usize).filter(|count| **count != NOTHING) else {
@@ -120,7 +120,7 @@ mod tests {
 
     /// If one message cannot hold all rumours of the same age, the rest are sent in the next one.
     #[test]
-    fn a_rumour_that_does_not_fit_goes_in_the_following_message() {
+    fn a_rumour_that_does_not_fit_is_sent_in_the_next_message() {
         let mut rumours = Rumours::default();
         (0..5).for_each(|index| rumours.start(PeerIndex(index)));
         assert_eq!(rumours.take(3, 1000), [0, 1, 2].map(PeerIndex));

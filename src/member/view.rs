@@ -1,10 +1,11 @@
 //! [`ClusterView`]: what one node believes about the cluster.
 //!
-//! Each node sends a bounded number of bounded-size messages per round, regardless of cluster size. It sends heartbeats
-//! to the few members that watch it ([`crate::member::neighbours`]). Changes spread to all members as rumours
-//! ([`crate::member::rumour`]). Each message also describes a few randomly chosen members, so every node's view
-//! eventually converges even if all rumours are lost. Random sampling alone is slow to cover the last few of a thousand
-//! members, so a node explicitly requests the descriptions of any layout members it has not yet heard of.
+//! The size and number of the messages that a node sends per round are bounded, regardless of cluster size. A node's
+//! heartbeats go to the few members that watch it ([`crate::member::neighbours`]). Changes spread to all members as
+//! rumours ([`crate::member::rumour`]). Each message also describes a few randomly chosen members, so every node's view
+//! eventually converges even if all rumours are lost. In a cluster of a thousand, random sampling alone would take a
+//! long time to cover the last few members, so a node explicitly requests the descriptions of any layout members it has
+//! not yet heard of.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
@@ -27,7 +28,7 @@ use crate::ring::layout::LayoutId;
 
 /// The largest cluster size at which every message describes the whole cluster.
 const SMALL: usize = 24;
-/// The number of randomly chosen members described in each message when the cluster is too large to describe in full.
+/// The number of randomly chosen members in each message when the cluster is too large to describe in full.
 const SAMPLE: usize = 8;
 /// The average number of nodes that contact a silent member per round.
 const SILENT_CONTACTS: usize = 8;
@@ -38,8 +39,8 @@ const NEAR_DOUBLINGS: u32 = 4;
 /// The number of members checked per call to [`ClusterView::invariants`].
 const LOOKED_AT: usize = 4;
 
-/// The maximum number of times a node raises its generation to supersede another of its lives. Beyond that,
-/// the node concludes that the other life is still running.
+/// The maximum number of times a node raises its generation to supersede another incarnation of itself. Beyond that,
+/// the node concludes that the other incarnation is still running.
 const RAISES_MAX: u32 = 8;
 
 /// A change in a node's view of the cluster.
@@ -70,9 +71,9 @@ pub enum Audience<'a> {
     /// members.
     Neighbour,
     /// A member that requested a reply or has missed news, along with the members it asked about. The message also
-    /// describes the recipient itself, because a node that has lost its disk is unaware of its previous life.
+    /// describes the recipient itself, because a node that has lost its disk is unaware of its previous incarnation.
     Asker(NodeId, &'a [NodeId]),
-    /// An arbitrary member, from which the message requests a reply.
+    /// An arbitrary member. The message requests a reply.
     Anybody,
 }
 
@@ -109,7 +110,7 @@ pub struct ClusterView {
     members: Roster,
     /// The IDs of layout members whose descriptions this node has not yet received.
     unheard: BTreeSet<NodeId>,
-    /// A list of all other members, which is reshuffled whenever this node chooses which ones to contact.
+    /// All other members. The list is reshuffled whenever this node chooses whom to contact.
     deck: Vec<PeerIndex>,
     ring: Ring,
     watched: Vec<NodeId>,
@@ -132,8 +133,8 @@ pub struct ClusterView {
 
 impl ClusterView {
     /// Creates the view of a node that has not yet discovered any other members. The node calls [`ClusterView::beat`]
-    /// at intervals of `every`. It suspects a watched member whose heartbeat has not advanced for `suspect_after`, or
-    /// longer in clusters of 16 or more nodes.
+    /// at intervals of `every` and suspects a watched member whose heartbeat has not advanced for `suspect_after`. This
+    /// timeout is longer in clusters of 16 or more nodes.
     pub fn new(
         me: Card,
         every: Duration,
@@ -166,8 +167,8 @@ impl ClusterView {
         }
     }
 
-    /// Returns all members, including this node, sorted by ID. Each comes with a flag indicating whether it is believed
-    /// to be up.
+    /// Returns all members, including this node, sorted by ID. Each is paired with a flag that is true if the member is
+    /// believed to be up.
     pub fn members(&self) -> Vec<(&Card, bool)> {
         let others = self.members.by_node().into_iter().map(|member| &member.card);
         let mut members: Vec<_> = others.map(|card| (card, !self.is_down(card.node))).collect();
@@ -201,7 +202,7 @@ impl ClusterView {
         holds(listed == (count, count), "the deck and the ring list every member")?;
         let mut unheard = self.unheard.iter().take(LOOKED_AT);
         let unknown = unheard.all(|&node| node != me && self.members.index_of(node).is_none());
-        holds(unknown, "a node only asks about unknown members")?;
+        holds(unknown, "a node asks only about unknown members")?;
         let first = (self.me.heartbeat as usize).checked_rem(self.members.len()).unwrap_or(0);
         self.members.around(first).take(LOOKED_AT).map(|index| &self.members[index]).try_for_each(|member| {
             let node = member.card.node;
@@ -220,7 +221,7 @@ impl ClusterView {
         })
     }
 
-    /// Returns whether `node` is known, not suspected by this node, and not down.
+    /// Returns whether `node` is known and is neither down nor suspected by this node.
     pub fn usable(&self, node: NodeId) -> bool {
         !self.is_down(node) && self.members.get(node).is_some_and(|member| !member.suspected)
     }
@@ -252,7 +253,7 @@ impl ClusterView {
         self.hear(&News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }, now)
     }
 
-    /// Sets the standing in the layout that this node publishes. A change increments the heartbeat, because nodes
+    /// Sets the layout status that this node publishes. Changing the status increments the heartbeat, because nodes
     /// ignore news unless it carries a higher heartbeat.
     pub fn publish(&mut self, standing: Standing) {
         self.me.heartbeat += u64::from(self.me.standing != standing);
@@ -291,11 +292,11 @@ impl ClusterView {
         }
     }
 
-    /// Searches `gossip` for another life of this node: a later generation, a different generation with the same
-    /// count, or a higher heartbeat in the same generation. Returns that life's card, and whether it must still
-    /// be running. If it has terminated (because its disk was lost or replaced by an old copy), this node supersedes it
-    /// after raising its own generation a few times, no matter how many peers remember it. A node that has to keep
-    /// raising its generation is competing with a running copy of itself.
+    /// Searches `gossip` for another incarnation of this node: a later generation, a different generation with the same
+    /// count, or a higher heartbeat in the same generation. Returns that incarnation's card and whether the incarnation
+    /// appears to be still running. A terminated incarnation (one whose disk was lost or replaced by an old copy) is
+    /// superseded once this node has raised its generation a few times, no matter how many peers still remember the old
+    /// one. A node that has to keep raising its generation is competing with a running copy of itself.
     pub fn other_life<'a>(&self, gossip: &'a Gossip) -> Option<(&'a Card, bool)> {
         let (me, heartbeat) = (self.me.card.generation, self.me.heartbeat);
         let of_me = |news: &&News| news.card.node == self.me.card.node;
@@ -314,7 +315,7 @@ impl ClusterView {
 
     /// Switches to a higher generation and records the random number that identifies the node's current disk.
     pub fn reborn(&mut self, generation: Generation, birth: u64) {
-        assert!(generation > self.me.card.generation, "generations only rise");
+        assert!(generation > self.me.card.generation, "the generation must increase");
         (self.me.card.generation, self.me.card.birth) = (generation, birth);
         self.raises += 1;
     }
@@ -347,8 +348,8 @@ impl ClusterView {
     }
 
     /// Returns how long a heartbeat may remain unchanged before the member is suspected. In a large cluster, heartbeats
-    /// take more hops, and more members mean more opportunities for false positives. Both effects grow logarithmically
-    /// with cluster size.
+    /// take more hops, and there are more opportunities for false positives. Both effects grow logarithmically with
+    /// cluster size.
     fn patience(&self) -> Duration {
         let doublings = doublings(self.count()).max(NEAR_DOUBLINGS);
         self.suspect_after.saturating_mul(doublings.into()).divided(NEAR_DOUBLINGS.into())
@@ -418,8 +419,8 @@ impl ClusterView {
         self.unheard.iter().cycle().skip(first).take(count.min(max)).copied().collect()
     }
 
-    /// Builds a message that describes this node, the members that the recipient requested, members with news and some
-    /// random members. The message also includes this node's accusations against these members.
+    /// Builds a message that describes this node, the members that the recipient asked about, members with news, and
+    /// some random members. The message also includes this node's accusations against any of those members.
     pub fn tell(&mut self, rng: &mut Stream, audience: Audience, layout: LayoutId) -> Gossip {
         let (asker, wanted) = match audience {
             Audience::Asker(node, wanted) => (self.members.index_of(node), wanted),
@@ -452,14 +453,13 @@ impl ClusterView {
         gossip
     }
 
-    /// Returns whether an outgoing message has reached one of its limits, and so may be missing some news.
+    /// Returns whether an outgoing message has reached one of its limits and may therefore omit some news.
     pub fn is_full(&self, gossip: &Gossip) -> bool {
         let GossipLimits { gossip_news, gossip_accusations, .. } = self.limits;
         gossip.others.len() >= gossip_news || gossip.accusations.len() >= gossip_accusations
     }
 
-    /// Builds a message that notifies `node` that a later incarnation of it exists. The message describes no other
-    /// members.
+    /// Builds a message that tells `node` about its own later incarnation. The message describes no other members.
     pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
         Some(Gossip {
             others: [self.members.get(node)?.news()].into(),
@@ -481,8 +481,8 @@ impl ClusterView {
         }
     }
 
-    /// Returns a member's last sign of life if this node accuses it. A node accuses a member if it has observed the
-    /// silence first-hand, or if enough other nodes accuse that member.
+    /// Returns a member's last sign of life if this node accuses the member. A node makes an accusation if it has
+    /// observed the silence first-hand or if enough other nodes have made the same accusation.
     fn vouched(&self, node: NodeId) -> Option<Sign> {
         let charges = self.charges.get(&node)?;
         if charges.has(self.me.card.node) || self.is_down(node) { charges.last() } else { None }
@@ -510,8 +510,8 @@ impl ClusterView {
         targets
     }
 
-    /// Returns the next `count` of this node's watchers in round-robin order, or an empty list if all members watch
-    /// each other.
+    /// Returns this node's next `count` watchers in round-robin order, or an empty list if all members watch each
+    /// other.
     pub fn watchers(&self, count: usize) -> Vec<NodeId> {
         if self.members.len() <= WATCHED {
             return Vec::new();
@@ -615,8 +615,8 @@ impl ClusterView {
             self.accused |= is_new;
             return is_new.then_some(Change::Accused);
         }
-        // A member cannot accuse itself. An accusation against an unknown member is ignored, because it will be
-        // repeated.
+        // A member cannot accuse itself. An accusation against an unknown member can safely be ignored, because the
+        // accuser will repeat it.
         let index = self.members.index_of(node).filter(|_| node != from)?;
         let member = &self.members[index];
         if last < (member.card.generation, member.heartbeat) {
@@ -633,7 +633,7 @@ impl ClusterView {
         self.judge(index)
     }
 
-    /// Updates a member's state based on the accusations against it, and returns the change.
+    /// Re-evaluates the accusations against a member, updates its state, and returns any change.
     fn judge(&mut self, index: PeerIndex) -> Option<Change> {
         let (node, count) = (self.members[index].card.node, self.count());
         let down = self.charges.get(&node).is_some_and(|charges| charges.convict(count));

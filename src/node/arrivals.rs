@@ -1,46 +1,47 @@
-//! [`Arrivals`]: the forwarded writes (*forwards*) that this node has received, with their outcomes. This record
-//! prevents the node from coordinating the same write twice.
+//! [`Arrivals`]: the forwarded writes that this node has received, with their outcomes. This record prevents the node
+//! from coordinating the same write twice.
 //!
-//! A sender resends a forward if no reply arrives. The network may also deliver any frame twice, with any delay between
-//! the copies. If this node knows the outcome of a duplicate forward, it resends its reply. However, it remembers only
-//! a limited number of forwards, so it cannot always tell a duplicate from a delayed new forward. When in doubt, the
-//! node ignores the forward, because coordinating a write twice could undo later writes. The outcome of an ignored
+//! A sender resends a forwarded write if no reply arrives. The network may also duplicate any frame and delay the copy
+//! arbitrarily. If this node receives a duplicate and knows the outcome, it resends the reply. However, the node
+//! remembers only a limited number of writes, so it cannot always tell a duplicate from a delayed new write. When in
+//! doubt, the node ignores the write, because coordinating it twice could undo later writes. The outcome of an ignored
 //! write remains unknown. (IPsec rejects replayed packets in the same way: RFC 4303, section 3.4.3.)
 
 use alloc::collections::BTreeMap;
 
 use crate::base::id::{Generation, NodeId, OpId};
+use crate::base::recent::keep_last;
 use crate::node::request::{Outcome, Rejection};
 use crate::node::wire::Sender;
 
-/// The size of the largest value that is remembered as part of an outcome, in bytes.
+/// The maximum size, in bytes, of a value remembered as part of an outcome.
 const VALUE_REMEMBERED_MAX: usize = 1 << 10;
 
-/// The most recent forwards received from each peer.
+/// The writes most recently forwarded by each peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Arrivals(BTreeMap<NodeId, Received>);
 
-/// The forwards received from one generation of a peer. Peers number their operations in ascending order.
+/// The writes forwarded by one generation of a peer. Peers number their operations in ascending order.
 #[derive(Clone, Debug, Hash)]
 struct Received {
     generation: Generation,
-    /// The highest-numbered forwards and their outcomes. An outcome is `None` until it is known.
+    /// The highest-numbered writes and their outcomes. An outcome is `None` until it is known.
     latest: BTreeMap<OpId, Option<Outcome>>,
     /// The highest operation number evicted from `latest`.
     forgotten: Option<OpId>,
 }
 
-/// What this node knows about a forward that has just arrived.
+/// What this node knows about a forwarded write that has just arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
     New,
-    /// The forward is being coordinated, or may have been coordinated already.
+    /// The write is being coordinated or may already have been coordinated.
     Known,
     Answered(Outcome),
 }
 
 impl Arrivals {
-    /// Records a forward and returns what was already known about it. Retains up to `max` forwards per sender.
+    /// Records a forwarded write and returns what was already known about it. Retains up to `max` writes per sender.
     pub fn insert(&mut self, Sender { node, generation, .. }: Sender, op: OpId, max: usize) -> Arrival {
         let new = || Received { generation, latest: BTreeMap::new(), forgotten: None };
         let received = self.0.entry(node).or_insert_with(new);
@@ -55,26 +56,24 @@ impl Arrivals {
             Some(None) => return Arrival::Known,
             None => drop(received.latest.insert(op, None)),
         }
-        if received.latest.len() > max {
-            received.forgotten = received.latest.pop_first().map(|(op, _)| op);
-        }
-        // The forward just evicted from `latest` may be the one that was inserted; it still counts as new.
+        received.forgotten = keep_last(&mut received.latest, max).or(received.forgotten);
+        // The write just evicted from `latest` may be the one just inserted; it still counts as new.
         Arrival::New
     }
 
-    /// Returns whether the outcome of any forward is still unknown.
+    /// Returns whether the outcome of any forwarded write is still unknown.
     pub fn has_open(&self) -> bool {
         self.0.values().any(|received| received.latest.values().any(Option::is_none))
     }
 
-    /// Records the outcome of a forward.
+    /// Records the outcome of a forwarded write.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
         if let Some(slot) = self.0.get_mut(&node).and_then(|received| received.latest.get_mut(&op)) {
             *slot = Some(match outcome {
                 Outcome::Swapped { old, .. } if old.len() > VALUE_REMEMBERED_MAX => {
                     outcome.without_old_value()
                 }
-                // The condition of a swap was not met, so nothing was applied.
+                // The swap's condition was not met, so nothing was applied.
                 Outcome::Found { values, .. }
                     if values.iter().any(|one| one.value.len() > VALUE_REMEMBERED_MAX) =>
                 {
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_from_a_restarted_peer_is_new_but_one_from_its_previous_run_is_not() {
+    fn a_write_from_a_restarted_peer_is_new_but_one_from_its_previous_run_is_not() {
         let mut arrivals = Arrivals::default();
         let mut is_new = |sender, op| arrivals.insert(sender, OpId(op), 1) == Arrival::New;
         assert!(is_new(sender(1, 1), 9) && is_new(sender(1, 1), 10));
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duplicate_forward_receives_the_recorded_outcome() {
+    fn a_duplicate_forwarded_write_receives_the_recorded_outcome() {
         let mut arrivals = Arrivals::default();
         let outcome = Outcome::Rejected(Rejection::Stopping);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::New);
@@ -125,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_forward_is_accepted_at_most_once_and_rejected_only_if_late(
+        fn a_forwarded_write_is_accepted_at_most_once_and_rejected_only_if_late(
             ops in proptest::collection::vec(0u64..20, 0..60), max in 1usize..5,
         ) {
             let mut arrivals = Arrivals::default();

@@ -27,14 +27,14 @@ pub struct Config {
     pub node: Option<NodeId>,
     /// The address at which peers reach this node.
     pub address: Address,
-    /// The address at which clients reach this node. The node does not use this address itself, but advertises it to
-    /// its peers.
+    /// The address at which clients reach this node. The node only advertises this address to its peers and does not
+    /// otherwise use it.
     pub clients: Option<Address>,
     /// This node's failure domains. A key's replicas are placed on distinct hosts and, as far as possible, in distinct
     /// zones.
     pub site: Site,
-    /// The weight that determines this node's share of the data: 1 to [`CAPACITY_MAX`]. A node with twice the weight
-    /// stores about twice as much data.
+    /// The weight that determines this node's share of the data, from 1 to [`CAPACITY_MAX`]. A node with twice the
+    /// weight stores about twice as much data.
     pub capacity: u16,
     /// The addresses of the peers to contact first. A node founds the cluster if its own address comes first in this
     /// list.
@@ -44,9 +44,9 @@ pub struct Config {
     /// Controls when the node becomes a member. With [`Join::Manual`], the node also refrains from proposing automatic
     /// layout changes.
     pub join: Join,
-    /// How long the load must stay high before the cluster requests a scale-out.
+    /// How long the load must stay high before the cluster raises its target size.
     pub grow_after: Duration,
-    /// How long the load must stay low before the cluster requests a scale-in by one member.
+    /// How long the load must stay low before the cluster reduces its target size by one member.
     pub shrink_after: Duration,
     /// The number of replicas per key.
     pub n: u8,
@@ -56,25 +56,25 @@ pub struct Config {
     /// The default consistency settings, which a request or its connection can override.
     pub consistency: Consistency,
     /// The age at which a hint is dropped, unless an acknowledged write may depend on it. A replica that has been down
-    /// for longer catches up through Merkle repair, which is cheaper than delivering a large number of hints.
+    /// for longer than this catches up through Merkle repair, which is cheaper than delivering a large number of hints.
     pub hint_age_max: Duration,
     /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not advance
     /// the stamps of later writes.
     pub clock_skew_max: Duration,
-    /// The maximum size of a value, in bytes: 1 to [`VALUE_MAX`].
+    /// The maximum size of a value in bytes, from 1 to [`VALUE_MAX`].
     pub value_max: u32,
     /// The interval at which this node gossips and advances its heartbeat.
     pub gossip_every: Duration,
     /// How long a member may go without a new heartbeat before this node suspects it.
     pub suspect_after: Duration,
-    /// The interval at which this node compares its Merkle trees with a peer's.
+    /// The interval at which this node compares Merkle trees with a peer.
     pub exchange_every: Duration,
     /// The interval at which this node scrubs one of its tables to detect corruption in data that is never read. At one
     /// 8 MB table per minute, scrubbing 100 GB takes about nine days.
     pub scrub_every: Duration,
-    /// The minimum interval between sweeps, which remove the tombstones of deleted keys. Zero disables sweeps.
-    /// Tombstones are retained for at least this long, because a client may retry an older write. The setting must be
-    /// the same on all nodes.
+    /// The minimum interval between sweeps, which remove the tombstones of deleted keys. Tombstones are retained for at
+    /// least this long, because a client may retry an older write. Zero disables sweeps. The setting must be the same
+    /// on all nodes.
     pub sweep_every: Duration,
     pub limits: Limits,
     pub gossip: GossipLimits,

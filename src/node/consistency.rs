@@ -1,5 +1,5 @@
-//! The consistency knobs of a request: a single table that lists the type and default of each knob, and the rule for
-//! which setting takes precedence.
+//! The consistency knobs of a request: a single table that lists the type and default of each knob, and the rule that
+//! determines which setting takes precedence.
 //!
 //! A knob can be set per request, per connection, or in the configuration of the node that the client contacted. The
 //! most specific setting wins ([`Options::or`], [`Options::resolve`]). A forwarded request carries the resolved values,
@@ -51,12 +51,12 @@ macro_rules! knobs {
             /// The names of all knobs, as spelled in files and commands (commands are case-insensitive).
             pub const NAMES: &[&str] = &[$(stringify!($name),)+];
 
-            /// Returns these settings, with any unset knobs filled in from `farther`.
+            /// Returns these settings, taking any unset knobs from `farther`.
             pub fn or(&self, farther: &Options) -> Options {
                 Options { $($name: self.$name.or(farther.$name),)+ }
             }
 
-            /// Returns the settings that `nearer` inherits from these options, that is, those it does not override.
+            /// Returns the settings that `nearer` does not override.
             pub fn except(&self, nearer: &Options) -> Options {
                 Options { $($name: self.$name.filter(|_| nearer.$name.is_none()),)+ }
             }
@@ -82,8 +82,8 @@ macro_rules! knobs {
                 all.into_iter().filter_map(|(name, value)| Some((name, value?)))
             }
 
-            /// Sets the knob called `name` to the value parsed from `text`. The error lists the allowed values, or all
-            /// names if there is no such knob.
+            /// Sets the knob called `name` to the value parsed from `text`. The error lists the allowed values or, if
+            /// there is no such knob, the valid names.
             pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
                 match name {
                     $(stringify!($name) => {
@@ -101,8 +101,8 @@ macro_rules! knobs {
 knobs! {
     /// The number of replicas that must reply to a read.
     r: Level = Level::Quorum,
-    /// The number of replicas that must acknowledge a write. A replica acknowledges a write once it has the write on
-    /// disk or, if `dw` allows, in memory.
+    /// The number of replicas that must acknowledge a write. A replica acknowledges a write once the write is on disk
+    /// or, if `dw` allows, in memory.
     w: Level = Level::Quorum,
     /// The number of actual replicas that must reply to a read. Stand-ins do not count, even if `sloppy` is set.
     pr: Level = Level::Count(0),
@@ -112,7 +112,7 @@ knobs! {
     dw: Durability = Durability::AsAcknowledged,
     /// The minimum number of distinct zones that the responding replicas must span. 0 means no minimum.
     zones: u8 = 0,
-    /// Whether other nodes count towards `r` and `w` in place of unresponsive replicas. For a write, such a node counts
+    /// Whether stand-ins count towards `r` and `w` in place of unresponsive replicas. For a write, a stand-in counts
     /// once it has stored the write on disk as a hint.
     sloppy: bool = true,
     /// The maximum time a request waits for its quorum. On timeout, the client receives an error stating how many nodes
@@ -148,7 +148,7 @@ impl fmt::Display for ConfigError {
 
 impl Consistency {
     /// Rejects settings that can never be satisfied with `n` replicas per key. The number of available zones depends on
-    /// the layout, so requests that need too many zones are rejected at request time.
+    /// the layout, so zone requirements are checked at request time.
     pub fn validate(&self, n: u8) -> Result<(), ConfigError> {
         let refuse = |field, value: &dyn fmt::Display, why: &str, allowed| {
             let message = format!("{field} = {value} is not valid{why}");

@@ -1,7 +1,7 @@
 //! [`Context`]: everything available to a node's mechanisms during one step.
 //!
-//! A mechanism has no access to the node or to any other mechanism except the replica, where it stores data. To request
-//! something from another mechanism, it sends a message to its own node, which handles it like any message from a peer.
+//! A mechanism has no access to the node or to any other mechanism except the replica, which stores its data. One
+//! mechanism invokes another by sending a message to the local node, which handles it like a message from a peer.
 
 use alloc::collections::VecDeque;
 
@@ -82,7 +82,7 @@ pub struct Context<'a> {
     pub ops: &'a mut OpNumbers,
     /// The latencies of the requests that this node coordinates.
     pub clients: &'a mut Foreground,
-    /// Tracks peers' response times and which peers have stopped responding.
+    /// The peers' response times and the peers that have stopped responding.
     pub responses: &'a mut Responses,
     /// The writes that other nodes have forwarded to this node.
     pub arrivals: &'a mut Arrivals,
@@ -98,7 +98,7 @@ impl Context<'_> {
         self.identity.node
     }
 
-    /// Returns whether `node` is expected to respond. This is true of this node itself, and of every member that is
+    /// Returns whether `node` is expected to respond. This is true of the local node and of every member that is
     /// neither suspected nor down.
     pub fn usable(&self, node: NodeId) -> bool {
         node == self.me() || self.view.usable(node)
@@ -123,14 +123,14 @@ impl Context<'_> {
         context::open(self.identity.cluster, key, token).map_err(|_| Rejection::Context)
     }
 
-    /// Returns whether requests should rely on `node`: it must be usable, and must not have stopped responding to this
+    /// Returns whether requests should rely on `node`: it must be usable and must not have stopped responding to this
     /// node.
     pub fn responds(&self, node: NodeId) -> bool {
         let is_silent = || self.responses.is_silent(node, self.view.generation(node), self.now.mono);
         node == self.me() || self.view.usable(node) && !is_silent()
     }
 
-    /// Returns whether `node` went silent and has not responded since. Single-target requests avoid such nodes.
+    /// Returns whether `node` has yet to respond after going silent. Requests with a single recipient avoid such nodes.
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
         node != self.me() && self.responses.is_in_doubt(node, self.view.generation(node))
     }
@@ -157,14 +157,14 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the time until which requests skip a node that has just gone silent. After that, a request probes
-    /// whether the node has recovered.
+    /// Returns when to retry a node that has just gone silent. Requests skip the node until then, after which one
+    /// request is sent as a probe.
     fn retry_silent(&self) -> Instant {
         self.now.mono + self.config.suspect_after
     }
 
-    /// Returns this node's zone. The zone in the layout takes precedence over the configured zone, because that is the
-    /// one the other nodes use.
+    /// Returns this node's zone. The zone in the layout overrides the configured zone, because other nodes rely on the
+    /// layout.
     pub fn zone(&self) -> &Zone {
         let member = self.placement.and_then(|placement| placement.layout().member(self.me()));
         member.map_or(&self.config.site.zone, |member| &member.site.zone)
@@ -183,14 +183,14 @@ impl Context<'_> {
         self.out.facts.push(fact);
     }
 
-    /// Assigns a number to an operation that waits for other nodes, and sets a timer for its `deadline`.
+    /// Assigns a number to an operation that will wait for other nodes, and sets a timer for its `deadline`.
     pub fn begin_op(&mut self, deadline: Instant) -> OpId {
         let op = self.ops.next();
         self.timers.set(deadline, Timer::Op(op));
         op
     }
 
-    /// Assigns a number to a query made on behalf of operations in progress. The query has no deadline of its own.
+    /// Assigns a number to a query issued on behalf of in-flight operations. The query has no deadline of its own.
     pub fn begin_question(&mut self) -> OpId {
         self.ops.next()
     }
@@ -219,7 +219,7 @@ pub struct OpNumbers(u64);
 
 impl OpNumbers {
     /// Creates a generator with a random starting point, so that a late reply to an operation from a previous run
-    /// cannot be mistaken for one from this run. `chance` is a random number; only its upper 48 bits are used.
+    /// cannot be matched to an operation from this run. `chance` is a random number; only its upper 48 bits are used.
     pub fn new(chance: u64) -> OpNumbers {
         OpNumbers((chance >> 16).max(1))
     }

@@ -1,31 +1,33 @@
-//! [`DuplicateCheck`]: prevents a second process from taking over a running node's identity. Such a process results
-//! from a copied data directory, or from two configurations with the same `node`.
+//! [`DuplicateCheck`]: prevents a second process from taking over a running node's identity. Duplicates arise if a data
+//! directory is copied or if two configurations specify the same `node`.
 //!
 //! A node has reason to doubt its identity if its disk was last used at a different address, or if its peers know of a
-//! later life at another address. Usually, the node has simply moved. To make sure, it gossips with that address before
-//! doing anything else. If a process with the same identity replies, the node halts; otherwise, it proceeds after a few
-//! rounds. The established process therefore keeps running, and the cluster never sees the newcomer.
+//! later incarnation at another address. Usually, the node has simply moved. To confirm this, the node sends gossip to
+//! the other address before doing anything else. If a process with the same identity replies, the node halts;
+//! otherwise, it proceeds after a few rounds. The established process therefore keeps running, and the cluster never
+//! sees the newcomer.
 
 use alloc::boxed::Box;
 
 use crate::base::id::Address;
 use crate::disk::Disk;
 use crate::member::gossip::{Card, Gossip, News};
-use crate::node::cluster::{Cluster, acquaintances};
+use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::input::Env;
 use crate::node::message::Message;
-use crate::node::outbox::{Outbox, Send, Target};
+use crate::node::outbox::{Send, Target};
+use crate::node::replica::acquaintances;
 use crate::node::replica::store::Store;
+use crate::ring::placement::Placement;
 
 /// The number of gossip rounds for which a node probes the address of a possible duplicate.
 const ROUNDS: u8 = 2;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct DuplicateCheck {
-    /// The address being probed, and the number of rounds left.
+    /// The address being probed and the number of rounds left.
     asking: Option<(Address, u8)>,
-    /// The address that was probed and did not reply.
+    /// The address that did not answer the probe.
     vacant: Option<Address>,
     /// The address of the most recently detected duplicate.
     met: Option<Address>,
@@ -51,7 +53,12 @@ impl DuplicateCheck {
         check
     }
 
-    /// Returns the address being probed. Until the check completes, the node must not take part in its cluster.
+    /// Returns whether the check is in progress. Until it completes, the node must not take part in its cluster.
+    pub fn is_asking(&self) -> bool {
+        self.asking.is_some()
+    }
+
+    /// Returns the address being probed.
     pub fn asking(&self) -> Option<&Address> {
         self.asking.as_ref().map(|(address, _)| address)
     }
@@ -68,15 +75,15 @@ impl DuplicateCheck {
         }
     }
 
-    /// Resends the probe, or completes the check. Must be called in every gossip round.
-    pub fn round(&mut self, cluster: &Cluster, store: &mut Store, env: &mut Env) {
+    /// Resends the probe or completes the check. Must be called in every gossip round.
+    pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
         match self.asking.take() {
             Some((address, 0)) => {
                 self.vacant = Some(address);
-                acquaintances::save(&cluster.view().own_news().card, store, env.disk);
+                acquaintances::save(&ctx.view.own_news().card, store, ctx.disk);
             }
             Some((address, left)) => {
-                send(&address, true, cluster, env.out);
+                send(&address, true, ctx);
                 self.asking = Some((address, left - 1));
             }
             None => {}
@@ -85,24 +92,78 @@ impl DuplicateCheck {
 
     /// Handles gossip from a process that has this node's identity but a different address. Heartbeats start at zero,
     /// so the process with the higher heartbeat has been running longer.
-    pub fn meet(&mut self, gossip: &Gossip, cluster: &Cluster, out: &mut Outbox) -> Encounter {
-        let (News { card, heartbeat, .. }, own) = (&gossip.sender, cluster.view().own_news());
+    pub fn meet(&mut self, gossip: &Gossip, ctx: &mut Context) -> Encounter {
+        let (News { card, heartbeat, .. }, own) = (&gossip.sender, ctx.view.own_news());
         let is_younger = (own.heartbeat, &own.card.address) < (*heartbeat, &card.address);
-        out.facts.push(Fact::DuplicateMet);
+        ctx.fact(Fact::DuplicateMet);
         self.met = Some(card.address.clone());
         // A node whose only seed is its duplicate never hears from a peer, so nothing else would trigger a duplicate
         // check.
-        let is_alone = cluster.placement().is_none_or(|placement| placement.layout().members().len() == 1);
+        let is_alone = ctx.placement.is_none_or(|placement| placement.layout().members().len() == 1);
         if gossip.wants_reply {
-            send(&card.address, false, cluster, out);
-        } else if self.asking.is_some() || is_younger && is_alone {
+            send(&card.address, false, ctx);
+        } else if self.is_asking() || is_younger && is_alone {
             return Encounter::Halt;
         }
         if is_younger && card.birth == own.card.birth { Encounter::Rebuild } else { Encounter::Continue }
     }
 }
 
-fn send(to: &Address, wants_reply: bool, cluster: &Cluster, out: &mut Outbox) {
-    let gossip = Gossip { wants_reply, ..Gossip::of(cluster.view().own_news().clone(), cluster.layout()) };
-    out.sends.push(Send { to: Target::Address(to.clone()), message: Message::Gossip(Box::new(gossip)) });
+fn send(to: &Address, wants_reply: bool, ctx: &mut Context) {
+    let layout = ctx.placement.map(Placement::id).unwrap_or_default();
+    let gossip = Gossip { wants_reply, ..Gossip::of(ctx.view.own_news().clone(), layout) };
+    ctx.out.sends.push(Send { to: Target::Address(to.clone()), message: Message::Gossip(Box::new(gossip)) });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::{Bench, card};
+
+    fn moved() -> Card {
+        Card { address: card(9).address, ..card(1) }
+    }
+
+    /// Returns the check of a node whose disk was last used at another address.
+    fn after_a_move(bench: &mut Bench) -> DuplicateCheck {
+        acquaintances::save(&moved(), &mut bench.replica.store, &mut bench.disk);
+        DuplicateCheck::open(&card(1), &mut bench.replica.store, &mut bench.disk)
+    }
+
+    fn from_duplicate(bench: &Bench, wants_reply: bool) -> Gossip {
+        let sender = News { card: moved(), heartbeat: 50, ..bench.view.own_news().clone() };
+        Gossip { wants_reply, ..Gossip::of(sender, bench.placement.id()) }
+    }
+
+    #[test]
+    fn a_node_that_has_moved_probes_its_old_address_and_then_proceeds() {
+        let mut bench = Bench::new(3);
+        let mut check = after_a_move(&mut bench);
+        for _ in 0..=ROUNDS {
+            assert!(check.is_asking());
+            bench.act(|replica, ctx| check.round(&mut replica.store, ctx));
+        }
+        let probes = bench.out.sends.iter().filter(|send| send.to == Target::Address(moved().address));
+        assert_eq!(probes.count(), usize::from(ROUNDS));
+        check.doubt(&moved(), &card(1));
+        assert!(!check.is_asking(), "a vacant address is not probed again");
+        assert!(!DuplicateCheck::open(&card(1), &mut bench.replica.store, &mut bench.disk).is_asking());
+    }
+
+    #[test]
+    fn a_node_halts_if_its_probe_is_answered() {
+        let mut bench = Bench::new(3);
+        let (mut check, reply) = (after_a_move(&mut bench), from_duplicate(&bench, false));
+        assert_eq!(bench.act(|_, ctx| check.meet(&reply, ctx)), Encounter::Halt);
+    }
+
+    #[test]
+    fn a_node_answers_a_probe_and_rebuilds_if_the_other_process_is_older() {
+        let mut bench = Bench::new(3);
+        let (mut check, probe) = (DuplicateCheck::default(), from_duplicate(&bench, true));
+        assert_eq!(bench.act(|_, ctx| check.meet(&probe, ctx)), Encounter::Rebuild);
+        assert!(
+            matches!(&*bench.out.sends, [Send { message: Message::Gossip(reply), .. }] if !reply.wants_reply)
+        );
+    }
 }

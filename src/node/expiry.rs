@@ -1,10 +1,9 @@
-//! Deletes expired keys to reclaim the disk space that their values occupy.
+//! Deletes expired keys to reclaim their disk space.
 //!
-//! Each replica's storage engine indexes its keys by expiry time. An expired key is deleted by the first of its
-//! replicas, in ring order, that is up and responding. That replica deletes it just as a client would: it first reads
-//! the key from a quorum, because a client may have extended the key's lifetime through other replicas. It then deletes
-//! only the versions that the read's context covers. As a result, a concurrent write survives, and the replicas need
-//! not agree on the time.
+//! Each replica's storage engine indexes its keys by expiry time. An expired key is deleted by its first responsive
+//! replica in ring order. That replica proceeds just as a client would: it first reads the key from a quorum, because a
+//! client may have extended the key's lifetime through other replicas. The replica then deletes only the versions that
+//! the read's context covers. As a result, a concurrent write survives, and the replicas need not agree on the time.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -20,14 +19,14 @@ use crate::node::request::{Command, Options, Outcome, Request};
 use crate::ring::token::slot_of;
 use crate::storage::Engine;
 
-/// The expired keys that are being read prior to deletion.
+/// The expired keys that are being read before deletion.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiredKeys {
     open: BTreeMap<OpId, (Bytes, Instant)>,
 }
 
 impl ExpiredKeys {
-    /// Returns read requests for the keys that expired first. Their outcomes must be passed to
+    /// Returns read requests for the keys that expired earliest. The outcomes of these reads must be passed to
     /// [`ExpiredKeys::on_read`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
         if !self.open.is_empty() || replica.store.engine.is_full() {
@@ -56,12 +55,12 @@ impl ExpiredKeys {
         self.open.contains_key(&op)
     }
 
-    /// Returns the delete request that follows the read `op`, if the read succeeded and found no live value.
+    /// Returns the delete request that follows the read `op` if that read succeeded and found no live value.
     pub fn on_read(&mut self, op: OpId, outcome: Option<Outcome>, ctx: &mut Context) -> Option<Request> {
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         match outcome {
-            // Reading a register already deletes an expired value, so no delete request is needed.
+            // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
                 Some(request(key, Command::Delete { context: Some(context) }))
@@ -100,4 +99,45 @@ fn is_expired(key: &Bytes, due: WallTime, replica: &mut Replica, ctx: &mut Conte
 fn is_first(key: &Bytes, ctx: &Context) -> bool {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
     replicas.iter().copied().find(|&node| ctx.responds(node)) == Some(ctx.me())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::request::{Found, Sources};
+    use crate::node::testing::{Bench, written};
+
+    /// Stores a value that expires now, on the only replica of a one-node cluster.
+    fn expiring() -> (Bench, Found) {
+        let (mut bench, mut siblings) = (Bench::new(1), written("value"));
+        let (dot, until) = (siblings.versions()[0].dot, Some(bench.now.wall));
+        siblings.expire_at(dot, until);
+        assert!(bench.act(|replica, ctx| replica.merge(&"key".into(), &siblings, ctx)).is_ok());
+        (bench, Found { value: "value".into(), stamp: WallTime(1), dot, until })
+    }
+
+    fn found(values: &[Found]) -> Option<Outcome> {
+        let (values, sources) = (values.iter().cloned().collect(), Sources::default());
+        Some(Outcome::Found { values, is_deleted: false, context: "seen".into(), sources })
+    }
+
+    #[test]
+    fn a_key_is_read_only_once_it_has_expired_on_every_clock() {
+        let ((mut bench, _), mut expiry) = (expiring(), ExpiredKeys::default());
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the read is still open");
+    }
+
+    #[test]
+    fn a_key_is_deleted_only_if_a_quorum_has_no_live_value() {
+        let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        let commands = [None, found(&[live]), found(&[])].map(|outcome| {
+            let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
+            bench.act(|_, ctx| expiry.on_read(op, outcome, ctx)).map(|delete| delete.command)
+        });
+        assert_eq!(commands, [None, None, Some(Command::Delete { context: Some("seen".into()) })]);
+    }
 }

@@ -1,5 +1,5 @@
 //! Facts: events that the core reports. The simulator counts them, scenarios can require them to occur, and the real
-//! node reports them to operators.
+//! node exposes them to operators.
 
 macro_rules! facts {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -32,29 +32,29 @@ facts! {
     LayoutDecided = "layout_decided",
     /// All data had been transferred, so a node retired the older layouts.
     LayoutsEnded = "layouts_ended",
-    /// A node removed its data for a slot that had moved to other nodes.
+    /// A node deleted its data for a slot that had moved to other nodes.
     SurplusRemoved = "surplus_removed",
     /// A node found that a key had expired and started deleting it.
     ExpiredDeleted = "expired_deleted",
     /// A running node started a new write series, usually because the cluster had started a sweep.
     SeriesBegun = "series_begun",
-    /// A sweep completed: this node knows that every replica has every write in the older series.
+    /// A sweep completed: this node knows that every replica has every write from the older series.
     SweepEnded = "sweep_ended",
     /// A node removed the tombstone of a deleted key after a sweep.
     TombstoneRemoved = "tombstone_removed",
-    /// A node received stale data for a deleted key whose tombstone had been removed, and instructed the sender to
-    /// discard it.
+    /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
+    /// discard the data.
     SweptReturned = "swept_returned",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",
-    /// This node's cluster yielded to another cluster with the same name, and the node dropped a key or hint because
-    /// the other cluster could not have merged it.
+    /// This node's cluster yielded to another cluster with the same name, and the node dropped a key or hint that the
+    /// other cluster could not have merged.
     MisfitDropped = "misfit_dropped",
     /// This node's cluster yielded to another cluster with the same name, and the node gave the writes in a key or hint
-    /// new dots, which no sweep of that cluster covers.
+    /// new dots that none of that cluster's sweeps cover.
     KeyRenumbered = "key_renumbered",
-    /// A node sent a request to the wrong replicas because its layout was stale, and received the newest layout instead
-    /// of a reply.
+    /// A node with a stale layout sent a request to the wrong replicas and received the newest layout instead of a
+    /// reply.
     OutdatedRefused = "outdated_refused",
     /// The layout changed mid-request, so the request was redirected to the new replicas.
     RequestMoved = "request_moved",
@@ -76,25 +76,25 @@ facts! {
     ReadRepaired = "read_repaired",
     /// A write left its key with concurrent versions.
     SiblingCreated = "sibling_created",
-    /// A timestamp was too far in the future to be adopted, because some node's clock was running fast.
+    /// A timestamp was too far in the future to be adopted, which means that some node's clock was running fast.
     StampRefused = "stamp_refused",
-    /// A plain write was repeated under a new dot, because some nodes had versions that the first dot did not cover.
+    /// A plain write was repeated under a new dot because some nodes had versions that the first dot did not cover.
     WrittenAgain = "written_again",
-    /// A node queried the other replicas before writing a key, because it might have lost some of its own writes.
+    /// A node queried the other replicas before writing a key because it might have lost some of its own writes.
     OwnWritesAsked = "own_writes_asked",
     /// A node might have lost some of its own writes and could not query every other replica for them, so its new write
     /// used a spare actor.
     SpareActorUsed = "spare_actor_used",
-    /// A request skipped a node that had not responded in time, allowing another node to take its place.
+    /// A request skipped a node that had not responded in time, so another node could take its place.
     PassedOver = "passed_over",
     /// A read retrieved data from a hint.
     HintRead = "hint_read",
     /// A node stored a hint for an unreachable replica.
     HintStored = "hint_stored",
-    /// A node dropped or lost a hint, or could not store a new one. Only repair can now deliver the write to the hint's
+    /// A node dropped or lost a hint, or could not store a new one. Now only repair can deliver the write to the hint's
     /// target.
     HintDropped = "hint_dropped",
-    /// A node found a hint in a section of a table that had been unreadable at startup.
+    /// A node found a hint in a table section that had been unreadable at startup.
     HintFound = "hint_found",
     /// A hint's target was no longer a replica of the key, so the hint was rerouted to a current replica.
     HintRerouted = "hint_rerouted",
@@ -102,34 +102,33 @@ facts! {
     HintDelivered = "hint_delivered",
     /// A Merkle tree comparison found a difference.
     ExchangeDiffered = "exchange_differed",
-    /// A repair from another node added data to this node's copy of a key.
+    /// This node's copy of a key was repaired with data from another node.
     Repaired = "repaired",
-    /// A read did not receive a full copy from the replica it had asked, and requested one from a different replica.
+    /// A read requested a full copy from another replica because the first replica had not supplied one.
     ReadSpeculated = "read_speculated",
     /// Enough observers agreed that a member was down.
     MemberDown = "member_down",
     /// A member that had been down came back up.
     MemberUp = "member_up",
-    /// A node stopped receiving a member's heartbeats, but held back its accusation because its own health was poor.
+    /// A node stopped receiving a member's heartbeats but withheld the accusation because its own health was poor.
     AccusationWithheld = "accusation_withheld",
-    /// A node with a new disk, or with an old copy of its disk, raised its generation above that of its previous
-    /// incarnation.
+    /// A node with a new disk or an old copy of its disk raised its generation above that of its previous incarnation.
     GenerationRaised = "generation_raised",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",
-    /// A node recovered all its data from the other replicas, because its disk had been lost or replaced by an old
-    /// copy.
-    Recalled = "recalled",
+    /// A node recovered all its data from the other replicas after its disk had been lost or replaced with an old copy.
+    DiskRebuilt = "disk_rebuilt",
     /// A frame was rejected because it came from a stale generation of its sender.
     StaleFrame = "stale_frame",
-    /// A forwarded write was addressed to an earlier incarnation of this node, which might already have coordinated it.
+    /// A forwarded write was addressed to an earlier incarnation of this node, which might already have coordinated the
+    /// write.
     StaleForward = "stale_forward",
     /// A node ignored gossip about a stale generation of a member.
     StaleGeneration = "stale_generation",
     /// A node discovered that it had lost one of its own writes, so it switched to a new actor.
     ActorRenewed = "actor_renewed",
-    /// The proposer of a register change asked the replicas to ignore lower ballots, because it did not hold the latest
-    /// promise.
+    /// The proposer of a register change did not hold the latest promise, so it asked the replicas to ignore lower
+    /// ballots.
     RegisterPromised = "register_promised",
     /// The proposer of a register change was outbid by another proposer.
     RegisterOutbid = "register_outbid",
@@ -139,7 +138,7 @@ facts! {
     RegisterRepeated = "register_repeated",
     /// A replica declined to vote on a register because it might have forgotten earlier votes.
     VoteRefused = "vote_refused",
-    /// A retried write was recognised and was not applied a second time.
+    /// A retried write was recognised and not applied a second time.
     RequestRepeated = "request_repeated",
     /// A read found a key that clients had concurrently created with different types.
     TypesMixed = "types_mixed",
@@ -161,8 +160,8 @@ facts! {
     DamageRefused = "damage_refused",
     /// A flush or compaction failed because the disk was full. The retry delay grows with each failure.
     JobsPaused = "jobs_paused",
-    /// After truncating the torn tail of its log during recovery, a node started comparing its data with that of every
-    /// other node.
+    /// After truncating the torn tail of its log during recovery, a node started comparing its data with every other
+    /// node's.
     TailExchanged = "tail_exchanged",
     /// A node found a damaged table and started refetching the damaged ranges from the other replicas.
     DamageFound = "damage_found",
@@ -173,31 +172,30 @@ facts! {
     /// Two replicas were damaged in the same range, so a node rewrote its damaged table with data from the other
     /// replicas. Writes held only by the two damaged replicas were lost.
     DamageShared = "damage_shared",
-    /// A node started to rewrite a damaged table, and switched to new actors because it may have lost its own writes.
+    /// A node started rewriting a damaged table and switched to new actors because it might have lost its own writes.
     RewriteStarted = "rewrite_started",
     /// A damaged table was rewritten, and its keys became readable again.
     DamageRepaired = "damage_repaired",
     /// None of a key's replicas responded, so a non-replica node coordinated the write.
     StoodIn = "stood_in",
-    /// A write was rejected because its key's clock already contained the maximum number of actors. Only these actors
-    /// can still write to the key.
+    /// A write was rejected because its key's clock already contained the maximum number of actors. Only the actors
+    /// already in the clock can still write to the key.
     ClockFull = "clock_full",
     /// A request was rejected because the node was already coordinating the maximum number of requests.
     OperationsFull = "operations_full",
-    /// A request was rejected because the maximum number of replies to its sender were already waiting for the disk.
+    /// A request was rejected because too many replies to its sender were already waiting for the disk.
     BacklogFull = "backlog_full",
-    /// A request was rejected because too few of its key's replicas were reachable.
+    /// A request was rejected because too few of the key's replicas were reachable.
     ReplicasUnavailable = "replicas_unavailable",
     /// A node declined to coordinate a forwarded write because it might already have done so.
     ForwardRepeated = "forward_repeated",
     /// A forwarded write timed out without a reply from the coordinating replica.
     ForwardExpired = "forward_expired",
-    /// A write was not forwarded to the nearest replica, because that replica had stopped responding.
+    /// A node avoided forwarding a write to the nearest replica, which had stopped responding.
     SilentAvoided = "silent_avoided",
-    /// A write was not forwarded to the nearest replica, because that replica was responding much more slowly than
-    /// usual.
+    /// A node avoided forwarding a write to the nearest replica, which was responding much more slowly than usual.
     LaggingAvoided = "lagging_avoided",
-    /// A replica could not coordinate a write because of a disk problem, and forwarded it to another replica.
+    /// A disk problem prevented a replica from coordinating a write, so it forwarded the write to another replica.
     WritePassedOn = "write_passed_on",
     /// A write timed out before every replica had acknowledged it.
     WriteExpired = "write_expired",
@@ -209,7 +207,7 @@ facts! {
     FetchLate = "fetch_late",
     /// A node acknowledged or rejected data for an operation that had already finished.
     StoreLate = "store_late",
-    /// A replica rejected a read, and the coordinator proceeded without it.
+    /// A replica rejected a read, and the coordinator proceeded without that replica.
     FetchRefused = "fetch_refused",
     /// A replica refused to store a write, and the coordinator proceeded without that replica.
     StoreRefused = "store_refused",
@@ -219,19 +217,19 @@ facts! {
     StandInMissing = "stand_in_missing",
     /// A node shut down while coordinating requests.
     RequestsAbandoned = "requests_abandoned",
-    /// A replica's fingerprint did not match the full copy that a read already had, so the read requested that
+    /// A replica's fingerprint did not match the full copy already received, so the coordinator requested that
     /// replica's full copy as well.
     FingerprintDiffered = "fingerprint_differed",
-    /// A read repaired its coordinator's own copy.
+    /// Read repair updated the coordinator's own copy.
     OwnCopyRepaired = "own_copy_repaired",
-    /// A read failed because the responding replicas were missing writes that its client had seen.
+    /// A read failed because the responding replicas were missing writes that the client had seen.
     ReadBehind = "read_behind",
     /// The data merged from a key's replicas exceeded the per-key limit, so a read could not repair the replicas.
     RepairTooLarge = "repair_too_large",
     /// A node rejected data from a peer because the key's siblings would have been too numerous or too large.
     MergeTooLarge = "merge_too_large",
-    /// A write that would have replaced a value of a convergent type was rejected because the coordinator was missing
-    /// changes that the client had seen.
+    /// An attempt to overwrite a value of a convergent type was rejected because the coordinator was missing changes
+    /// that the client had seen.
     ContextUnseen = "context_unseen",
     /// A write was rejected because its key's siblings would have been too numerous or too large.
     KeyFull = "key_full",
@@ -245,7 +243,7 @@ facts! {
     HintExpired = "hint_expired",
     /// A hint was lost because it was in a damaged part of a table.
     HintLost = "hint_lost",
-    /// A node stopped scanning for hints to hand off because it had skipped too many hints for the same target.
+    /// A node cut a hand-off scan short because it had skipped too many hints for the same target.
     HintsSkipped = "hints_skipped",
     /// A hint changed while it was being handed off, so it had to be resent.
     HintChanged = "hint_changed",
@@ -253,7 +251,7 @@ facts! {
     HandoffExpired = "handoff_expired",
     /// A replica rejected a hint, so the hint had to be resent.
     HandoffRefused = "handoff_refused",
-    /// A node reduced the number of hints in flight, because hand-offs were slowing down client requests.
+    /// A node reduced the number of hints in flight because hand-offs were slowing down client requests.
     HandoffSlowed = "handoff_slowed",
     /// A Merkle tree comparison or refetch message was ignored because its sender had a different layout.
     LayoutDiffered = "layout_differed",
@@ -266,23 +264,23 @@ facts! {
     LeafContinued = "leaf_continued",
     /// The data that a replica had lost could not be refetched in a single page.
     RefetchContinued = "refetch_continued",
-    /// A page of refetched data was ignored, because the node was no longer waiting for it.
+    /// A node ignored a page of refetched data that it was no longer waiting for.
     ContentIgnored = "content_ignored",
-    /// A replica could not send data that another replica had lost, because its own copy was damaged as well.
+    /// A replica's own copy was damaged, so it could not send data that another replica had lost.
     SourceDamaged = "source_damaged",
-    /// A replica could not send data that another replica had lost, because it had not yet rebuilt its own disk.
+    /// A replica had not yet rebuilt its own disk, so it could not send data that another replica had lost.
     SourceIncomplete = "source_incomplete",
-    /// No replica could send some of the data for a damaged table, so the node requested that data again.
+    /// Some of a damaged table's data was not available from any replica, so the node requested it again.
     RefetchRepeated = "refetch_repeated",
-    /// A table was damaged, and no other node had a copy of its data.
+    /// A table was damaged, and no other node had a copy of the data.
     DamageRemains = "damage_remains",
-    /// The repair of a damaged table started over, because the damage had changed.
+    /// The repair of a damaged table started over because the damage had changed.
     RepairRestarted = "repair_restarted",
     /// The Merkle trees of repaired slots could not be recomputed in a single round.
     RecountContinued = "recount_continued",
-    /// A node refused to read a key, because it had lost its disk and had not yet rebuilt the key's slot.
+    /// A node refused to read a key because it had lost its disk and had not yet rebuilt the key's slot.
     SlotRefused = "slot_refused",
-    /// A node refused to coordinate a write, because it had lost its disk and had not finished rebuilding it.
+    /// A node refused to coordinate a write because it was still rebuilding a lost disk.
     RebuildingRefused = "rebuilding_refused",
     /// While rebuilding its disk, a node received all the data for some slots and resumed serving them.
     SlotsRebuilt = "slots_rebuilt",
@@ -296,25 +294,25 @@ facts! {
     AccusationLapsed = "accusation_lapsed",
     /// A node learned that another member had accused it.
     Accused = "accused",
-    /// A node detected that it had been paused, and reset its timeouts for all other members.
+    /// A node detected that it had been paused and reset its timeouts for all other members.
     PauseNoticed = "pause_noticed",
     /// A gossip message reached its size limit.
     GossipFull = "gossip_full",
-    /// A node could not read its stored layouts at startup, and had to relearn them from other members.
+    /// A node could not read its stored layouts at startup and had to fetch them from other members.
     LayoutLost = "layout_lost",
-    /// A node stopped because its disk had failed.
+    /// A node halted because its disk had failed.
     DiskFailed = "disk_failed",
     /// A write was rejected because flushes or compactions had fallen too far behind.
     WriteStalled = "write_stalled",
     /// The disk was full, so the node deleted its reserve file to free up space for the work in progress.
     ReserveReleased = "reserve_released",
-    /// A disk was no longer full, so the node resumed accepting writes.
+    /// The disk was no longer full, so the node resumed accepting writes.
     ReserveRestored = "reserve_restored",
     /// A node started on a full disk by using the space set aside in its reserve file.
     StartedFull = "started_full",
     /// Recovery truncated the torn tail of the manifest.
     TornEditCut = "torn_edit_cut",
-    /// Recovery replayed several logs, because a memtable had not been flushed.
+    /// Recovery replayed several logs because a memtable had not been flushed.
     LogsReplayed = "logs_replayed",
     /// Recovery removed tables left behind by an interrupted flush or compaction.
     OrphansRemoved = "orphans_removed",
@@ -324,13 +322,13 @@ facts! {
     DamageScrubbed = "damage_scrubbed",
     /// A block was evicted because the cache was full.
     CacheEvicted = "cache_evicted",
-    /// A read of part of a table failed but succeeded on retry.
+    /// A table read failed at first but succeeded on retry.
     ReadRetried = "read_retried",
     /// A table's filter was damaged, so every read had to search the table itself.
     FilterLost = "filter_lost",
     /// A node started with the Merkle trees that it had saved at shutdown.
     TreesLoaded = "trees_loaded",
-    /// A node finished computing its Merkle trees while already serving requests.
+    /// A node finished computing its Merkle trees after it had started serving requests.
     TreesCounted = "trees_counted",
     /// A transfer or large repair backed off because clients or the disk had slowed down.
     TransferSlowed = "transfer_slowed",

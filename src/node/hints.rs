@@ -1,6 +1,6 @@
-//! Hinted hand-off: this node keeps writes for replicas that are down, and delivers them once those replicas are usable
+//! Hinted hand-off: this node keeps writes for replicas that are down and delivers them once those replicas are usable
 //! again (Dynamo, section 4.6). A delivered hint is deleted only after the recipient has stored it on disk, and only if
-//! nothing was added to it in the meantime.
+//! nothing has been added to the hint in the meantime.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -27,14 +27,14 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{KeyRange, Position, ReadError};
 
-/// The hints on this node's disk, and the hand-offs in progress.
+/// The hints on this node's disk and the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
 pub struct Hints {
     index: HintIndex,
     handoffs: BTreeMap<OpId, Handoff>,
 }
 
-/// A hint that was sent and has not been acknowledged yet.
+/// A hint that has been sent but not yet acknowledged.
 #[derive(Clone, Debug, Hash)]
 struct Handoff {
     deadline: Instant,
@@ -57,7 +57,7 @@ impl Hints {
         Ok(Hints { index, handoffs: BTreeMap::new() })
     }
 
-    /// Indexes the hints in a range of the store that was unreadable at startup because of damage.
+    /// Indexes the hints in a key range that was unreadable at startup because of damage.
     pub fn find(&mut self, range: &KeyRange, replica: &mut Replica, ctx: &mut Context) {
         let known = self.index.len();
         // On error, the remaining hints are picked up at the next restart.
@@ -65,9 +65,9 @@ impl Hints {
         ctx.out.facts.extend((self.index.len() > known).then_some(Fact::HintFound));
     }
 
-    /// Keeps a hint for `target`, and replies once the hint is on disk. If this node's earlier hints for the key
-    /// contain data that the new hint does not cover, the reply describes that data. The request may also come from
-    /// this node itself.
+    /// Keeps a hint for `target` and replies once the hint is on disk. If this node's earlier hints for the key contain
+    /// data that the new hint does not cover, the reply describes that data. The request may come from this node
+    /// itself.
     pub fn on_hint(
         &mut self,
         (from, op): (NodeId, OpId),
@@ -115,7 +115,7 @@ impl Hints {
         }
     }
 
-    /// Returns a page of the keys for which this node keeps hints.
+    /// Returns a page of keys for which this node keeps hints.
     pub fn list(&self, range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> KeyPage {
         let mut page = KeyPage { entries: Vec::new(), next: None };
         let mut bytes = 0;
@@ -140,8 +140,8 @@ impl Hints {
         Some(hint_store::load_readable(&mut replica.store, key, &targets, ctx.disk))
     }
 
-    /// Stores a hint and returns its log position, or `None` if it cannot be stored. In that case, only repair can
-    /// deliver the write to `target`, unless another node keeps a hint.
+    /// Stores a hint and returns its log position. Returns `None` if the hint cannot be stored; in that case, only
+    /// repair can deliver the write to `target`, unless another node holds a hint for it.
     pub fn keep(
         &mut self,
         target: NodeId,
@@ -197,8 +197,8 @@ impl Hints {
         Ok(())
     }
 
-    /// Drops expired hints and hands off those that a replica can currently accept. The number of hints in flight is
-    /// limited by a window, which shrinks while background work is slowing down client requests.
+    /// Drops expired hints and hands off the remaining hints that a replica can currently accept. The number of hints
+    /// in flight is limited by a window, which shrinks while background work is slowing down client requests.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let limit = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.hint_age_max.0));
         for _ in 0..ctx.config.limits.hints_dropped {
@@ -216,8 +216,8 @@ impl Hints {
         ctx.clients.begin_round(self.index.is_moving());
     }
 
-    /// Drops the oldest hint if it was stored before `limit`, and reports `why` as the reason. Returns false if there
-    /// is no such hint, or if the hint cannot be deleted now. A hint that a coordinator may rely on is never dropped.
+    /// Drops the oldest hint if it was stored before `limit`, reporting `why` as the reason. Returns false if there is
+    /// no such hint or it cannot currently be deleted. A hint that a coordinator may rely on is never dropped.
     fn drop_oldest(&mut self, limit: WallTime, why: Fact, replica: &mut Replica, ctx: &mut Context) -> bool {
         let oldest = self.index.older_than(limit);
         let is_dropped = oldest.is_some_and(|(target, key)| self.forget(target, &key, replica, ctx));
@@ -235,7 +235,7 @@ impl Hints {
         replica: &mut Replica,
         ctx: &mut Context,
     ) {
-        // Even while a target is down, hints for it can still be delivered if their keys have moved to other replicas.
+        // Even while a target is down, its hints can be delivered if their keys have moved to other replicas.
         let (kept, skips_max) = (self.index.kept_for(target), ctx.config.limits.hints_skipped);
         let mut skips = kept.min(skips_max);
         while skips > 0
@@ -251,7 +251,7 @@ impl Hints {
                 return self.index.failed(target, &key, version);
             };
             if siblings.is_empty() {
-                // The hint was in a damaged table that has since been rewritten without it.
+                // The hint was in a damaged table that has since been rewritten without the hint.
                 self.remove(target, &key, replica);
                 ctx.fact(Fact::HintLost);
                 ctx.fact(Fact::HintDropped);
@@ -272,8 +272,8 @@ impl Hints {
         self.handoffs.contains_key(&op)
     }
 
-    /// Handles a reply to a hand-off. `ack` is `None` if the replica rejected the hint. The hint is not deleted while
-    /// the replica has the write only in memory.
+    /// Handles a reply to a hand-off. `ack` is `None` if the replica rejected the hint. The hint is not deleted until
+    /// the write is on the replica's disk.
     pub fn on_stored(
         &mut self,
         op: OpId,
@@ -369,8 +369,8 @@ impl Hints {
 /// `target` is no longer a replica, any replica under the newest layout will do, because replicas repair each other.
 ///
 /// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
-/// slot's data to the new replicas. Once the layout change completed, it would remove that data, and the hinted write
-/// would be lost.
+/// slot's data to the new replicas. The hinted write would then be lost when the replica removed the slot's data at the
+/// end of the layout change.
 fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Option<NodeId> {
     let slot = slot_of(key);
     if placement.keeps(target, slot) {
@@ -386,7 +386,7 @@ fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Op
     preferred.chain(kept).find(|&node| ctx.usable(node))
 }
 
-/// Reads a hint. Returns `None` if the hint is damaged. A damaged hint stays on disk; other nodes usually hold the same
+/// Reads a hint, or returns `None` if it is damaged. A damaged hint stays on disk; other nodes usually hold the same
 /// write.
 fn load(target: NodeId, key: &Bytes, replica: &mut Replica, ctx: &mut Context) -> Option<Arc<Siblings>> {
     let loaded: Result<_, StoreError> = hint_store::load(&mut replica.store, target, key, ctx.disk);
@@ -439,10 +439,10 @@ mod tests {
         assert!(hints.is_empty());
     }
 
-    /// A coordinator may have acknowledged a write on the strength of a hint that it requested. A hint that this node
-    /// keeps on its own initiative merely saves repair work.
+    /// A coordinator may have acknowledged a write on the strength of a hint that it requested. An unrequested hint
+    /// merely saves repair work.
     #[test]
-    fn a_requested_hint_displaces_other_hints_but_never_requested_ones() {
+    fn a_requested_hint_displaces_only_unrequested_hints() {
         let mut bench = Bench::new(5);
         let (mut hints, key) = (hints(&mut bench), bench.key(false));
         let targets = bench.others(&key);
@@ -458,7 +458,7 @@ mod tests {
         }
     }
 
-    /// A plain write has to replace the versions in all hints for the key, so its coordinator needs to know about them.
+    /// The coordinator of a plain write must know about all hints for the key so that it can replace their versions.
     #[test]
     fn the_reply_to_a_hint_describes_the_other_hints_for_the_key() {
         let mut bench = Bench::new(5);
@@ -524,8 +524,8 @@ mod tests {
         assert!(matches!(bench.sent().as_slice(), [(ME, Message::Store { .. })]));
     }
 
-    /// A node that loses a slot may already have sent the slot's data to other nodes. It removes the data when the
-    /// layout change completes, so a hint that arrives in the meantime would be lost.
+    /// A node that loses a slot may already have sent the slot's data to other nodes. The node removes its own copy
+    /// when the layout change completes, so a hint that arrives in the meantime would be lost.
     #[test]
     fn hints_for_nodes_that_lose_the_slot_go_to_their_successors() {
         let mut bench = Bench::new(9);

@@ -22,16 +22,16 @@ pub enum Input {
     Wake,
     /// A frame from a peer, validated and decoded by `wire::decode`.
     Peer { from: Sender, message: Message },
-    /// A peer has closed its connection to this node, so the peer's process has probably exited.
+    /// A peer has closed its connection to this node, probably because the peer's process has exited.
     PeerClosed { node: NodeId },
     /// A client's request. The reply carries the same `tag`. Tags must be unique among outstanding requests.
     Client { tag: ClientTag, request: Request },
     /// A client's request for a page of up to `max` keys, starting at `from`. Keys are listed slot by slot, in byte
     /// order within each slot.
     List { tag: ClientTag, from: Place, max: u16 },
-    /// An operator's orders to change the cluster.
+    /// An operator's orders for changing the cluster.
     Order(Orders),
-    /// The driver is about to shut the node down. The node keeps working, but asks its peers to use other nodes.
+    /// The driver is about to shut the node down. The node keeps running but asks its peers to use other nodes.
     Stopping,
     /// A sync requested through the outbox has completed.
     Synced { ticket: SyncTicket, result: Result<(), DiskError> },
@@ -39,17 +39,17 @@ pub enum Input {
     JobDone { id: JobId, result: JobResult },
 }
 
-/// The environment for a step: everything it may use apart from the node itself.
+/// The environment for a step: everything that the step may use apart from the node itself.
 pub struct Env<'a> {
     pub now: Now,
     pub disk: &'a mut dyn Disk,
     pub out: &'a mut Outbox,
     /// A placement computed by another node in the same process. If this node has the same layouts, it reuses the
-    /// placement to save time and memory, with no effect on the results.
+    /// placement to save time and memory. Reuse does not affect the results.
     pub placement: Option<&'a Placement>,
     pub usage: Usage,
-    /// Whether another step follows immediately. If so, the node defers its next sync so that it covers the writes from
-    /// both steps. The driver must limit the number of such consecutive steps.
+    /// Whether another step follows immediately. If so, the node defers syncing so that a single sync covers the writes
+    /// from both steps. The driver must limit how many consecutive steps set this flag.
     pub is_followed: bool,
 }
 
@@ -58,7 +58,7 @@ impl<'a> Env<'a> {
         Env { now, disk, out, placement: None, usage: Usage::default(), is_followed: false }
     }
 
-    /// Returns the placement under the layouts of a valid history; `None` if those layouts cannot be in force at the
+    /// Returns the placement under the layouts of a valid history, or `None` if those layouts cannot be in force at the
     /// same time. Reuses results from the node's `own` placement.
     pub fn placement_during(&self, history: &History, own: Option<&Placement>) -> Option<Placement> {
         let shared = self.placement.filter(|placement| placement.history() == history);

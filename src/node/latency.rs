@@ -7,10 +7,10 @@ use crate::base::time::Duration;
 /// bound.
 const FINE: u32 = 4;
 /// The exponent of the first bucket's lower bound, which is 2^10 ns. The first bucket also counts all shorter
-/// latencies. The last bucket ends at 2^36 ns (69 s), and also counts all longer latencies.
+/// latencies. The last bucket ends at 2^36 ns (69 s) and also counts all longer latencies.
 const FIRST: u32 = 10;
 const CLASSES: usize = ((36 - FIRST) * FINE) as usize;
-/// The sample count at which all buckets are halved, so that older samples carry less weight.
+/// The sample count at which all bucket counts are halved so that older samples carry less weight.
 const HALVED_AT: u32 = 2048;
 /// The minimum number of samples needed to compute a percentile.
 const ENOUGH: u32 = 64;
@@ -62,7 +62,7 @@ impl Latencies {
         self.within_all_but(100)
     }
 
-    /// Returns a duration that at most one in every `one_of` samples exceeds.
+    /// Returns a duration exceeded by at most one in every `one_of` samples.
     fn within_all_but(&self, one_of: u32) -> Option<Duration> {
         if self.seen < ENOUGH {
             return None;
@@ -81,9 +81,9 @@ impl Latencies {
 /// progress) and in the current round.
 ///
 /// One request in ten may be slow even without background work (for example, because a disk stalls briefly or a replica
-/// is down). If the other nine take more than twice as long as in quiet periods, the node assumes that background work
-/// is slowing them down. One limitation is that reads and writes are counted together, so a client that switches from
-/// reads to writes appears to have been slowed down.
+/// is down). If the other nine take more than twice as long as in quiet periods, the node attributes the slowdown to
+/// background work. One limitation is that reads and writes are counted together, so a switch from reads to writes
+/// looks like a slowdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Foreground {
     quiet: Latencies,
@@ -96,9 +96,9 @@ pub struct Foreground {
     has_transferred: bool,
 }
 
-/// The factor by which latencies must exceed the quiet-period baseline before clients are considered affected.
+/// The factor by which latencies must exceed the quiet-period baseline before clients are considered to be affected.
 const STRAIN: u64 = 2;
-/// The outlier ratio: one in this many requests is ignored.
+/// One in this many requests is ignored as an outlier.
 const OUTLIERS: u32 = 10;
 
 impl Foreground {
@@ -115,8 +115,7 @@ impl Foreground {
         self.timed_out = true;
     }
 
-    /// Returns whether client requests have timed out since the last call, or are now much slower than in quiet
-    /// periods.
+    /// Returns whether client requests have timed out since the last call or are now much slower than in quiet periods.
     pub fn suffer(&mut self) -> bool {
         core::mem::take(&mut self.timed_out) | self.is_strained()
     }

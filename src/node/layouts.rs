@@ -17,7 +17,7 @@ use crate::ring::history::History;
 /// The number of times per gossip round that a node checks the progress of a layout change.
 const LOOKS: u64 = 16;
 
-/// Adopts the layouts in `history` if any of them are new to this node.
+/// Adopts the layouts in `history` if any are new to this node.
 pub fn adopt(
     history: &History,
     shared: &mut Shared,
@@ -32,19 +32,19 @@ pub fn adopt(
     let newest = cluster.newest_series();
     if before.is_none() && newest > 1 && newest >= shared.identity.series {
         // This node may be new to the cluster. If its first writes belonged to a series that had already been swept,
-        // other nodes would treat them as deleted.
+        // other nodes would treat those writes as deleted.
         life::begin_series(newest.saturating_add(1), shared, at, env)?;
     }
     if cluster.yields_to(history) && env.placement_during(history, None).is_some() {
         let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
         if at.dissolve(&history.newest().strong, ctx).is_err() {
-            // The disk is full or too slow. The next gossip from the other cluster triggers another attempt.
+            // The disk is full or too slow. The next gossip message from the other cluster triggers another attempt.
             return Ok(());
         }
     }
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
-        // This node may have been a member of the other cluster before it lost its disk, so it begins a new life.
+        // This node may have belonged to the other cluster and then lost its disk, so it begins a new life.
         Adopted::OtherCluster => {
             life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
         }
@@ -60,8 +60,8 @@ pub fn adopt(
     Ok(())
 }
 
-/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts once that becomes
-/// possible. Returns whether there is news for the other nodes.
+/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts when the
+/// conditions are met. Returns whether there is news for the other nodes.
 pub fn look_after(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -97,7 +97,7 @@ fn look_again(shared: &mut Shared, env: &Env) {
     shared.timers.replace(env.now.mono + shared.config.gossip_every.divided(LOOKS), Timer::Layout);
 }
 
-/// Participates in consensus on the next layout, and adopts the layout once it has been decided.
+/// Participates in consensus on the next layout and adopts that layout once it is decided.
 pub fn on_decision(
     from: NodeId,
     decision: Decision,

@@ -1,21 +1,89 @@
 //! The life of a node: how its identity, numbering and data change when it learns that its disk is missing writes
 //! ([`identity`]).
 
-use crate::base::id::Generation;
+use crate::base::id::{Generation, NodeId};
 use crate::disk::DiskError;
+use crate::member::gossip::Gossip;
 use crate::node::cluster::Cluster;
 use crate::node::context::Shared;
+use crate::node::duplicate::Encounter;
 use crate::node::fact::Fact;
 use crate::node::identity;
 use crate::node::input::Env;
 use crate::node::mechanisms::Mechanisms;
-use crate::node::replica::Replica;
+use crate::node::message::Message;
+use crate::node::outbox::Halt;
 use crate::node::replica::numbering::OwnLoss;
 use crate::node::replica::saved_trees::SavedTrees;
+use crate::node::replica::{Replica, acquaintances};
+use crate::node::wire::Sender;
 use crate::storage::{self, Position};
 
+/// Handles a frame that carries this node's own identity. The sender is an earlier run, or a second process.
+pub fn on_own_frame(
+    from: Sender,
+    message: &Message,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> Result<(), Halt> {
+    let own = shared.identity.generation;
+    match message {
+        Message::Gossip(gossip) if gossip.sender.card.address != shared.config.address => {
+            let encounter =
+                at.duplicates.meet(gossip, &mut shared.context(cluster.view(), cluster.placement(), env));
+            if encounter != Encounter::Continue && own.count < u32::MAX {
+                // This disk lacks writes that the other process acknowledged.
+                begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;
+            }
+            if encounter == Encounter::Halt {
+                // Saving the sender's card ensures that this node repeats the check after a restart.
+                acquaintances::save(&gossip.sender.card, &mut at.replica.store, env.disk);
+                return Err(Halt::Duplicate);
+            }
+            Ok(())
+        }
+        _ if from.generation.count > own.count => Err(Halt::Superseded),
+        _ => Ok(()),
+    }
+}
+
+/// Handles gossip from a peer, which may know of another life of this node.
+pub fn on_gossip(
+    from: NodeId,
+    gossip: &Gossip,
+    shared: &mut Shared,
+    cluster: &mut Cluster,
+    at: &mut Mechanisms,
+    env: &mut Env,
+) -> Result<(), Halt> {
+    match cluster.view().other_life(gossip) {
+        Some((_, true)) => return Err(Halt::Superseded),
+        Some((other, false)) => {
+            at.duplicates.doubt(other, &cluster.view().own_news().card);
+            if at.duplicates.is_asking() {
+                return Ok(());
+            }
+            // The highest possible generation is ignored, because only a faulty sender would report it.
+            if other.generation.count < u32::MAX {
+                begin_after_loss(other.generation, gossip.newest_series(), shared, cluster, at, env)?;
+            }
+        }
+        None => {}
+    }
+    if cluster.view().is_told_of(gossip) {
+        at.replica.numbering.confirm_by_gossip(from);
+    }
+    cluster.on_gossip(from, gossip, &mut shared.rng, env);
+    if !at.replica.numbering.is_current() {
+        begin_due_series(shared, cluster, at, env)?;
+    }
+    Ok(())
+}
+
 /// Begins a new life with a generation above `known`, because this node's disk may be missing writes that it has
-/// acknowledged. `newest` is the newest write series that the node has just learned of.
+/// acknowledged. `newest` is the newest write series reported in the message being handled.
 pub fn begin_after_loss(
     known: Generation,
     newest: u32,
@@ -36,7 +104,7 @@ pub fn begin_after_loss(
     Ok(())
 }
 
-/// Starts a new write series if the cluster has started a sweep or the next sweep is due.
+/// Starts a new write series if the cluster has started a sweep or if the next sweep is due.
 pub fn begin_due_series(
     shared: &mut Shared,
     cluster: &mut Cluster,
@@ -68,8 +136,8 @@ pub fn begin_series(
     Ok(())
 }
 
-/// Updates the identity file if this step has revealed a loss of this node's own writes, or has completed the rebuild
-/// of the node's disk. `durable` is the position up to which the log is durable.
+/// Updates the identity file if this step has completed a disk rebuild or revealed that this node lost some of its own
+/// writes. `durable` is the last durable log position.
 pub fn settle(
     durable: Position,
     shared: &mut Shared,
@@ -81,7 +149,7 @@ pub fn settle(
     }
     if at.repair.rebuild.has_ended(durable) {
         complete(shared, &mut at.replica, env)?;
-        env.out.facts.push(Fact::Recalled);
+        env.out.facts.push(Fact::DiskRebuilt);
     }
     Ok(())
 }
@@ -93,7 +161,7 @@ pub fn complete(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Re
     Ok(())
 }
 
-/// Records any known or possible loss of this node's own writes in the identity file.
+/// Updates the identity file to record any known or possible loss of this node's own writes.
 fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
     let (identity, numbering) = (&mut shared.identity, &mut replica.numbering);
     let Some(loss) = numbering.loss() else { return Ok(()) };
@@ -119,7 +187,7 @@ fn note_loss(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
 
 /// Shuts the node down cleanly, syncing the entire log so that there is nothing to repair after a restart. If a loss of
 /// this node's own writes cannot be recorded, the shutdown must not count as clean. Otherwise, the next run would trust
-/// the disk, even though it may be missing some of those writes.
+/// the disk, which may be missing some of those writes.
 pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Result<(), DiskError> {
     if replica.numbering.loss().is_some() && replica.store.engine.is_full() {
         storage::release_reserve(env.disk);

@@ -1,5 +1,5 @@
-//! The limits that each node chooses for itself ([`chosen`](crate::base::chosen)): this layer's own limits, and a list
-//! of those from all layers.
+//! The limits that each node chooses for itself ([`chosen`](crate::base::chosen)): this layer's own limits, and a
+//! combined list for all layers.
 
 use crate::base::chosen::{Limit, chosen_limits};
 use crate::member::gossip::GossipLimits;
@@ -17,21 +17,21 @@ chosen_limits! {
     ops_max: usize = 16_384, 1 to 1 << 20;
     /// Requests from each peer, and from the node itself, that may wait for the disk. Additional requests are rejected.
     backlog_max: u32 = 4_096, 1 to 1 << 20;
-    /// Bytes of hints that a node keeps for others. At this limit, it drops the oldest hints that no write relies on,
-    /// and then rejects new ones.
+    /// Bytes of hints that a node keeps for others. At this limit, the node drops the oldest hints that no write relies
+    /// on. If none are left, it rejects new hints.
     hints_bytes_max: usize = 256 << 20, 0 to u32::MAX;
-    /// Forwarded writes that a node remembers per peer, to detect duplicate frames.
+    /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
     forwards_remembered: usize = 1_024, 1 to 1 << 16;
     /// Hints that may be in flight, across all targets.
     hints_in_flight: usize = WINDOW_MAX, 1 to WINDOW_MAX;
-    /// Expired hints that a node drops per round, to keep steps short.
+    /// Expired hints that a node drops per round. The limit keeps steps short.
     hints_dropped: usize = 1_024, 1 to 1 << 20;
     /// Hints per target that a round may skip because no replica can currently accept them.
     hints_skipped: usize = 64, 1 to 1 << 20;
-    /// Nodes that a request contacts because they keep hints for replicas of its key.
+    /// Nodes that a request contacts because they keep hints for the key's replicas.
     keepers_asked: usize = 8, 1 to 64;
     /// If a key's values total at most this many bytes, a replica sends all siblings even if only a fingerprint was
-    /// requested. This saves a round trip if the replicas differ, and costs little if they agree.
+    /// requested. This saves a round trip if the replicas differ and costs little if they agree.
     whole_bytes: usize = 128, 0 to 1 << 20;
     /// Slots whose leaves are compared per batch of Merkle repair.
     exchange_slots: usize = COMPARED_SLOTS_MAX, 8 to COMPARED_SLOTS_MAX;
@@ -45,12 +45,12 @@ chosen_limits! {
     expired_deleted: usize = 1_024, 1 to 1 << 16;
     /// Tombstones that a node examines per sweep round.
     tombstones_swept: usize = 4_096, 1 to 1 << 20;
-    /// Entries added back to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts
-    /// as an additional entry.
+    /// Entries restored to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts as
+    /// an additional entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;
-    /// Entries that a node adds to its Merkle trees after a crash, before it starts serving requests.
+    /// Entries that a node recovering from a crash adds to its Merkle trees before it starts serving requests.
     counted_at_start: usize = 16_384, 0 to 1 << 20;
-    /// Entries processed per step when computing the remaining trees.
+    /// Entries processed per step while the remaining trees are computed.
     counted_at_once: usize = 256, 1 to 1 << 16;
     /// Slots whose Merkle roots are compared per transfer request.
     transfer_roots: usize = ROOTS_MAX, 4 to ROOTS_MAX;
@@ -58,11 +58,11 @@ chosen_limits! {
     refetch_bytes: usize = 256 << 10, 1 to 256 << 10;
     /// Entries per page of refetched data.
     refetch_entries: usize = PAGE_ENTRIES_MAX, 1 to PAGE_ENTRIES_MAX;
-    /// Registers whose latest state a node caches, so that the next change to each takes only one round trip.
+    /// Registers whose latest state a node caches so that the next change takes only one round trip.
     registers_in_hand: usize = 8_192, 0 to 1 << 20;
     /// Damaged ranges listed per page of refetched data.
     refetch_unknown: usize = UNKNOWN_MAX, 1 to UNKNOWN_MAX;
-    /// Bytes of memory that the data for a damaged table may occupy. More extensive damage requires operator
+    /// Bytes of memory for the data refetched for a damaged table. More extensive damage requires operator
     /// intervention.
     refetch_memory: usize = 256 << 20, 67_108_864 to u32::MAX;
 }

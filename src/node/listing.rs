@@ -29,7 +29,7 @@ pub struct ListRange {
     pub max: u16,
 }
 
-/// The keys that one node has stored in a range, as data or as hints, including deleted keys.
+/// The keys in a range, including deleted keys, that one node stores as data or as hints.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct KeyPage {
     pub entries: Vec<KeyEntry>,
@@ -40,8 +40,8 @@ pub struct KeyPage {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct KeyEntry {
     pub key: Bytes,
-    /// The stamp of the latest write known to the node. If nodes have different entries for the key, the one with the
-    /// latest stamp wins.
+    /// The stamp of the latest write known to the node. If nodes disagree about the key, the entry with the latest
+    /// stamp wins.
     pub stamp: WallTime,
     /// What the key holds, or `None` if it has been deleted or has expired.
     pub holds: Option<Holds>,
@@ -73,7 +73,8 @@ impl KeyEntry {
 }
 
 impl KeyPage {
-    /// Combines two pages of the same range. The result ends where the shorter page ends, and has up to `max` entries.
+    /// Combines two pages for the same range. The result ends where the shorter page does and has at most `max`
+    /// entries.
     pub fn merge(self, other: KeyPage, max: usize) -> KeyPage {
         if other.entries.is_empty() {
             return self;

@@ -8,7 +8,7 @@ use crate::node::config::Config;
 use crate::node::context::Shared;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::mechanisms::Mechanisms;
-use crate::node::repair::surplus::Surplus;
+use crate::node::replica::surplus::Surplus;
 use crate::repair::merkle::LEAVES;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -19,12 +19,15 @@ pub struct Look<'a> {
     pub(in crate::node) shared: &'a Shared,
     pub(in crate::node) cluster: &'a Cluster,
     pub(in crate::node) at: &'a Mechanisms,
-    pub duplicates: &'a DuplicateCheck,
 }
 
 impl<'a> Look<'a> {
     pub fn config(self) -> &'a Config {
         &self.shared.config
+    }
+
+    pub fn duplicates(self) -> &'a DuplicateCheck {
+        &self.at.duplicates
     }
 
     /// Returns the replicas of every slot; `None` while the cluster is forming.
@@ -73,7 +76,7 @@ impl<'a> Look<'a> {
         self.at.hints.len() as u64
     }
 
-    /// Returns whether this node may still have to hand over writes, because its cluster yielded to another cluster.
+    /// Returns whether this node may still have writes to hand over because its cluster yielded to another.
     pub fn hands_over(self) -> bool {
         self.cluster.surplus().is_none_or(|surplus| surplus == Surplus::Unknown)
     }
@@ -83,7 +86,7 @@ impl<'a> Look<'a> {
         self.at.hints.keeps(key)
     }
 
-    /// Returns whether the latest state of a key would survive a crash of this node, as far as the node knows.
+    /// Returns whether, as far as this node knows, the latest state of a key would survive a crash of the node.
     pub fn is_durable(self, key: &[u8]) -> bool {
         self.at.replica.store.is_durable(key)
     }
@@ -99,7 +102,7 @@ impl<'a> Look<'a> {
         self.shared.identity.birth
     }
 
-    /// Returns this node's floor: every replica is known to have every write in all series below it.
+    /// Returns this node's floor: every replica is known to have every write from any lower series.
     pub fn floor(self) -> u32 {
         self.at.replica.store.floor.series()
     }
@@ -109,7 +112,7 @@ impl<'a> Look<'a> {
         self.at.replica.store.engine.damaged_tables()
     }
 
-    /// Returns how long the driver should wait after each write, so that the disk can keep up.
+    /// Returns how long the driver should wait after each write so that the disk can keep up.
     pub fn write_delay(self) -> Duration {
         self.at.replica.store.engine.delay()
     }
@@ -124,7 +127,7 @@ impl<'a> Look<'a> {
         self.at.replica.store.engine.appended()
     }
 
-    /// Returns the slots for which this node's Merkle forest has entries, in ascending order.
+    /// Returns, in ascending order, the slots with entries in this node's Merkle forest.
     pub fn slots(self) -> impl Iterator<Item = Slot> + 'a {
         self.at.replica.store.forest.slots()
     }
@@ -134,8 +137,7 @@ impl<'a> Look<'a> {
         self.at.replica.store.forest.leaves(slot)
     }
 
-    /// Checks the invariants that hold between steps, except the expensive ones. The simulator calls this after every
-    /// step.
+    /// Checks the inexpensive invariants that hold between steps. The simulator calls this after every step.
     pub fn invariants(self) -> Result<(), Broken> {
         holds(self.shared.own.is_empty(), "a node's messages to itself are delivered within the same step")?;
         self.at.invariants(self.shared.timers.count())?;

@@ -2,24 +2,29 @@
 
 use alloc::boxed::Box;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
+use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
 use crate::node::context::Context;
 use crate::node::coordinate::Coordinator;
 use crate::node::coordinate::answer::Asker;
+use crate::node::dissolve;
+use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
-use crate::node::repair::surplus::Surplus;
-use crate::node::repair::{Repair, dissolve};
+use crate::node::repair::Repair;
 use crate::node::replica::store::StoreError;
+use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, names, votes};
 use crate::node::request::Request;
 use crate::node::timer::Timer;
 use crate::node::wire::Sender;
+use crate::repair::hint::LASTING;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::strong::StrongPrefixes;
@@ -33,12 +38,13 @@ pub struct Mechanisms {
     pub hints: Hints,
     pub repair: Repair,
     pub expiry: ExpiredKeys,
+    pub duplicates: DuplicateCheck,
 }
 
 impl Mechanisms {
-    /// Handles a message from a peer, or from this node to itself.
+    /// Handles a message from a peer or from this node itself.
     pub fn on_message(&mut self, sender: Sender, message: Message, ctx: &mut Context) {
-        let Mechanisms { replica, coordinator, hints, repair, expiry } = self;
+        let Mechanisms { replica, coordinator, hints, repair, expiry, .. } = self;
         let from = sender.node;
         if let Some(placement) = ctx.placement.filter(|placement| placement.id() != sender.layout)
             && (placement.is_of_other_cluster(sender.layout)
@@ -162,19 +168,23 @@ impl Mechanisms {
         }
     }
 
-    /// Performs this node's next steps in the sweep of deleted keys.
+    /// Performs this node's next step in the sweep of deleted keys.
     pub fn sweep(&mut self, ctx: &mut Context) {
         self.repair.sweep.round(!self.hints.is_empty(), &mut self.replica, ctx);
     }
 
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
-        !self.coordinator.writes.needs_surplus(ctx)
-            && self.repair.surplus.round(surplus, &mut self.hints, &mut self.replica, ctx)
+        let Mechanisms { replica, coordinator, hints, repair, .. } = self;
+        let mut hand_over =
+            |target, key: &Bytes, siblings: &Siblings, replica: &mut Replica, ctx: &mut Context| {
+                hints.keep(target, key, siblings, LASTING, replica, ctx).is_some()
+            };
+        !coordinator.writes.needs_surplus(ctx) && repair.surplus.round(surplus, &mut hand_over, replica, ctx)
     }
 
     /// Prepares to join another cluster, which has the given strong prefixes. In-flight requests are aborted, because
-    /// they hold data that has not been prepared.
+    /// the data they hold has not been prepared for that cluster.
     pub fn dissolve(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
@@ -218,13 +228,13 @@ impl Mechanisms {
         self.coordinator.listings.begin(tag, from, max, ctx);
     }
 
-    /// Replies to all waiting clients on shutdown.
+    /// Replies to all waiting clients when the node shuts down.
     pub fn close(&mut self, ctx: &mut Context) {
         self.coordinator.writes.expire_all(&mut self.replica, ctx);
         self.coordinator.abandon(ctx);
     }
 
-    /// Checks the invariants that hold between steps. To keep this cheap, only the oldest operations are examined.
+    /// Checks the invariants that hold between steps. To keep the check cheap, only the oldest operations are examined.
     pub fn invariants(&self, deadlines: usize) -> Result<(), Broken> {
         let Mechanisms { replica, coordinator, hints, .. } = self;
         replica.store.engine.invariants()?;
@@ -244,14 +254,13 @@ impl Mechanisms {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::bytes::Bytes;
     use crate::base::id::{Generation, Slot};
     use crate::node::repair::tombstones::Sweep;
     use crate::node::testing::Bench;
     use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
 
-    /// A reader with an outdated layout might otherwise count replies from former replicas.
+    /// If it received a reply, a reader with an outdated layout might count former replicas towards its quorum.
     #[test]
     fn a_node_with_an_older_layout_receives_the_new_layout_instead_of_a_reply() {
         let mut bench = Bench::new(4);
@@ -272,6 +281,7 @@ mod tests {
             coordinator: Coordinator::default(),
             repair: Repair::new(false, alloc::vec![], Sweep::new(1, bench.now.mono)),
             expiry: ExpiredKeys::default(),
+            duplicates: DuplicateCheck::default(),
         };
         let mut reply = |key: &Bytes, layout| {
             let fetch = Message::Fetch { op: OpId(9), key: key.clone(), digest: false };

@@ -19,14 +19,14 @@ use crate::quorum::write::Ack;
 use crate::repair::exchange::Exchange;
 use crate::ring::history::History;
 
-/// The operation number for messages that need no reply.
+/// The operation ID for messages that need no reply.
 pub const NO_REPLY: OpId = OpId(0);
 
-/// A message. Messages are moved through queues, so large payloads are stored behind pointers. Messages that carry the
-/// same write share a single copy of its data.
+/// A message. Messages are moved by value through queues, so large payloads are stored behind pointers. Messages that
+/// carry the same write share a single copy of its data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Message {
-    /// Membership updates, and the ID of the sender's newest layout.
+    /// Membership updates and the ID of the sender's newest layout.
     Gossip(Box<Gossip>),
     /// "Send me the layouts in force."
     LayoutWanted,
@@ -35,9 +35,9 @@ pub enum Message {
     Decision(Box<Decision>),
     /// "You are a replica of this key: coordinate this write for me." The message is valid only for the recipient's
     /// generation `life`, because a later generation cannot tell which writes have already been coordinated. `hops` is
-    /// the number of times the write has been forwarded; it is capped so that nodes with different layouts cannot
-    /// forward a write in an endless loop. `zone` is the zone of the node that the client contacted, which is the zone
-    /// that `local-quorum` refers to.
+    /// the number of times the write has been forwarded; the count is capped so that nodes with different layouts
+    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted, which is
+    /// the zone that `local-quorum` refers to.
     Forward {
         op: OpId,
         life: Generation,
@@ -51,7 +51,7 @@ pub enum Message {
         op: OpId,
         outcome: Option<Box<Outcome>>,
     },
-    /// "Merge this, and reply once it is on your disk." If `early` is set, the recipient also replies as soon as the
+    /// "Merge this and reply once it is on your disk." If `early` is set, the recipient also replies as soon as the
     /// data is in memory. Writes, hand-offs and repairs all use this message, because merging is idempotent.
     Store {
         op: OpId,
@@ -80,8 +80,8 @@ pub enum Message {
         durable: bool,
         beside: Option<Box<Siblings>>,
     },
-    /// "Send me the data you have on disk for this key." If `digest` is set, a fingerprint is enough. If the recipient
-    /// is not a replica of the key, it replies with the hints that it keeps for the key.
+    /// "Send me the data you have on disk for this key." If `digest` is set, a fingerprint is enough. A recipient that
+    /// is not a replica replies with its hints for the key.
     Fetch {
         op: OpId,
         key: Bytes,
@@ -125,8 +125,7 @@ pub enum Held {
     /// A refusal: the node's copy is damaged or incomplete, or too many replies are waiting for the disk. This does not
     /// mean "not found".
     Refused,
-    /// The hints for the key, from a node that is not a replica. Even if there are no hints, this does not mean "not
-    /// found".
+    /// The hints for the key, from a node that is not a replica. An empty set of hints does not mean "not found".
     Hints(Arc<Siblings>),
 }
 
@@ -139,8 +138,8 @@ impl Message {
         Message::Exchange(Box::new(exchange))
     }
 
-    /// Returns the version that introduced this kind of message; `None` if all supported versions understand it. An
-    /// older node closes the connection if it receives such a message.
+    /// Returns the version that introduced this kind of message, or `None` if all supported versions understand it. A
+    /// node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
         match self {
             Message::Forward { request, .. } => request.command.since(),
@@ -162,7 +161,7 @@ impl Message {
         )
     }
 
-    /// Returns the key if the message reads or modifies a replica's data as part of a quorum operation. Such a message
+    /// Returns the key if the message reads or writes a replica's data as part of a quorum operation. Such a message
     /// must not be answered if its sender does not know the key's current replicas.
     pub fn for_quorum(&self) -> Option<&Bytes> {
         match self {

@@ -1,18 +1,20 @@
-//! Layer 3: the node, a pure state machine. A driver passes inputs to the node and carries out the effects it requests.
+//! Layer 3: the node, a pure state machine. A driver passes inputs to the node and carries out the requested effects.
 //!
 //! [`Node`] only routes inputs to its mechanisms. Each mechanism owns its state, messages and timers. In every step, a
-//! mechanism receives a [`context::Context`]. A mechanism that stores data also receives access to the [`replica`]. The
+//! mechanism receives a [`context::Context`]. A mechanism that stores data also has access to the [`replica`]. The
 //! mechanisms are:
 //!
-//! - [`replica`]: the data on this node's disk, and the identifiers of new writes
+//! - [`replica`]: the data on this node's disk and the identifiers of new writes
 //! - [`coordinate`]: client requests, executed against the key's replicas
 //! - [`hints`]: writes kept for replicas that are down
 //! - [`expiry`]: the deletion of expired keys
 //! - [`repair`]: Merkle tree comparisons, and the repair of damaged tables and lost disks
 //! - [`cluster`]: the members, the layouts and the seeds
+//! - [`duplicate`]: the check for a second process with this node's identity
 //!
-//! After a layout change, [`layouts`] adapts all mechanisms to the new layout. If the disk has lost writes, [`life`]
-//! begins a new life for the node.
+//! Three procedures span several mechanisms. After a layout change, [`layouts`] adapts them to the new layout. If the
+//! disk has lost writes, [`life`] begins a new life for the node. If the cluster yields to another one, [`dissolve`]
+//! prepares the node's data.
 
 pub mod arrivals;
 pub mod cluster;
@@ -20,6 +22,7 @@ pub mod config;
 pub mod consistency;
 pub mod context;
 pub mod coordinate;
+pub mod dissolve;
 pub mod duplicate;
 pub mod expiry;
 pub mod fact;

@@ -1,4 +1,4 @@
-//! Node startup from disk, and the errors that can prevent it.
+//! Starts a node from its disk and defines the errors that can prevent startup.
 
 use alloc::collections::VecDeque;
 use core::fmt;
@@ -11,6 +11,7 @@ use crate::node::cluster::Cluster;
 use crate::node::config::{Config, ConfigError};
 use crate::node::context::{OpNumbers, Shared};
 use crate::node::coordinate::Coordinator;
+use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
@@ -50,17 +51,19 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     }
     let sweep = Sweep::new(store.floor.series(), env.now.mono);
     let damage = store.engine.suspects(env.disk);
+    let duplicates = DuplicateCheck::open(&cluster.view().own_news().card, &mut store, env.disk);
     let mut at = Mechanisms {
         replica: Replica::new(store, numbering, completeness),
         coordinator: Coordinator::default(),
         hints,
         repair: Repair::new(recovery.is_tail_uncertain(), damage, sweep),
         expiry: ExpiredKeys::default(),
+        duplicates,
     };
     at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
-        // The node gossips immediately, so that the other members can confirm that its disk is not an old copy.
+        // The node gossips immediately so that the other members can confirm that its disk is not an old copy.
         timers.replace(env.now.mono, Timer::Gossip);
     }
     if at.replica.store.is_counting() {
@@ -107,7 +110,7 @@ fn found(recovery: &Recovery) -> impl Iterator<Item = Fact> {
 }
 
 /// Advances the on-disk identity to its next generation. A full disk does not prevent a node from starting and serving
-/// reads, because deleting the reserve file makes room for the identity.
+/// reads, because deleting the reserve file makes room for the identity file.
 fn take_identity(config: &Config, rng: &mut Stream, env: &mut Env) -> Result<Identity, IdentityError> {
     match identity::take(config.cluster, config.node, rng, env.disk) {
         Err(IdentityError::Disk(DiskError::Full)) if storage::release_reserve(env.disk) => {

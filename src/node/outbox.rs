@@ -1,5 +1,5 @@
 //! Effects: the actions that a node requests from its driver. The driver owns the buffers for these effects and drains
-//! them after every step. The buffers retain their capacity, so most steps do not allocate for effects.
+//! them after every step. The buffers retain their capacity, so most steps allocate no memory for effects.
 
 use alloc::vec::Vec;
 
@@ -11,7 +11,7 @@ use crate::node::request::Outcome;
 use crate::storage::SyncRequest;
 use crate::storage::{Job, JobId};
 
-/// The effects of one step, grouped by kind. Within each kind, they appear in the order requested.
+/// The effects of one step, grouped by kind. Effects of the same kind appear in the order requested.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     /// Messages to send. The network may drop them.
@@ -26,7 +26,7 @@ pub struct Outbox {
     pub addresses: Vec<(NodeId, Address)>,
     /// Events to count and report.
     pub facts: Vec<Fact>,
-    /// Why the node cannot continue, or `None` if it can. When this is set, the driver must stop the node, which
+    /// The reason the node cannot continue, if any. If this field is set, the driver must stop the node. The node
     /// recovers its state from disk on restart.
     pub halt: Option<Halt>,
 }
@@ -66,13 +66,19 @@ pub struct Reply {
     pub outcome: Outcome,
 }
 
-/// The reason why a node halted.
+/// The reason a node halted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Halt {
     /// Writing or syncing the log, manifest or directory failed, so the node cannot tell which data is durable.
     Storage(DiskError),
     /// Another process with a newer generation is running under this node's identity.
     Superseded,
-    /// Another process has replied under this node's identity, from [another address](crate::node::duplicate).
+    /// Another process has replied under this node's identity from [another address](crate::node::duplicate).
     Duplicate,
+}
+
+impl From<DiskError> for Halt {
+    fn from(error: DiskError) -> Halt {
+        Halt::Storage(error)
+    }
 }

@@ -1,5 +1,5 @@
-//! [`Outlook`]: what a node believes about the cluster, and what the node is waiting for, as plain values. An outlook
-//! shows operators why a node is not making progress. It is also included in reports on clusters that fail to recover.
+//! [`Outlook`]: a plain-data snapshot of what a node believes about the cluster and what it is waiting for. An outlook
+//! shows operators why a node is not making progress. Outlooks also appear in reports on clusters that fail to recover.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;
@@ -20,7 +20,7 @@ pub struct Outlook {
     pub layout: u32,
     /// The version of the newest layout reported by any member.
     pub layout_heard: u32,
-    /// This node's view of each of the other members.
+    /// This node's view of every other member.
     pub members: Vec<Belief>,
     /// The hints that this node keeps, by target.
     pub hints: Vec<TargetHints>,
@@ -91,7 +91,7 @@ impl fmt::Display for Outlook {
             doubts => write!(f, "; {}", doubts.join(", "))?,
         }
         for TargetHints { target, hints, in_flight, first } in &self.hints {
-            write!(f, "; hints for {target}, the first for {first:?}: {hints} ({in_flight} in flight)")?;
+            write!(f, "; hints for {target}: {hints} ({in_flight} in flight, first key {first:?})")?;
         }
         let OpenOps { writes, reads, forwards, handoffs } = self.open;
         for (count, name) in
@@ -104,7 +104,7 @@ impl fmt::Display for Outlook {
         let lost = [("its disk", &self.rebuilt_from), ("a table", &self.repaired_from)];
         for (what, nodes) in lost.into_iter().filter_map(|(what, from)| Some((what, from.as_ref()?))) {
             let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-            write!(f, "; restoring {what}, still needs data from [{}]", nodes.join(" "))?;
+            write!(f, "; restoring {what}, waiting for data from [{}]", nodes.join(" "))?;
         }
         if self.waiting > 0 || self.durable < self.appended {
             let (durable, appended) = (self.durable.0, self.appended.0);

@@ -1,10 +1,11 @@
 //! [`Pace`]: how long the other nodes take to respond to one kind of request.
 //!
 //! An overloaded node responds to every request, but only after it has worked through its queue. Such a node is neither
-//! down nor silent, and most requests succeed without it, so its clients do not slow down and its queue keeps growing.
-//! Its latest response time indicates the queue length. A coordinator uses this measurement in two ways:
+//! down nor silent, and most requests succeed without it. Clients therefore do not slow down, and the queue keeps
+//! growing. The node's latest response time indicates the length of that queue. A coordinator uses this measurement in
+//! two ways:
 //!
-//! - A request that goes to only one replica avoids a replica that *lags* (like Cassandra's dynamic snitch).
+//! - A request that needs only one replica avoids any replica that *lags* (like Cassandra's dynamic snitch).
 //! - A request that is probably still in the queue is not resent, because a duplicate would only lengthen the queue.
 
 use alloc::collections::BTreeMap;
@@ -18,8 +19,8 @@ use crate::node::latency::Latencies;
 const MEDIANS: u64 = 8;
 pub const PATIENCE_MIN: Duration = Duration::from_millis(5);
 pub const PATIENCE_MAX: Duration = Duration::from_millis(100);
-/// The age at which a response no longer reflects the state of its sender's queue. It equals the default timeout, so
-/// that a node whose queueing delay exceeds the timeout counts as lagging continuously.
+/// The age beyond which a response no longer reflects the state of its sender's queue. It equals the default timeout,
+/// so a node counts as lagging for as long as its queueing delay exceeds the timeout.
 const MEMORY: Duration = Duration::from_secs(2);
 /// The time after which a [`Straggler`] is presumed lost.
 const STRAGGLER_MAX: Duration = Duration::from_secs(10);
@@ -83,7 +84,7 @@ impl Pace {
         let Some(pace) = self.nodes.get_mut(&node) else { return };
         match pace.straggler.take_if(|straggler| straggler.op <= op) {
             Some(straggler) if straggler.op == op => self.note(node, straggler.started, now),
-            // The straggler was lost or is waiting for the disk. It yields no new response time, so the previous
+            // The straggler was lost or is waiting for the disk. It provides no new response time, so the previous
             // measurement remains valid.
             Some(_) => pace.latest.iter_mut().for_each(|wait| wait.ended = now),
             None => {}
@@ -108,21 +109,21 @@ impl Pace {
         let Some(pace) = self.nodes.get(&node) else { return Duration::ZERO };
         let recent = pace.latest.filter(|wait| now.since(wait.ended) < MEMORY).map(|wait| wait.took);
         let waiting = pace.straggler.map(|it| now.since(it.started)).filter(|&span| span < STRAGGLER_MAX);
-        // The first comparison is usually decisive, which avoids computing the median.
+        // The first comparison is usually decisive, so the median rarely has to be computed.
         let is_long =
             |&took: &Duration| took > PATIENCE_MIN && self.usual_limit().is_some_and(|max| took > max);
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
-    /// Returns whether `node` lags by much more than its network distance would explain. Nodes in different zones tend
-    /// to agree on this.
+    /// Returns whether `node` lags by much more than its network distance would explain. The result is usually the same
+    /// from any zone.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
     }
 
-    /// Returns whether a request that started at `started` is probably waiting in the queue of `node`: since then, the
-    /// node has responded to another request that had to wait at least half as long.
+    /// Returns whether a request that started at `started` is probably still queued at `node`, that is, whether the
+    /// node has since responded to another request that had to wait at least half as long.
     pub fn is_queued(&self, node: NodeId, started: Instant, now: Instant) -> bool {
         self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
             wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_lags_until_it_responds_quickly_or_its_response_is_forgotten() {
+    fn a_node_lags_until_it_responds_quickly_or_the_measurement_expires() {
         let mut pace = usually(2);
         pace.note(SLOW, at(0), at(300));
         assert_eq!(pace.lag(SLOW, at(300)), Duration::from_millis(300));
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_straggler_counts_until_it_is_answered_or_overtaken() {
+    fn a_straggler_adds_to_the_lag_until_it_or_a_later_request_is_answered() {
         let mut pace = usually(2);
         pace.note_straggler(SLOW, OpId(5), at(100));
         pace.note_straggler(SLOW, OpId(6), at(200));

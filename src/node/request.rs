@@ -26,8 +26,8 @@ pub struct Request {
     pub key: Bytes,
     pub command: Command,
     pub options: Options,
-    /// A client-supplied identifier for a write. As long as it is stored with the key, a retry with the same identifier
-    /// is not applied again, whichever node coordinates it ([`Done`](crate::causal::done::Done)).
+    /// A client-supplied identifier for a write. As long as this identifier is stored with the key, a retried write is
+    /// not applied again, whichever node coordinates it ([`Done`](crate::causal::done::Done)).
     pub id: Option<RequestId>,
 }
 
@@ -38,7 +38,7 @@ pub struct Request {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Command {
     /// Reads the key. With a context, the read waits until the merged replies contain all writes that the context
-    /// covers. It therefore never returns data older than what the client has already seen (the session guarantee
+    /// covers. The read therefore never returns data older than what the client has already seen (the session guarantee
     /// *monotonic reads*, Terry et al. 1994).
     Get {
         context: Option<Bytes>,
@@ -57,12 +57,12 @@ pub enum Command {
     Edit {
         edits: Vec<Edit>,
     },
-    /// Changes a register in a way that depends on its current value. All other keys reject this command.
+    /// Changes a register based on its current value. The command is rejected if the key is not a register.
     Alter(Alteration),
 }
 
-/// A register change that needs no prior read, so it takes no longer than a put and never has to be retried because of
-/// other clients.
+/// A register change that needs no prior read. It takes no longer than a put, and contention never forces the client to
+/// retry it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Alteration {
     /// Replaces the value, or deletes it if `value` is `None`. If the register had a value, the outcome is
@@ -102,7 +102,7 @@ impl Command {
         }
     }
 
-    /// Returns the version that introduced this command; `None` if all supported versions understand it.
+    /// Returns the version that introduced this command, or `None` if all supported versions understand it.
     pub fn since(&self) -> Option<u8> {
         matches!(self, Command::Alter(_)).then_some(17)
     }
@@ -116,8 +116,8 @@ impl Command {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Outcome {
     /// The read met its quorum. If there are no values, the key does not exist. Multiple values are siblings, newest
-    /// first. `is_deleted` means that the last write either deleted the key or wrote a value that has since expired.
-    /// Either way, a client that expects a single value gets none.
+    /// first. `is_deleted` means that the last write either deleted the key or wrote a value that has since expired. In
+    /// both cases, a client that expects a single value gets none.
     Found { values: Few<Found, 1>, is_deleted: bool, context: Bytes, sources: Sources },
     /// The read met its quorum, and the key holds a convergent type. If `until` is set, the value expires at that time.
     Typed { view: View, until: Option<WallTime>, context: Bytes, sources: Sources },
@@ -127,13 +127,13 @@ pub enum Outcome {
     /// stand-in, and `hints` is how many of those have it only through a stand-in. `durable` is the number of replicas
     /// that have the write on disk. For edits, `result` is the value computed by the coordinator
     /// ([`Edited`](crate::causal::types::edit::Edited)). For a delete, `result` is 1 if the key existed. `rounds` is 2
-    /// if the coordinator repeated the write to replace versions that it was unaware of in the first round.
+    /// if the coordinator repeated the write to replace versions that the first round missed.
     Written { dot: Dot, acks: u8, hints: u8, durable: u8, rounds: u8, context: Bytes, result: i64 },
     /// The request was rejected, and nothing was applied.
     Rejected(Rejection),
-    /// The write may have been applied, or may still be applied. `acks` is the number of nodes known to have the write.
-    /// `unmet` is the first unsatisfied setting, and `needed` is the number of nodes it requires. `write` contains the
-    /// write's dot and context, if the replying node knows them.
+    /// The write may have been applied, or may still be applied later. `acks` is the number of nodes known to have the
+    /// write. `unmet` is the first setting that was not satisfied, and `needed` is the number of nodes it requires.
+    /// `write` contains the write's dot and context, if the replying node knows them.
     Unknown { acks: u8, needed: u8, unmet: Knob, write: Option<(Dot, Bytes)> },
     /// An [`Alteration::Swap`] replaced the value `old`, and `acks` replicas have the change on disk. The register does
     /// not keep `old`, so the outcome of a retry is [`Outcome::Written`] with a `result` of 1.
@@ -141,24 +141,24 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns a copy of the outcome in which a swap is reported like a retry: as a write, without the old value.
+    /// Returns a copy of the outcome that reports a swap as a plain write without the old value, as a retry would.
     pub fn without_old_value(&self) -> Outcome {
         let &Outcome::Swapped { dot, acks, .. } = self else { return self.clone() };
         let context = context::seal_revision(&register::upto(dot.counter));
         Outcome::Written { dot, acks, hints: 0, durable: acks, rounds: 1, context, result: 1 }
     }
 
-    /// Returns the version that introduced this outcome; `None` if all supported versions understand it.
+    /// Returns the version that introduced this outcome, or `None` if all supported versions understand it.
     pub fn since(&self) -> Option<u8> {
         matches!(self, Outcome::Swapped { .. } | Outcome::Rejected(Rejection::NotRegister)).then_some(17)
     }
 }
 
-/// The number of replicas that contributed to a read result, and the number of nodes whose hints are missing.
+/// How many replicas contributed to a read result, and how many nodes failed to send their hints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Sources {
     /// The number of replicas that contributed to the result and have the whole result on disk. If this is less than R,
-    /// stand-ins substituted for other replicas, and the result may be missing writes held only by the absent replicas.
+    /// stand-ins made up the difference, and the result may be missing writes held only by the absent replicas.
     pub replicas: u8,
     /// The number of nodes that keep hints for the key's replicas but did not send them in time.
     pub unheard: u8,
@@ -173,7 +173,7 @@ pub struct Found {
     pub until: Option<WallTime>,
 }
 
-/// The reason why a request was rejected. Nothing was applied.
+/// The reason a request was rejected. Nothing was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Rejection {
     /// The cluster is still forming, so the node has no layout.
@@ -184,7 +184,7 @@ pub enum Rejection {
         usable: u8,
         needed: u8,
     },
-    /// Too few of the replies that `knob` requires arrived in time.
+    /// Too few replies arrived in time to satisfy `knob`.
     Timeout {
         knob: Knob,
         answers: u8,
@@ -243,7 +243,7 @@ pub enum Rejection {
     Rebuilding,
     /// The node is shutting down.
     Stopping,
-    /// The coordinator's disk is full. The coordinator still serves reads, and resumes accepting writes once space is
+    /// The coordinator's disk is full. The coordinator still serves reads and resumes accepting writes once space is
     /// available.
     DiskFull,
     /// The command works only on registers.
@@ -260,7 +260,7 @@ impl Rejection {
         )
     }
 
-    /// Returns the rejection for a request that too few replicas can serve.
+    /// Returns the rejection used when too few replicas can serve a request.
     pub(super) fn unavailable(short: Shortfall) -> Rejection {
         Rejection::Unavailable { knob: short.knob, usable: short.have, needed: short.needed }
     }
@@ -280,10 +280,14 @@ impl fmt::Display for Rejection {
         match self {
             Rejection::Forming => f.write_str("the cluster is still forming"),
             Rejection::Unavailable { knob, usable, needed } => {
-                write!(f, "{knob} needs {needed}, {usable} reachable")
+                write!(f, "{knob} needs {needed}, but {usable} can be reached")
+            }
+            // A strong key's replicas may have replied but promised another proposer.
+            Rejection::Timeout { answers, needed, .. } if answers >= needed => {
+                f.write_str("enough replicas replied, but they did not agree in time")
             }
             Rejection::Timeout { knob, answers, needed } => {
-                write!(f, "{knob} needs {needed}, {answers} arrived in time")
+                write!(f, "{knob} needs {needed}, but {answers} replied in time")
             }
             Rejection::Behind => {
                 f.write_str("the replicas that replied lack writes that the context covers; try again")
@@ -307,7 +311,7 @@ impl fmt::Display for Rejection {
             Rejection::Type { holds } => write!(f, "the key holds {holds}"),
             Rejection::Overflow => f.write_str("the counter would overflow a 64-bit integer"),
             Rejection::Unseen => f.write_str("this node lacks writes that the context covers; try again"),
-            Rejection::Changed => f.write_str("the value of the key is not the one that the context covers"),
+            Rejection::Changed => f.write_str("the key's current value does not match the context"),
             Rejection::Register => f.write_str(
                 "a strong key holds a single string; use a key that does not begin with a strong prefix",
             ),
@@ -315,7 +319,7 @@ impl fmt::Display for Rejection {
                 f.write_str("this command needs a key that begins with a strong prefix")
             }
             Rejection::Overloaded => {
-                f.write_str("too much work is waiting; try again later, or try another node")
+                f.write_str("too much work is queued; try again later, or try another node")
             }
             Rejection::Damaged => {
                 f.write_str("this node's copy of the key is damaged; try again, or try another node")
@@ -325,7 +329,7 @@ impl fmt::Display for Rejection {
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
             Rejection::DiskFull => {
-                f.write_str("this node's disk is full; the node accepts writes again once there is space")
+                f.write_str("this node's disk is full; the node will accept writes once space is available")
             }
         }
     }

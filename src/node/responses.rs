@@ -2,14 +2,13 @@
 //!
 //! It takes several seconds for two observers to agree that a node is down, and a request cannot wait that long. What
 //! matters for a request is whether the node responds to the coordinator, not whether it responds to other nodes
-//! (Dynamo, section 4.8.3). A coordinator therefore bypasses a node that does not respond in time, according to these
-//! rules:
+//! (Dynamo, section 4.8.3). A coordinator therefore uses these rules to bypass a node that does not respond in time:
 //!
 //! - The timeout is based on the median of recent response times. With a fixed timeout, every node in a busy cluster
 //!   would appear late, and the extra load on stand-ins would make the cluster even busier.
-//! - A node that does not respond in time is **silent** if it has not responded to any other request in the meantime.
-//!   Later requests bypass a silent node immediately, until it responds again or restarts. Occasionally, a request
-//!   probes the node to see whether it has recovered.
+//! - A node that misses the timeout is **silent** if it has not answered any other request in the meantime. Later
+//!   requests bypass a silent node immediately, until it responds again or restarts. An occasional request probes the
+//!   node to see whether it has recovered.
 //! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.
@@ -20,8 +19,8 @@ use crate::base::id::{Generation, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::node::pace::Pace;
 
-/// The write timeout doubles for a value of this many bytes, triples for a value twice this size, and so on, because
-/// large values take longer to send and store. Resending one too early would delay all other writes.
+/// The value size, in bytes, at which the write timeout doubles. The timeout triples at twice this size, and so on,
+/// because large values take longer to send and store. Resending a large value too early would delay all other writes.
 const LARGE: usize = 128 << 10;
 /// How long a read waits for a full copy when there are too few samples to compute a percentile.
 const COPY_PATIENCE: Duration = Duration::from_millis(50);
@@ -33,7 +32,7 @@ const TOKENS_MAX: u32 = 20;
 /// The state of a node that has not responded to a request in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absence {
-    /// The node has not responded to any request since this time.
+    /// The node has not responded to any request since the given time.
     Silent { since: Instant },
     /// The node has responded to another request in the meantime, but not to this one.
     Late,
@@ -74,9 +73,9 @@ impl Default for Responses {
 }
 
 impl Responses {
-    /// Records that the generation `life` of `node` has responded to a request of any kind. This does not end the
-    /// silence of an earlier generation: until this node learns of the restart, it still addresses requests to the old
-    /// generation.
+    /// Records that generation `life` of `node` has responded to a request of any kind. This does not end the silence
+    /// of an earlier generation: this node keeps addressing requests to the old generation until it learns of the
+    /// restart.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
         if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life) && !silence.is_stopping) {
@@ -109,8 +108,8 @@ impl Responses {
         self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
     }
 
-    /// Returns whether generation `life` of `node`, which was sent a request at `asked`, is silent or merely late. If
-    /// it is silent, later requests bypass it until `retry`.
+    /// Classifies generation `life` of `node`, which was sent a request at `asked`, as silent or merely late. Later
+    /// requests bypass a silent node until `retry`.
     pub fn absent(
         &mut self,
         node: NodeId,
@@ -165,12 +164,12 @@ impl Responses {
         self.silent.get(&node).filter(|silence| silence.life == life)
     }
 
-    /// Adds the credit earned for coordinating one write.
+    /// Adds the credit earned by coordinating one write.
     pub fn earn(&mut self) {
         self.credit = (self.credit + 1).min(WRITES_PER_TOKEN * TOKENS_MAX);
     }
 
-    /// Spends a token to bypass a late node. Returns false if none is available.
+    /// Spends a token to bypass a late node. Returns false if no token is available.
     pub fn spend(&mut self) -> bool {
         let can = self.credit >= WRITES_PER_TOKEN;
         self.credit -= if can { WRITES_PER_TOKEN } else { 0 };
@@ -224,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn patience_tracks_the_median_within_limits() {
+    fn the_timeout_tracks_the_median_response_time_within_limits() {
         let mut responses = Responses::default();
         assert_eq!(responses.write_patience(100), PATIENCE_MAX, "there are no samples");
         (0..100).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_millis(4)));

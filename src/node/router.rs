@@ -1,15 +1,12 @@
 //! [`Node`]: a total function from inputs to effects. The node routes each message and each timer to the mechanism that
 //! owns it, and passes results from one mechanism to the next.
 
-use crate::base::id::{Generation, NodeId};
 use crate::base::time::Instant;
 use crate::disk::DiskError;
-use crate::member::gossip::Gossip;
 use crate::member::view::Audience;
-use crate::node::cluster::{Cluster, acquaintances};
+use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::{Context, Shared};
-use crate::node::duplicate::{DuplicateCheck, Encounter};
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::{Env, Input};
@@ -31,19 +28,16 @@ pub struct Node {
     shared: Shared,
     cluster: Cluster,
     at: Mechanisms,
-    duplicates: DuplicateCheck,
     /// Whether the node has halted permanently. A halted node ignores all input.
     halted: bool,
 }
 
 impl Node {
     /// Starts a node: recovers its state from disk and durably records a new generation. `seed` determines all of the
-    /// node's random choices, and must differ between runs.
+    /// node's random choices and must differ between runs.
     pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<Node, OpenError> {
-        let (shared, cluster, mut at) = open::open(config, seed, env)?;
-        let duplicates =
-            DuplicateCheck::open(&cluster.view().own_news().card, &mut at.replica.store, env.disk);
-        Ok(Node { shared, cluster, at, duplicates, halted: false })
+        let (shared, cluster, at) = open::open(config, seed, env)?;
+        Ok(Node { shared, cluster, at, halted: false })
     }
 
     /// Processes one input. Never fails, regardless of what a peer, a client or the disk does.
@@ -69,7 +63,7 @@ impl Node {
     fn take(&mut self, input: Input, env: &mut Env) -> Result<(), DiskError> {
         match input {
             Input::Wake => {}
-            Input::Client { tag, .. } | Input::List { tag, .. } if self.is_in_doubt() => {
+            Input::Client { tag, .. } | Input::List { tag, .. } if self.at.duplicates.is_asking() => {
                 env.out.replies.push(Reply { tag, outcome: Outcome::Rejected(Rejection::Forming) });
             }
             Input::Peer { from, message } => self.on_peer(from, message, env),
@@ -95,13 +89,13 @@ impl Node {
     }
 
     /// Runs `follow` on all parts of the node, then delivers any messages this node has sent to itself.
-    fn follow<T: Default>(
+    fn follow<T: Default, E: Into<Halt>>(
         &mut self,
         env: &mut Env,
-        follow: impl FnOnce(&mut Shared, &mut Cluster, &mut Mechanisms, &mut Env) -> Result<T, DiskError>,
+        follow: impl FnOnce(&mut Shared, &mut Cluster, &mut Mechanisms, &mut Env) -> Result<T, E>,
     ) -> T {
-        let result = follow(&mut self.shared, &mut self.cluster, &mut self.at, env).unwrap_or_else(|error| {
-            self.halt(Halt::Storage(error), env);
+        let result = follow(&mut self.shared, &mut self.cluster, &mut self.at, env).unwrap_or_else(|why| {
+            self.halt(why.into(), env);
             T::default()
         });
         self.deliver(env);
@@ -116,8 +110,10 @@ impl Node {
 
     fn on_peer(&mut self, from: Sender, message: Message, env: &mut Env) {
         if from.node == self.shared.identity.node {
-            self.on_own_identity(from, &message, env);
-        } else if self.is_in_doubt() {
+            self.follow(env, |shared, cluster, at, env| {
+                life::on_own_frame(from, &message, shared, cluster, at, env)
+            });
+        } else if self.at.duplicates.is_asking() {
             // The frame is dropped, as if this node had not started yet.
         } else if self.cluster.is_outdated(from) {
             self.cluster.on_stale(from.node, &message, env.out);
@@ -127,47 +123,13 @@ impl Node {
         }
     }
 
-    /// Returns whether this node is still checking whether it is a duplicate of a running node.
-    fn is_in_doubt(&self) -> bool {
-        self.duplicates.asking().is_some()
-    }
-
-    /// Handles a frame from this node itself, from an earlier run, or from a second process with the same identity.
-    fn on_own_identity(&mut self, from: Sender, message: &Message, env: &mut Env) {
-        let own = self.shared.identity.generation;
-        match message {
-            Message::Gossip(gossip) if gossip.sender.card.address != self.shared.config.address => {
-                let encounter = self.duplicates.meet(gossip, &self.cluster, env.out);
-                if encounter != Encounter::Continue {
-                    // The other process has acknowledged writes that this disk lacks.
-                    self.begin_after_loss(own, gossip, env);
-                }
-                if encounter == Encounter::Halt && !self.halted {
-                    // Saving the sender's card ensures that this node repeats the check after a restart.
-                    acquaintances::save(&gossip.sender.card, &mut self.at.replica.store, env.disk);
-                    self.close(env);
-                    env.out.halt.get_or_insert(Halt::Duplicate);
-                }
-            }
-            _ if from.generation.count > own.count => self.halt(Halt::Superseded, env),
-            _ => {}
-        }
-    }
-
-    fn begin_after_loss(&mut self, known: Generation, gossip: &Gossip, env: &mut Env) {
-        // The highest possible generation is ignored, because only a faulty sender reports it.
-        if known.count < u32::MAX {
-            self.follow(env, |shared, cluster, at, env| {
-                life::begin_after_loss(known, gossip.newest_series(), shared, cluster, at, env)
-            });
-        }
-    }
-
     fn on_message(&mut self, sender: Sender, message: Message, env: &mut Env) {
         let from = sender.node;
         match message {
             Message::Gossip(gossip) => {
-                self.on_gossip(from, &gossip, env);
+                self.follow(env, |shared, cluster, at, env| {
+                    life::on_gossip(from, &gossip, shared, cluster, at, env)
+                });
                 self.cluster.note_version(sender);
             }
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
@@ -182,40 +144,19 @@ impl Node {
                 let is_stale = matches!(message, Message::Forward { life: meant, .. } if meant != life);
                 self.act(env, |at, ctx| at.on_message(sender, message, ctx));
                 if is_stale {
-                    // Without this message, the sender might keep addressing this node's previous life.
+                    // Without this message, the sender might keep addressing this node's previous generation.
                     self.cluster.gossip_to(from, Audience::Asker(from, &[]), &mut self.shared.rng, env.out);
                 }
             }
         }
     }
 
-    fn on_gossip(&mut self, from: NodeId, gossip: &Gossip, env: &mut Env) {
-        match self.cluster.view().other_life(gossip) {
-            Some((_, true)) => return self.halt(Halt::Superseded, env),
-            Some((other, false)) => {
-                self.duplicates.doubt(other, &self.cluster.view().own_news().card);
-                if self.is_in_doubt() {
-                    return;
-                }
-                self.begin_after_loss(other.generation, gossip, env);
-            }
-            None => {}
-        }
-        if self.cluster.view().is_told_of(gossip) {
-            self.at.replica.numbering.confirm_by_gossip(from);
-        }
-        self.cluster.on_gossip(from, gossip, &mut self.shared.rng, env);
-        if !self.at.replica.numbering.is_current() {
-            self.follow(env, life::begin_due_series);
-        }
-    }
-
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
         if timer == Timer::Gossip {
-            self.duplicates.round(&self.cluster, &mut self.at.replica.store, env);
+            self.act(env, |at, ctx| at.duplicates.round(&mut at.replica.store, ctx));
         }
         match timer {
-            Timer::Gossip | Timer::Handoff | Timer::Exchange if self.is_in_doubt() => {}
+            Timer::Gossip | Timer::Handoff | Timer::Exchange if self.at.duplicates.is_asking() => {}
             Timer::Gossip => {
                 self.cluster.beat(self.at.hints.targets(), env);
                 self.follow(env, life::begin_due_series);
@@ -241,7 +182,7 @@ impl Node {
     }
 
     /// Finishes a step: sends the replies whose data is now durable, and requests the next syncs and jobs. Checks the
-    /// engine both before and after, because a write can fail without any sync or job reporting it.
+    /// engine both before and afterwards, because a write can fail without any sync or job reporting the failure.
     fn settle(&mut self, env: &mut Env) -> Result<(), DiskError> {
         self.at.replica.check()?;
         let durable = self.at.replica.note_durable();
@@ -255,9 +196,14 @@ impl Node {
         self.at.replica.check()
     }
 
-    /// Halts the node permanently. It may no longer be able to tell which data is durable, so it reports the outcome of
-    /// in-flight writes as unknown.
+    /// Halts the node permanently. The outcomes of in-flight writes are reported as unknown, because the node may no
+    /// longer be able to tell which data is durable.
     fn halt(&mut self, why: Halt, env: &mut Env) {
+        if why == Halt::Duplicate {
+            self.close(env);
+            env.out.halt.get_or_insert(why);
+            return;
+        }
         env.out.facts.extend(matches!(why, Halt::Storage(_)).then_some(Fact::DiskFailed));
         self.act(env, |at, ctx| at.coordinator.abandon(ctx));
         self.at.replica.halt();
@@ -289,7 +235,7 @@ impl Node {
 
     /// Returns a read-only view of the node's state, for reports and checkers.
     pub fn look(&self) -> Look<'_> {
-        Look { shared: &self.shared, cluster: &self.cluster, at: &self.at, duplicates: &self.duplicates }
+        Look { shared: &self.shared, cluster: &self.cluster, at: &self.at }
     }
 
     /// Returns this node's local store, for checkers and tools.

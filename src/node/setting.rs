@@ -1,4 +1,4 @@
-//! Consistency knob values and their text representations, which are the same in configuration files and commands.
+//! The values of the consistency knobs and their text representations, shared by configuration files and commands.
 
 use core::fmt;
 use core::str::FromStr;
@@ -24,8 +24,8 @@ pub enum Word {
     /// Only replicas count, so a read reflects every write that was acknowledged before the read began. During a
     /// partition, clients on a side without a quorum receive errors.
     Quorum,
-    /// A single value per key at any time, for locks and conditional writes. Requests cannot select this level yet, but
-    /// strong keys, such as those that begin with `strong:`, are always linearizable.
+    /// A key has only one value at a time, as required for locks and conditional writes. Requests cannot select this
+    /// level yet, but strong keys, such as those that begin with `strong:`, are always linearizable.
     Linearizable,
 }
 

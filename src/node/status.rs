@@ -30,8 +30,8 @@ pub struct Status {
     pub open_ops: u64,
     /// The number of damaged tables. The affected keys are unreadable until the tables are repaired.
     pub damaged_tables: u64,
-    /// Whether the node has, or may have, lost its disk. Such a node serves no reads for a slot until it has received
-    /// the slot's data from the other replicas.
+    /// Whether the node is known or suspected to have lost its disk. Such a node serves no reads for a slot until it
+    /// has received the slot's data from the other replicas.
     pub rebuilding: bool,
     /// The recommended cluster size for the current load; zero while the cluster is forming.
     pub nodes_wanted: usize,
@@ -52,7 +52,7 @@ pub struct MemberStatus {
     pub slots: Option<u32>,
     /// Whether the node still has to fetch data for slots it has gained.
     pub is_fetching: bool,
-    /// Whether the node has left the cluster, but other nodes still need its data.
+    /// Whether the node has left the cluster but still has data that other nodes need.
     pub is_awaited: bool,
     /// The node's self-reported state.
     pub standing: Standing,
@@ -66,7 +66,7 @@ pub struct MemberStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reachability {
     Up,
-    /// The reporting node receives no heartbeats from this member, but other nodes still might.
+    /// This member's heartbeats are not reaching the reporting node, although they may be reaching other nodes.
     Unreachable,
     /// Enough observers agree that the node is unresponsive.
     Down,
@@ -174,7 +174,7 @@ impl Look<'_> {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
-    /// Returns whether this node has orders that the members have not yet decided on.
+    /// Returns whether this node has orders that are still awaiting the members' decision.
     pub fn has_orders(self) -> bool {
         self.cluster.has_orders()
     }

@@ -108,7 +108,7 @@ impl Bench {
         peers.chain(self.shared.own.drain(..).map(|message| (ME, message))).collect()
     }
 
-    /// Syncs the entire log and returns the replies that were waiting for it.
+    /// Syncs the entire log and returns the replies that were waiting for the sync.
     pub fn sync(&mut self) -> Vec<(NodeId, Message)> {
         self.act(|replica, ctx| {
             loop {

@@ -1,4 +1,4 @@
-//! The node's deadlines. The driver only needs to know the earliest one.
+//! The node's deadlines. The driver needs only the earliest one.
 
 use alloc::collections::BTreeSet;
 
@@ -22,9 +22,9 @@ pub enum Timer {
     Scrub,
     /// Retry flushes and compactions.
     Jobs,
-    /// Restore a chunk of the reserved space on a disk that was full.
+    /// Restore a chunk of the reserved space after a disk-full condition.
     Reserve,
-    /// Compute the next batch of the Merkle trees that are missing after a crash.
+    /// After a crash, compute the next batch of missing Merkle trees.
     Count,
     /// Request the next page of a transfer.
     Transfer,
@@ -41,8 +41,8 @@ pub enum Timer {
 pub struct Timers(BTreeSet<(Instant, Timer)>);
 
 impl Timers {
-    /// Returns the periodic timers. Each one first fires at a random time, so that nodes started together do not stay
-    /// in lockstep.
+    /// Returns the periodic timers. Each one first fires at a random time so that nodes started together do not stay in
+    /// lockstep.
     pub fn first(config: &Config, now: Instant, rng: &mut Stream) -> Timers {
         let mut timers = Timers::default();
         let mut first = |every: Duration| now + rng.between(Duration::ZERO, every);
@@ -75,7 +75,7 @@ impl Timers {
         self.0.insert((at, timer));
     }
 
-    /// Sets a timer that can have only one deadline, replacing its previous deadline.
+    /// Sets a single-deadline timer, replacing any previous deadline.
     pub fn replace(&mut self, at: Instant, timer: Timer) {
         self.0.retain(|entry| entry.1 != timer);
         self.set(at, timer);

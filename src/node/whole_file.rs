@@ -1,5 +1,5 @@
-//! [`WholeFile`]: a small file that is always replaced as a whole. After a crash, it has either its old or its new
-//! content. A replacement is durable once [`WholeFile::replace`] returns.
+//! [`WholeFile`]: a small file that is always replaced as a whole. After a crash, the file holds either the old
+//! contents or the new. A replacement is durable once [`WholeFile::replace`] returns.
 
 use alloc::vec::Vec;
 
@@ -10,7 +10,7 @@ use crate::disk::{Disk, DiskError, FileName, SyncTarget, read_all};
 /// A file's name and format.
 pub struct WholeFile {
     pub name: FileName,
-    /// The format version, stored as a single byte before the content.
+    /// The format version, stored as a single byte before the contents.
     pub format: u8,
     /// A number that distinguishes the checksums of different kinds of file.
     pub context: u64,

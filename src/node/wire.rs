@@ -6,23 +6,23 @@
 //!      0      4  the length of the whole frame, including the header
 //!      4      2  the magic bytes "kv"
 //!      6      1  the oldest version that can read this frame
-//!      7      1  the version of the sender (zero means the same as in the previous byte)
-//!      8      8  the identifier of the cluster
-//!     16      8  the identifier of the sender
-//!     24      4  the random number of the sender's generation
-//!     28      4  the count of the sender's generation
-//!     32      4  the identifier of the founding of the sender's cluster
+//!      7      1  the sender's version (if zero, it equals the previous byte)
+//!      8      8  the cluster ID
+//!     16      8  the sender's node ID
+//!     24      4  the random part of the sender's generation
+//!     28      4  the counter part of the sender's generation
+//!     32      4  the founding ID of the sender's cluster
 //!     36      4  the version of the sender's newest layout
 //!     40      8  the checksum of all other bytes
 //!     48      …  the encoded message
 //! ```
 //!
-//! The recipient checks the length before allocating memory for the frame, and the checksum before decoding the
+//! The recipient checks the length before allocating memory for the frame and verifies the checksum before decoding the
 //! message. Finally, [`Message::is_valid`] checks the message's contents before the node receives it.
 //!
-//! Nodes running adjacent versions are compatible ([upgrades](crate::manual::upgrades)). They need no negotiation: a
-//! node learns a peer's version from every frame, and sends a new kind of message only in reply to a version that
-//! supports it.
+//! Nodes running adjacent versions are compatible ([upgrades](crate::manual::upgrades)). No negotiation is needed: a
+//! node learns a peer's version from every frame and sends a new kind of message only in reply to a peer whose version
+//! supports that kind.
 
 use core::fmt;
 
@@ -55,7 +55,7 @@ pub struct Sender {
     pub version: u8,
 }
 
-/// The reason why a frame was rejected. The connection must be closed, since nothing after the frame can be trusted.
+/// The reason a frame was rejected. The connection must be closed, since nothing after the frame can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WireError {
     /// The frame is shorter than a header, exceeds the maximum length, or does not match the length in its header.
@@ -82,9 +82,9 @@ impl fmt::Display for WireError {
                 "the peer has version {version} and this node has version {VERSION}, but only adjacent versions \
                  are compatible: roll the newer node back to its old build and upgrade all nodes one version at a time"
             ),
-            WireError::Cluster => f.write_str("frame from a different cluster"),
+            WireError::Cluster => f.write_str("the frame is from a different cluster"),
             WireError::Checksum => f.write_str("frame checksum does not match"),
-            WireError::Message => f.write_str("received a message that no correct node sends"),
+            WireError::Message => f.write_str("the frame contains an invalid message"),
         }
     }
 }
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_frame_is_rejected_based_on_its_header_alone() {
+    fn the_header_alone_is_enough_to_reject_an_oversized_frame() {
         let (_, mut frame) = frame();
         for (length, read) in [(FRAME_MAX, Ok(Some(FRAME_MAX))), (FRAME_MAX + 1, Err(WireError::Length))] {
             frame[0..4].copy_from_slice(&(length as u32).to_le_bytes());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     proptest! {
-        /// Random bytes, with or without a valid header and checksum, are either rejected or decoded, and never cause a
+        /// Random bytes, with or without a valid header and checksum, are either rejected or decoded but never cause a
         /// panic.
         #[test]
         fn decoding_never_panics(body in proptest::collection::vec(any::<u8>(), 0..200)) {

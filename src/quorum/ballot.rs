@@ -2,13 +2,13 @@
 //! layout use this algorithm to decide on the next layout.
 //!
 //! A proposer first asks every voter to promise to ignore lower ballots. Each voter also reports the value it has
-//! already accepted, if any. Once a majority has promised, the proposer asks the voters to accept the reported value
-//! with the highest ballot, or its own value if none was reported. A value that a majority has accepted under one
-//! ballot is decided, because the proposer of every later ballot will learn of it.
+//! already accepted, if any. Once it has promises from a majority, the proposer asks the voters to accept the
+//! highest-ballot value reported, or its own value if none was reported. A value is decided once a majority has
+//! accepted it under the same ballot, because the proposer of every later ballot will learn of that value.
 //!
 //! A voter that has lost its disk no longer knows what it promised or accepted, so a majority must consist of voters
 //! that remember all their votes. Any two such majorities share a voter that remembered its votes both times. Replies
-//! from every voter also suffice: the decision is then safe even if a minority have lost their disks.
+//! from all voters also suffice: the decision is then safe even if a minority have lost their disks.
 
 use alloc::collections::BTreeSet;
 
@@ -22,7 +22,7 @@ pub struct Ballot {
     pub node: NodeId,
 }
 
-/// The state that a voter persists before replying.
+/// The state that a voter must persist before replying.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Vote<T> {
     /// The lowest ballot that the voter will still consider.
@@ -54,7 +54,7 @@ pub enum Answer<T> {
     Accepted {
         remembers: bool,
     },
-    /// The voter has promised to ignore all ballots below the given ballot.
+    /// The voter has promised to ignore all ballots below this one.
     Refused(Ballot),
 }
 
@@ -176,7 +176,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
-        /// Several proposers compete. Messages are delayed, lost, and reordered.
+        /// Several proposers compete. Messages are delayed, lost and reordered.
         #[test]
         fn at_most_one_value_is_decided(schedule in proptest::collection::vec((any::<u8>(), any::<u8>()), 0..400)) {
             let mut votes: Vec<Vote<u64>> = vec![Vote::default(); VOTERS as usize];

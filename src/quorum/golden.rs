@@ -1,5 +1,5 @@
-//! Tables of expected decisions: each line lists a sequence of events and the decision after each one. The replicas are
-//! a, b, c and so on, alternating between zones 1 and 2. The stand-ins are x, y and z, and q is a node that was never
+//! Tables of expected decisions: each line lists a sequence of events and the decision after each one. The replicas (a,
+//! b, c and so on) alternate between zones 1 and 2. The stand-ins are x, y and z, and q is a node that was never
 //! contacted. The coordinator is in zone 1.
 
 use alloc::vec::Vec;

@@ -1,9 +1,11 @@
-//! Request requirements. Each request option, or *knob*, becomes a condition on the set of nodes that have responded.
+//! The requirements of a request. Each request option, or *knob*, becomes a condition on the set of nodes that have
+//! responded.
 //!
 //! Every knob's condition has the same form: *a certain number of replica groups must each have enough responses*. For
 //! a plain number, each replica is a group. For `local-quorum`, each replica in the local zone is a group. For
-//! `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses arrive. It
-//! can therefore still be met if and only if the responses so far plus all pending responses would meet it.
+//! `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses arrive. An
+//! unmet condition is therefore still satisfiable if and only if the received and pending responses together would meet
+//! it.
 //!
 //! During a layout change, a key has several replica sets, each of which must meet the condition.
 
@@ -112,7 +114,7 @@ impl Replicas {
         self.nodes.iter().filter(|&&node| holds(node)).fold(0, |mask, &node| mask | self.bit(node))
     }
 
-    /// Counts how many of the `nodes` are in each replica set, and returns the smallest count.
+    /// Counts how many of the `nodes` are in each replica set and returns the smallest count.
     pub(super) fn fewest(&self, nodes: Mask) -> u8 {
         self.sets.iter().map(|&set| (nodes & set).count_ones() as u8).min().unwrap_or(0)
     }
@@ -131,8 +133,8 @@ impl Replicas {
         Ok(Need(self.sets.iter().map(|&set| self.threshold(level, set)).collect()))
     }
 
-    /// Returns the condition for one replica set. A named level such as `all` refers to the replicas that actually
-    /// exist, of which there may be fewer than N.
+    /// Returns the condition for one replica set. A named level such as `all` is based on the actual number of
+    /// replicas, which may be less than N.
     fn threshold(&self, level: Level, set: Mask) -> Threshold {
         match level {
             Level::One => Threshold::nodes(set, 1),
@@ -229,8 +231,7 @@ impl Threshold {
     }
 
     fn count(&self) -> u8 {
-        // The result is not capped at the number of existing replicas, so a level that requires more replicas than
-        // exist is never met.
+        // The result is not capped at the number of existing replicas, so a level that requires more can never be met.
         let missing = usize::from(self.needed).saturating_sub(self.groups.len()) as u8;
         missing + self.best(|group| group.enough)
     }
@@ -245,7 +246,8 @@ impl Threshold {
     }
 
     /// Returns the sum of `worth` over the `needed` groups with the highest `worth`. The sums for required and received
-    /// responses are comparable, because all groups require the same number of responses unless every group is needed.
+    /// responses are comparable, because either every group is needed or all groups require the same number of
+    /// responses.
     fn best(&self, worth: impl Fn(&Group) -> u8) -> u8 {
         let mut worths: PerReplica<u8> = self.groups.iter().map(worth).collect();
         worths.sort_unstable_by(|a, b| b.cmp(a));

@@ -1,8 +1,8 @@
-//! The tally for a single read. It indicates when there are enough responses to reply to the client, and when all nodes
-//! have responded, so that read repair can start.
+//! The tally for a single read. It determines when the coordinator has enough responses to reply to the client, and
+//! when all responses are in and read repair can start.
 //!
-//! A read with a **sloppy** quorum also queries *keepers*: nodes that are not replicas of the key, but may keep hints
-//! for some of its replicas. Two rules determine how keepers' responses affect the count:
+//! A read with a **sloppy** quorum also queries *keepers*: nodes that are not replicas of the key but may keep hints
+//! for some of its replicas. Keepers' responses affect the count in two ways:
 //!
 //! - A replica counts only after every node known to keep hints for it has responded or failed, because the hints may
 //!   contain writes that the replica is missing.
@@ -14,7 +14,7 @@ use crate::base::id::NodeId;
 use crate::quorum::need::{Demands, Knob, Mask, Replicas, Shortfall, shortfall};
 
 /// A count of the distinct replicas that have responded. A replica counts even if it does not have the key, so a "not
-/// found" reply needs as many responses as a reply that contains a value.
+/// found" reply needs as many responses as any other reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ReadTally {
     replicas: Replicas,
@@ -86,8 +86,8 @@ impl ReadTally {
         self.keepers.iter().any(|keeper| keeper.node == node)
     }
 
-    /// Records a response. It counts even if the node was previously marked as failed, because the read still merges
-    /// late responses.
+    /// Records a response. The response counts even if the node was previously marked as failed, because the read still
+    /// merges late responses.
     pub fn answered(&mut self, node: NodeId) {
         let bit = self.replicas.bit(node);
         self.failed &= !bit;
@@ -150,8 +150,8 @@ impl ReadTally {
         self.silent & self.replicas.bit(replica) != 0
     }
 
-    /// Returns the replicas that need a stand-in: they are not expected to respond in time, there are too few other
-    /// replicas, and no node is standing in for them yet.
+    /// Returns the replicas that need a stand-in: those that are not expected to respond in time and have no stand-in
+    /// yet. Returns none if the other replicas suffice.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
         let standing = self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Gone);
         let taken = standing.fold(0, |mask, keeper| mask | keeper.seat);
@@ -179,8 +179,8 @@ impl ReadTally {
         self.short(possible, &[KeeperState::Asked, KeeperState::Answered]).is_some()
     }
 
-    /// Returns whether the responses so far can prove that the key does not exist, which requires either enough
-    /// replicas or all reachable replicas to have responded. Hint-only responses prove nothing.
+    /// Returns whether the responses so far can prove that the key does not exist. This requires responses either from
+    /// enough replicas or from all reachable replicas. Responses from keepers alone prove nothing.
     pub fn can_deny(&self) -> bool {
         let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered));
         let has_begun = self.demands.iter().all(|demand| demand.need.has_begun(self.answered));
@@ -192,7 +192,7 @@ impl ReadTally {
         self.pending() == 0 && self.waits_for_keepers().next().is_none()
     }
 
-    /// Returns whether every node has responded, failed or fallen silent, so that read repair can start.
+    /// Returns whether every node has responded, failed or fallen silent, in which case read repair can start.
     pub fn settled(&self) -> bool {
         self.pending() & !self.silent == 0 && self.waits_for_keepers().next().is_none()
     }
@@ -209,7 +209,7 @@ impl ReadTally {
         self.replicas.all() & !self.answered & !self.failed
     }
 
-    /// Returns whether the replicas that respond in time can meet R.
+    /// Returns whether the replicas expected to respond in time can meet R.
     fn replicas_suffice(&self) -> bool {
         let in_time = self.answered | self.pending() & !self.late;
         self.demands.iter().all(|demand| demand.knob != Knob::R || demand.need.met(in_time))

@@ -5,20 +5,20 @@
 //!
 //! 1. The proposer asks the replicas to ignore all ballots below its own ([`RegisterAsk::Promise`]). Each replica also
 //!    reports the state that it has accepted.
-//! 2. Once a majority has promised, the proposer takes the reported state with the highest ballot, applies the change,
-//!    and asks the replicas to accept the new state ([`RegisterAsk::Accept`]). A state that a majority has accepted is
-//!    *chosen*.
+//! 2. Once it has promises from a majority, the proposer takes the reported state with the highest ballot, applies the
+//!    change, and asks the replicas to accept the new state ([`RegisterAsk::Accept`]). A state that a majority has
+//!    accepted is *chosen*.
 //!
-//! A replica that accepts a state also promises the next ballot to the same proposer. A proposer that makes several
-//! changes in a row therefore only needs the first step once.
+//! A replica that accepts a state implicitly makes a promise for the same proposer's next ballot. A proposer that makes
+//! several changes in a row therefore performs the first step only once.
 //!
 //! A read asks for the accepted states ([`RegisterAsk::Look`]). If a majority has accepted a state under the same
 //! ballot, the read returns that state. (If a newer state had been chosen before the read began, one of these replicas
 //! would have reported it.)
 //!
-//! **Copied states.** Repair or a transfer may give a replica a state with a higher ballot than its current one. The
-//! replica adopts the new state and reports it to proposers, because it may have been chosen. But the replica did not
-//! vote for it, so its copy does not count towards a read's majority.
+//! **Copied states.** Through repair or a transfer, a replica may receive a state with a higher ballot than the one it
+//! holds. The replica adopts the new state and reports it to proposers, because the state may have been chosen.
+//! However, the replica did not vote for that state, so the copy does not count towards a read's majority.
 //!
 //! During a layout change, a majority of each replica set is required.
 
@@ -42,7 +42,7 @@ pub enum RegisterAsk {
 }
 
 impl RegisterAsk {
-    /// Returns the ballot under which the replica is asked to vote.
+    /// Returns the ballot on which the replica is asked to vote.
     pub fn ballot(&self) -> Option<RegisterBallot> {
         match self {
             RegisterAsk::Look => None,
@@ -67,8 +67,8 @@ pub enum RegisterAnswer {
     Unable,
 }
 
-/// What a replica remembers about a register in addition to the state. Most registers need no such record, because the
-/// state itself implies a promise.
+/// A record that a replica keeps alongside a register's state. Most registers need no such record, because the state
+/// itself implies a promise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Promise {
     /// The lowest ballot that the replica will still consider.
@@ -119,7 +119,7 @@ pub struct Poll {
     held: PerReplica<(NodeId, Arc<Siblings>, bool)>,
     accepted: Mask,
     refused: Mask,
-    /// The highest ballot reported in any refusal.
+    /// The highest ballot reported in any rejection.
     outbid: RegisterBallot,
 }
 
@@ -177,8 +177,8 @@ impl Poll {
         })
     }
 
-    /// Returns `state` with the highest floor reported by any replica. Once a deleted register has been removed, this
-    /// floor is the only evidence that it ever existed.
+    /// Returns `state` with the highest floor that any replica reported. Once a deleted register has been removed, this
+    /// floor is the only evidence that the register ever existed.
     fn with_highest_floor(&self, state: &Arc<Siblings>) -> Arc<Siblings> {
         let floor = self.held.iter().map(|(_, state, _)| state.clock().floor()).max().unwrap_or(0);
         let mut state = state.clone();
@@ -202,8 +202,8 @@ impl Poll {
         self.need.met(self.accepted)
     }
 
-    /// Returns the number of replicas that have accepted the proposed state or, if the replicas were asked for their
-    /// states, the state on which a majority agrees.
+    /// Returns the number of replicas that have accepted the proposed state. If the replicas were asked for their
+    /// states, counts those that have accepted the majority's state.
     pub fn acks(&self) -> u8 {
         (self.accepted | self.majority().map_or(0, |(_, voters)| voters)).count_ones() as u8
     }
@@ -218,8 +218,8 @@ impl Poll {
         (self.need.have(self.replied() & !self.refused), self.need.count())
     }
 
-    /// Returns the highest ballot reported in any refusal, or `None` if the replicas that have not refused can still
-    /// form a majority.
+    /// Returns the highest ballot reported in any rejection, or `None` if the remaining replicas can still form a
+    /// majority.
     pub fn outbid(&self) -> Option<RegisterBallot> {
         let left = self.replicas.all() & !self.refused;
         (!self.need.met(left)).then_some(self.outbid)

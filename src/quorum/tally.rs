@@ -23,8 +23,7 @@ pub enum Level {
     Count(u8),
 }
 
-/// The reason why a demand can never be met. A request with such a demand is rejected, because demands are never
-/// weakened.
+/// The reason a demand can never be met. A request with such a demand is rejected, because demands are never weakened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Impossible {
     Zero,
@@ -45,8 +44,8 @@ pub enum Impossible {
 }
 
 impl Level {
-    /// Returns the minimum number of responses needed with `n` replicas. For zone-dependent levels, the result is only
-    /// a lower bound of 1. [`Replicas::need`](super::need::Replicas::need) returns the exact condition.
+    /// Returns the minimum number of responses needed with `n` replicas. For zone-dependent levels, the result is 1,
+    /// which is only a lower bound. [`Replicas::need`](super::need::Replicas::need) returns the exact condition.
     pub fn needed(self, n: u8) -> Result<u8, Impossible> {
         assert!((1..=N_MAX).contains(&n), "a valid layout has 1..=N_MAX replicas");
         match self {

@@ -1,4 +1,4 @@
-//! The tally for a single write: which nodes have it, and which replicas still need it.
+//! The tally for a single write: which nodes have the write and which replicas still need it.
 //!
 //! With a **sloppy** quorum, the tally counts seats, one per replica. A stand-in with a hint on disk fills the seat of
 //! the replica it stands in for.
@@ -15,8 +15,8 @@ pub enum Ack {
     /// The write has been merged in memory only, so it would be lost in a crash.
     InMemory,
     OnDisk,
-    /// On disk, but the replica does not have all earlier data for the key's slot (for example, because its old disk
-    /// was lost). It therefore cannot tell which earlier versions the write does not cover.
+    /// The write is on disk, but the replica lacks some earlier data for the key's slot (for example, because its old
+    /// disk was lost). The replica therefore cannot tell which earlier versions the write does not cover.
     OnNewDisk,
 }
 
@@ -29,8 +29,7 @@ pub struct Counting {
     pub sloppy: bool,
 }
 
-/// Which disks must hold a write so that, after a crash, the coordinator can tell that its dot has already been
-/// assigned.
+/// The disks that must hold a write so that, after a crash, the coordinator knows that the write's dot is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
     /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator queries
@@ -129,7 +128,7 @@ impl WriteTally {
         self.stand_ins.iter().any(|asked| asked.node == node)
     }
 
-    /// Returns the replicas and the nodes that were sent hints.
+    /// Returns all replicas, plus the nodes that were sent hints.
     pub fn seated(&self) -> impl Iterator<Item = NodeId> + Clone {
         self.replicas.nodes().iter().copied().chain(self.stand_ins.iter().map(|asked| asked.node))
     }
@@ -174,7 +173,7 @@ impl WriteTally {
         }
     }
 
-    /// Returns the number of acknowledgements that count: one for each replica that has stored the write, or whose
+    /// Returns the number of acknowledgements that count: one for each replica that has stored the write or whose
     /// stand-in has stored a hint.
     pub fn acks(&self) -> u8 {
         (self.counted(self.held, self.durable) | self.seats(&[HintState::Stored])).count_ones() as u8
@@ -215,21 +214,21 @@ impl WriteTally {
         self.short(held, durable, &states).is_some() || !self.is_known(held, durable, &states)
     }
 
-    /// Returns whether the demands will be met if every stand-in that was asked stores its hint.
+    /// Returns whether the demands will be met if every stand-in stores the hint that it was sent.
     pub fn expects_enough(&self) -> bool {
         self.short(self.held, self.durable, &[HintState::Stored, HintState::Asked]).is_none()
     }
 
-    /// Returns the replicas that still need a hint: they do not have the write on disk, no hint for them is stored, and
-    /// they are not excused.
+    /// Returns the replicas that still need a hint: those that lack the write on disk, have no hint stored for them,
+    /// and are not excused.
     pub fn missing(&self) -> impl Iterator<Item = NodeId> {
         let stored = self.stand_ins.iter().filter(|asked| asked.state == HintState::Stored);
         let provided = stored.fold(self.durable | self.excused, |mask, asked| mask | asked.seat);
         self.nodes(self.replicas.all() & !provided)
     }
 
-    /// Returns the replicas that need a stand-in: they have not acknowledged the write, and no stand-in has stored or
-    /// may still store a hint for them.
+    /// Returns the replicas that need a stand-in: those that have not acknowledged the write and for which no hint is
+    /// stored or pending.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
         let standing = self.stand_ins.iter().filter(|asked| asked.state != HintState::Failed);
         let taken = standing.fold(self.counted(self.held, self.durable), |mask, asked| mask | asked.seat);

@@ -49,7 +49,7 @@ const VALUE_USUAL_MAX: u32 = 128 << 10;
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node: Config,
-    /// The number of nodes that the process runs. The other fields describe the first one.
+    /// The number of nodes that the process runs. The other fields describe the first node.
     pub members: u16,
     /// The data directory.
     pub data: PathBuf,
@@ -355,14 +355,14 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
 }
 
 fn storage(node: &mut Config, file: &Storage) -> Result<(), Problem> {
-    // While one memtable is being flushed, clients must be able to write more than just a few values.
+    // While one memtable is being flushed, the next one must have room for more than a few values.
     let least = (32 * node.value_max).max(1 << 20);
     node.storage.memtable_bytes = node.storage.memtable_bytes.max(least.into());
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
-    // If the disk is full when the node restarts, the reserved space must be large enough to flush everything that the
-    // node had in memory.
+    // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
+    // had in memory.
     node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
 }
@@ -378,7 +378,7 @@ fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
     set(&mut node.clock_skew_max, &file.clock_skew_max, span)
 }
 
-/// Returns the position of the setting that the core calls `field`, if the file contains it.
+/// Returns the position of the setting known to the core as `field`, if the file contains that setting.
 fn place(file: &File, field: &str) -> Option<Range<usize>> {
     if let Some((_, field)) = file.replication.iter().find(|(key, _)| key.get_ref() == field) {
         return Some(field.span());
@@ -403,8 +403,8 @@ fn set<T>(
     Ok(())
 }
 
-/// Returns the command-line value, falling back to the file. An error in the file is reported even if the command line
-/// overrides the value.
+/// Returns the command-line value, falling back to the value in the file. An error in the file is reported even if the
+/// command line overrides the value.
 fn given<T>(
     over: Option<T>,
     field: &Option<Field>,
@@ -516,7 +516,7 @@ mod tests {
             ("capacity = 0", "0", "a whole number from 1 to 1000"),
             ("advertise = '1.2.3.4'", "'1.2.3.4'", "a host and a port, such as \"node1:7379\""),
             ("members = 2\nnode = 'n1'", "2", "1 if `node` is set or `join` is \"spare\""),
-            ("members = 2\nhttp = '127.0.0.1:3'", "2", "2 free ports from `peer` and from `http` on"),
+            ("members = 2\nhttp = '127.0.0.1:3'", "2", "2 free ports starting at both `peer` and `http`"),
             ("zone = 7", "7", "a string of 1 to 256 bytes"),
             ("join = 'no'", "'no'", "auto, manual or spare"),
             ("redis.transactions = true", "true", "ordered or refused"),

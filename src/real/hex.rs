@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exactly_64_digits_are_accepted() {
+    fn only_strings_of_exactly_64_digits_are_accepted() {
         let bytes = core::array::from_fn(|at| at as u8 * 8 + 3);
         assert_eq!(parse(&print(&bytes)), Some(bytes));
         assert_eq!(parse(&print(&bytes).to_uppercase()), Some(bytes));

@@ -1,7 +1,7 @@
 //! Layer 4: the real driver. It runs the same core as the simulator, but with real TCP connections, files and syncs.
 //!
-//! One thread, the [`owner`](host::owner), owns the node and its disk handle. It passes one input at a time to the
-//! node, as the simulator does. Other tasks and threads supply the inputs and execute the effects:
+//! One thread, the [`owner`](host::owner), holds the node and its disk handle. The owner passes one input at a time to
+//! the node, as the simulator does. Other tasks and threads supply the inputs and execute the effects:
 //!
 //! ```text
 //! clients --RESP--> client + session --+                  +--> link --frames--> peers
@@ -12,7 +12,7 @@
 //!
 //! [`admin`] exposes the node's state to operators over HTTP.
 //!
-//! An additional thread closes deleted files ([`close`](host::close)), so that the owner does not wait while the file
+//! An additional thread closes deleted files ([`close`](host::close)) so that the owner does not wait while the file
 //! system frees their blocks.
 //!
 //! Every queue is bounded. When the inbox is full, clients get an `-OVERLOADED` error, and frames from peers are

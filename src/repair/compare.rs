@@ -8,8 +8,8 @@ use crate::base::bytes::Bytes;
 use crate::repair::exchange::Exchange;
 use crate::repair::page::{KEYS_MAX, Listing, Page, Span};
 
-/// The result of a comparison. The node must send the peer these `messages`, and the siblings stored under the keys in
-/// `send`.
+/// The result of a comparison. The node must send `messages` to the peer, along with the siblings stored under the keys
+/// in `send`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Difference {
     pub send: Vec<Bytes>,
@@ -17,14 +17,14 @@ pub struct Difference {
 }
 
 /// Compares a page from the peer with this node's listing of the same span. The page must have been accepted by
-/// [`respond`](crate::repair::exchange::respond). If both nodes store a key with different digests, each node sends its
-/// siblings to the other, so that both end up with the merged set.
+/// [`respond`](crate::repair::exchange::respond). If the two nodes have different digests for a key, each node sends
+/// its siblings to the other, so that both end up with the merged set.
 pub fn compare(theirs: Page, mine: Listing) -> Difference {
     let Page { span, listing: theirs } = theirs;
     let mine = Page { span, listing: mine };
     assert!(mine.is_well_formed(), "the local listing must be well-formed");
     let Page { span, listing: mine } = mine;
-    // Beyond the end of the shorter listing, one side's keys are unknown, so nothing is compared there.
+    // The comparison stops at the end of the shorter listing, because that side's later keys are unknown.
     let through = match (theirs.through(), mine.through()) {
         (Some(one), Some(two)) => Some(one.min(two).clone()),
         (one, two) => one.or(two).cloned(),
@@ -90,11 +90,11 @@ mod tests {
         let k = keys(4);
         let all: Vec<(&Bytes, u128)> = k.iter().map(|key| (key, 1)).collect();
         let more = Exchange::More(span(Some(&k[1])));
-        // The peer's page ends with the second key. The peer may have the remaining keys, so they are not sent.
+        // The peer's page ends with the second key. The peer may already have the remaining keys, so they are not sent.
         let difference = compare(page(listing(&all[1..2], false)), listing(&all, true));
         assert_eq!((difference.send, difference.messages), (vec![k[0].clone()], vec![more.clone()]));
-        // This node's listing ends with the second key. The node may have the remaining keys, so it does not request
-        // them.
+        // This node's listing ends with the second key. The node may already have the remaining keys, so it does not
+        // request them.
         let difference = compare(page(listing(&all, true)), listing(&all[1..2], false));
         assert_eq!((difference.send, difference.messages), (vec![], vec![want(&[&k[0]]), more.clone()]));
         let difference = compare(page(listing(&all[..2], false)), listing(&all[..3], false));

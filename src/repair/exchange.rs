@@ -13,10 +13,10 @@
 //!   Leaves of further slots      ----->
 //! ```
 //!
-//! The only state kept between messages is the list of slots still to be compared, and each round rebuilds it. A lost
-//! or duplicated message, or a restart, therefore costs at most one round. Writes that arrive during a round can look
-//! like differences. Repairing such a spurious difference is harmless: one node sends a value, and the merge on the
-//! other is a no-op.
+//! The only state kept between messages is the list of slots still to be compared, and each round rebuilds it. A
+//! restart, a lost message or a duplicate therefore costs at most one round. Writes that arrive during a round can look
+//! like differences. Repairing such a spurious difference is harmless: one node sends a value, and the other node's
+//! merge is a no-op.
 //!
 //! Every message is bounded in size; whatever does not fit is deferred to the next round.
 
@@ -34,13 +34,14 @@ use crate::repair::refetch::{Content, Part};
 use crate::repair::wanted::Wanted;
 use crate::ring::token::slot_of;
 
-/// The maximum number of slots whose leaves a message can list.
+/// The maximum number of slots whose leaves can be listed in one message.
 pub const COMPARED_SLOTS_MAX: usize = 64;
 
 /// A message between two replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Exchange {
-    /// The hashes of all groups that contain slots replicated by both nodes, and the layout version that they apply to.
+    /// The hashes of all groups that contain slots replicated by both nodes, and the layout version that the hashes
+    /// apply to.
     Groups { layout: u64, hashes: Vec<(u8, u64)> },
     /// The Merkle roots of all shared slots in the groups that differ.
     Slots(Vec<(Slot, u64)>),
@@ -52,13 +53,13 @@ pub enum Exchange {
     More(Span),
     /// Requests the siblings stored under these keys.
     Want { slot: Slot, keys: Vec<Bytes> },
-    /// Requests all data in one part of the keyspace, limited to slots that both nodes replicate under this layout
+    /// Requests all data in one part of the keyspace, but only for slots that both nodes replicate under this layout
     /// version ([`crate::repair::refetch`]).
     Refetch { layout: u64, part: Part },
     /// One page of the response to `Refetch`, for the same layout version.
     Content { layout: u64, content: Content },
-    /// Asks which of these groups of slots have the same hash on the peer. `series` identifies the sweep that needs
-    /// this comparison.
+    /// Asks the peer which of these group hashes match its own. `series` identifies the sweep that needs this
+    /// comparison.
     Census { layout: u64, series: u32, hashes: Vec<(u8, u64)> },
     /// The response to `Census`: a bitmap of the groups whose hashes match.
     Agreed { layout: u64, series: u32, groups: u128 },
@@ -66,8 +67,8 @@ pub enum Exchange {
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
     /// One page of the response to `Transfer`.
     Transferred { layout: u64, page: TransferPage },
-    /// Sent after the keys for the `Leaves` message that ends with slot `last`, to request the leaves of more slots.
-    /// `is_strained` asks the recipient to back off first.
+    /// Requests the leaves of more slots. This message follows the keys sent in response to the `Leaves` message whose
+    /// final slot is `last`. `is_strained` asks the recipient to back off first.
     Compared { last: Slot, is_strained: bool },
 }
 
@@ -76,7 +77,7 @@ pub enum Exchange {
 pub struct TransferPage {
     pub pass: OpId,
     pub content: Content,
-    /// Tombstones below this series may have been swept, so they may be missing from the page.
+    /// Tombstones below this series may have been swept and may therefore be missing from the page.
     pub swept: u32,
     /// Whether client latency on the sender is much higher than it was before the transfer.
     pub is_strained: bool,
@@ -85,7 +86,7 @@ pub struct TransferPage {
 /// A storage operation that the node must perform in response to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
-    /// List the keys in the span, and send the list to the peer as [`Exchange::Keys`].
+    /// List the keys in the span and send the list to the peer as [`Exchange::Keys`].
     List(Span),
     /// List this node's keys in the page's span, and pass the page and the list to
     /// [`compare`](crate::repair::compare::compare).
@@ -96,7 +97,7 @@ pub enum Action {
     Gather(Part),
     /// Collect the peer's data for a key range that is damaged on this node.
     Take(Content),
-    /// Record that the peer has the same data in these groups.
+    /// Record that the peer's data in these groups matches this node's.
     Agree { series: u32, groups: u128 },
     /// Send the peer a page of the slots that it is missing.
     Supply { pass: OpId, part: Part, wanted: Wanted },
@@ -137,8 +138,8 @@ pub fn hashes(forest: &Forest, groups: u128, shared: &dyn Fn(Slot) -> bool) -> V
     groups.filter_map(|group| forest.group(group, shared).map(|hash| (group, hash))).collect()
 }
 
-/// Responds to a message. Only slots for which `shared` returns true are affected, whatever the peer sends. If more
-/// than `slots_max` slots differ, `rng` chooses which of them are compared first, so that an unrepairable difference
+/// Responds to a message. Regardless of what the peer sends, only slots for which `shared` returns true are affected.
+/// If more than `slots_max` slots differ, `rng` chooses which ones to compare first, so that an irreparable difference
 /// does not starve the other slots.
 pub fn respond(
     forest: &Forest,
@@ -218,7 +219,7 @@ fn roots_of_differing(
     (!roots.is_empty()).then_some(Exchange::Slots(roots))
 }
 
-/// Returns the peer's `roots` that differ from the local ones, starting at a random position.
+/// Returns the entries in the peer's `roots` that differ from the local roots, starting at a random position.
 fn differing_slots(
     forest: &Forest,
     shared: &dyn Fn(Slot) -> bool,
@@ -233,7 +234,7 @@ fn differing_slots(
     roots
 }
 
-/// Pops up to `max` slots that still differ off the end of the peer's `roots`, and returns their leaves.
+/// Pops entries off the end of the peer's `roots` and returns the leaves of up to `max` slots that still differ.
 pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) -> Option<Exchange> {
     let differing = core::iter::from_fn(|| roots.pop()).filter(|&(slot, theirs)| forest.root(slot) != theirs);
     let mut leaves: Vec<_> = differing.take(max).map(|(slot, _)| (slot, forest.leaves(slot))).collect();

@@ -13,10 +13,10 @@ use crate::base::time::WallTime;
 use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 
-/// The initial limit on the number of hints in flight across all targets. It keeps a node that comes back online from
-/// being overloaded.
+/// The initial limit on the number of hints in flight across all targets. The limit avoids overloading a node that has
+/// just come back online.
 pub const WINDOW: usize = 16;
-/// The upper bound on the window, which limits the number of hints in flight.
+/// The upper bound on the window size (the limit on hints in flight).
 pub const WINDOW_MAX: usize = 64;
 
 /// The `since` time of a hint that is never dropped, because it may be the only copy of an acknowledged write.
@@ -32,7 +32,8 @@ pub struct HintIndex {
     by_age: BTreeSet<(WallTime, NodeId, Bytes)>,
     bytes: usize,
     next_version: u64,
-    /// The maximum number of hints in flight. It is split evenly among the targets, with a minimum of one per target.
+    /// The maximum number of hints in flight. This limit is split evenly among the targets, with a minimum of one per
+    /// target.
     window: usize,
 }
 
@@ -71,8 +72,8 @@ impl Default for HintIndex {
 struct Queue {
     hints: BTreeMap<Bytes, Hint>,
     in_flight: usize,
-    /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a hint that
-    /// always fails does not block the others.
+    /// The key of the most recently sent hint. The search for the next hint starts after this key, so that a repeatedly
+    /// failing hint does not block the others.
     cursor: Option<Bytes>,
 }
 
@@ -98,7 +99,7 @@ impl HintIndex {
         self.bytes
     }
 
-    /// Adds or updates a hint whose size is now `bytes`, and whose oldest write was stored at `since`.
+    /// Adds or updates a hint whose size is now `bytes` and whose oldest write was stored at `since`.
     pub fn insert(&mut self, target: NodeId, key: Bytes, bytes: usize, since: WallTime) {
         let sent = self.take(target, &key).and_then(|before| before.sent);
         self.next_version += 1;
@@ -143,15 +144,15 @@ impl HintIndex {
         (*since < limit).then(|| (*target, key.clone()))
     }
 
-    /// Adapts the window to the load; called periodically. The window is halved if clients have been slowed down since
-    /// the last call, and otherwise grows by one, up to `max`. (This resembles TCP congestion control: Chiu and Jain,
-    /// 1989.) Hints can wait, but clients cannot.
+    /// Adapts the window to the load. Call this method periodically. If client requests have slowed down since the last
+    /// call, the window is halved; otherwise, it grows by one, up to `max`. (This resembles TCP congestion control:
+    /// Chiu and Jain, 1989.) Hints can wait, but clients cannot.
     pub fn adapt(&mut self, clients_suffer: bool, max: usize) {
         self.window = if clients_suffer { self.window / 2 } else { self.window + 1 };
         self.window = self.window.clamp(1, max.clamp(1, WINDOW_MAX));
     }
 
-    /// Returns the nodes that have pending hints.
+    /// Returns the nodes with pending hints.
     pub fn targets(&self) -> Vec<NodeId> {
         self.targets.keys().copied().collect()
     }
@@ -182,7 +183,7 @@ impl HintIndex {
         })
     }
 
-    /// Returns whether any target has a pending hint for a key.
+    /// Returns whether a hint for `key` is pending for any target.
     pub fn keeps(&self, key: &[u8]) -> bool {
         self.targets.values().any(|queue| queue.hints.contains_key(key))
     }
@@ -192,7 +193,7 @@ impl HintIndex {
         self.places.range(from..to)
     }
 
-    /// Returns the targets of all hints for a key.
+    /// Returns the targets of all hints for `key`.
     pub fn targets_of(&self, key: &[u8]) -> Vec<NodeId> {
         let kept = self.targets.iter().filter(|(_, queue)| queue.hints.contains_key(key));
         kept.map(|(&target, _)| target).collect()
@@ -209,8 +210,8 @@ impl HintIndex {
     }
 
     /// Returns the key and version of the next hint for `target`, and marks the hint as in flight. Returns `None` if
-    /// all hints for `target` are in flight, or if the target's share of the window is exhausted. Large hints shrink
-    /// the window, because they would otherwise fill the queues between the nodes.
+    /// all hints for `target` are in flight, or if the target's share of the window is exhausted. The window shrinks
+    /// for large hints, which would otherwise fill the queues between nodes.
     pub fn next_for(&mut self, target: NodeId) -> Option<(Bytes, u64)> {
         let average = (self.bytes / self.by_age.len().max(1)).max(1);
         let window = self.window.min(BATCH_BYTES / average);
@@ -240,7 +241,7 @@ impl HintIndex {
         hint.is_some_and(|hint| hint.version == version)
     }
 
-    /// Records that the hand-off of this version has failed. The hand-off is retried on the hint's next turn.
+    /// Records that the hand-off of this version has failed. The hint is resent when the cursor next reaches it.
     pub fn failed(&mut self, target: NodeId, key: &Bytes, version: u64) {
         let Some(queue) = self.targets.get_mut(&target) else { return };
         if let Some(hint) = queue.hints.get_mut(key).filter(|hint| hint.sent == Some(version)) {

@@ -2,7 +2,7 @@
 //!
 //! A tree has two levels: 16 leaves and a root. A leaf is the wrapping sum of the hashes of its entries, so a write
 //! costs one subtraction and one addition, and the order of writes does not matter. (This is an incremental multiset
-//! hash, as in Clarke et al., ASIACRYPT 2003. With 64 bits, it protects against accidental collisions, but not against
+//! hash, as in Clarke et al., ASIACRYPT 2003. A 64-bit hash protects against accidental collisions but not against
 //! deliberate ones.) The roots and the group hashes are computed on demand. Callers of [`Forest::update`] must pass the
 //! correct `old` digest, because a wrong digest creates a difference that repair can never resolve.
 //!
@@ -39,23 +39,23 @@ pub struct Forest {
     groups: Arc<[TreeGroup; GROUPS as usize]>,
 }
 
-/// The trees of the non-empty slots in one group. Every write updates a tree, and finds it without a search.
+/// The trees of the non-empty slots in one group. Every write updates a tree, so lookups must take constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct TreeGroup {
-    /// One bit for each slot that has a tree.
+    /// A bitmap of the slots that have trees.
     slots: u128,
-    /// The leaves of these slots, in ascending order of slot.
+    /// The leaves of these slots, in slot order.
     trees: Vec<[u64; LEAVES]>,
 }
 
 impl TreeGroup {
-    /// Returns the index of a slot's tree or, if there is none, the index at which it belongs.
+    /// Returns the index of a slot's tree or, if there is none, the index at which to insert one.
     fn find(&self, slot: Slot) -> Result<usize, usize> {
         let index = (self.slots & (bit(slot) - 1)).count_ones() as usize;
         if self.slots & bit(slot) != 0 { Ok(index) } else { Err(index) }
     }
 
-    /// Returns the slots and their trees. `group` is the number of this group.
+    /// Returns the slots and their trees. `group` is this group's number.
     fn trees(&self, group: u8) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
         let mut left = self.slots;
         self.trees.iter().map(move |tree| {
@@ -84,7 +84,7 @@ impl FromIterator<(Slot, [u64; LEAVES])> for Forest {
     }
 }
 
-/// Returns the leaf index of `key` within its slot. Keys with the same hash tag share a slot, but are still spread
+/// Returns the leaf index of `key` within its slot. Keys with the same hash tag share a slot but are still spread
 /// across its leaves.
 pub fn leaf_of(key: &[u8]) -> u8 {
     (checksum(LEAF_SEED, key) % LEAVES as u64) as u8
@@ -177,13 +177,13 @@ impl Forest {
 
     /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for all its slots.
     pub fn group(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> Option<u64> {
-        // Neighbouring slots usually have the same replicas, so the search takes long strides.
+        // Neighbouring slots usually have the same replicas, so the search uses a large stride.
         let first = u16::from(group) * SLOTS_PER_GROUP;
         let mut slots = (0..SLOTS_PER_GROUP).map(|step| Slot(first + step * STRIDE % SLOTS_PER_GROUP));
         slots.any(shared).then(|| self.group_hash(group, shared))
     }
 
-    /// Returns the hash over the roots of all slots in `group` for which `shared` returns true.
+    /// Returns the combined hash of the roots of all slots in `group` for which `shared` returns true.
     pub fn group_hash(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> u64 {
         let (group, mut hash) = (u16::from(group), 1);
         // Skip empty slots, which do not affect the hash. In a small store, most slots are empty.

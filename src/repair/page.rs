@@ -1,5 +1,5 @@
-//! Pages of keys. A leaf can contain any number of keys, because keys with the same hash tag share a slot, so leaf
-//! listings are paginated. Each page includes the span that it covers, so neither side has to keep a cursor.
+//! Pages of keys. Keys with the same hash tag share a slot, so a leaf can contain any number of keys and its listing
+//! must be paginated. Each page includes the span it covers, so neither side has to keep a cursor.
 
 use alloc::vec::Vec;
 
@@ -15,7 +15,7 @@ pub const KEYS_MAX: usize = 1024;
 
 const _: () = assert!(KEYS_MAX * (KEY_MAX + 32) + KEY_MAX < FRAME_MAX);
 
-/// A range of keys in one leaf: all of them or, if `after` is set, only those that sort after it.
+/// A range of keys in one leaf: either the whole leaf or the keys that sort after `after`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Span {
     pub slot: Slot,
@@ -27,11 +27,11 @@ pub struct Span {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Listing {
     pub entries: Vec<(Bytes, u128)>,
-    /// Whether the list is complete. An incomplete list contains one or more keys from the beginning of the span.
+    /// Whether the listing is complete. An incomplete listing contains one or more keys from the beginning of the span.
     pub end: bool,
 }
 
-/// A span and one node's listing of that span, as sent over the network.
+/// A span and one node's listing of it, as sent over the network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Page {
     pub span: Span,
@@ -113,7 +113,7 @@ mod tests {
         assert!(!well_formed(None, &[], false), "the page would be requested forever");
         assert!(!well_formed(None, &[&k[1], &k[0]], true), "not sorted");
         assert!(!well_formed(None, &[&k[0], &k[0]], true), "a duplicate key");
-        assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "before the span");
+        assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "the key precedes the span");
         assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "the key is in a different slot");
         assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "an oversized key");
         let long = [b"{tag}".as_slice(), &[b'x'; KEY_MAX]].concat();

@@ -2,21 +2,21 @@
 //!
 //! ```text
 //! damaged                                    every other replica
-//!   Refetch: a part of the key space  ----->
+//!   Refetch: a part of the keyspace   ----->
 //!                                     <-----   Content: its data in that part, and the start of the next page
 //! ```
 //!
 //! The damaged replica may have been one of the W replicas that acknowledged a write, and any of the others may hold
 //! the only remaining copy. The damaged keys therefore stay unknown until *all* other replicas have sent all their data
-//! in the requested part; until then, no read reports "not found" for them. If another replica is damaged in the same
-//! part, it sends what it can read and lists the parts that it cannot. Two such replicas must not deadlock waiting for
-//! each other, so a complete response from a third replica is sufficient. Data stored only on the two damaged replicas
-//! is lost either way. If all other replicas are damaged at the same position, the requester keeps waiting as long as
-//! one of them has a read error there, because such errors can be transient. If they can all read the position but get
-//! a checksum mismatch, the data is lost.
+//! in the requested part; until then, no read reports "not found" for them. A replica with damage in the same part
+//! sends what it can read and lists the parts it cannot read. Two such replicas must not deadlock waiting for each
+//! other, so a complete response from a third replica is sufficient. Data stored only on the two damaged replicas is
+//! lost in any case. If all other replicas are damaged at the same position, the requester keeps waiting as long as one
+//! of them reports a read error there, because such errors can be transient. If every replica reads the position
+//! successfully but finds a checksum mismatch, the data is lost.
 //!
-//! Responses carry full sibling sets rather than digests as in the Merkle exchange, because the requester has no data
-//! of its own to compare against. A response is accepted only if it matches the current request, so a lost or
+//! Unlike the Merkle exchange, a refetch transfers full sibling sets rather than digests, because the requester has no
+//! data of its own to compare against. A response is accepted only if it matches the current request, so a lost or
 //! duplicated message costs at most one round.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -71,7 +71,7 @@ impl Part {
         self.range().map(Slot)
     }
 
-    /// Returns whether the part overlaps a slot.
+    /// Returns whether the part overlaps `slot`.
     pub fn touches(&self, slot: Slot) -> bool {
         self.range().contains(&slot.0)
     }
@@ -159,8 +159,8 @@ pub struct Refetch {
     /// The replicas that have not finished sending.
     open: BTreeMap<NodeId, Told>,
     found: BTreeMap<Bytes, Siblings>,
-    /// The parts that other replicas could not read because of possibly transient damage, each with the replica that
-    /// reported it.
+    /// The parts that other replicas could not read because of damage that may be transient, each paired with the
+    /// replica that reported it.
     unknown: Vec<(NodeId, Part)>,
     /// Whether any replica has reported damage of its own.
     is_shared: bool,
@@ -262,9 +262,9 @@ impl Refetch {
         self.is_shared
     }
 
-    /// Returns whether the requested parts of `slot` are settled: for every position, at least one of the `replicas`
-    /// has sent its data or reported it as permanently lost. Two replicas may be damaged in the same slot, as long as
-    /// the damage is at different positions.
+    /// Returns whether the requested parts of `slot` are accounted for: for every position, at least one of the
+    /// `replicas` has sent its data or reported it as permanently lost. Two replicas may be damaged in the same slot,
+    /// as long as the damage is at different positions.
     pub fn is_known(&self, slot: Slot, replicas: &[NodeId]) -> bool {
         let next = Slot(slot.0 + 1);
         let whole = Part { from: (slot, Bytes::default()), to: (next, Bytes::default()) };
@@ -277,7 +277,7 @@ impl Refetch {
         unsettled.is_empty()
     }
 
-    /// Returns the slots for which a replica may be able to supply more data later.
+    /// Returns the slots for which a replica may still supply more data.
     pub fn unknown_slots(&self) -> BTreeSet<Slot> {
         self.unknown.iter().flat_map(|(_, part)| part.slots()).collect()
     }
@@ -351,7 +351,7 @@ mod tests {
                 next: Some(place(5)),
             };
             assert!(refetch.take(node, first.clone()));
-            assert!(!refetch.take(node, first), "a repeated message");
+            assert!(!refetch.take(node, first), "a duplicate message");
             assert!(refetch.take(
                 node,
                 Content {
@@ -453,8 +453,7 @@ mod tests {
         }
     }
 
-    /// Regression: if a replica had more damaged parts than a page can list, it sent nothing, and the repair never
-    /// completed.
+    /// Regression: a replica with more damaged parts than fit on a page sent nothing, so the repair never completed.
     #[test]
     fn a_page_with_too_many_damaged_parts_is_truncated() {
         let (foo, bar) = (Bytes::from("foo"), Bytes::from("bar"));

@@ -1,4 +1,4 @@
-//! [`Wanted`]: the slots that a node requests in a transfer, and the data that it already has for them.
+//! [`Wanted`]: the slots that a node requests in a transfer, and the data it already holds in those slots.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use crate::base::limits::SLOTS;
 use crate::repair::merkle::Forest;
 use crate::ring::slots::SlotSet;
 
-/// The maximum number of Merkle roots in a request. That many roots take up 1% of a full page.
+/// The maximum number of Merkle roots in a request. At this limit, the roots take up 1% of a full page.
 pub const ROOTS_MAX: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -21,8 +21,8 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Describes the `slots` starting at `from`, with up to `max` roots. `held` is `None` if the requesting node's
-    /// trees may be out of sync with its data.
+    /// Builds a request for the `slots` starting at `from`, with up to `max` roots. `held` is `None` if the requesting
+    /// node's trees may be out of sync with its data.
     pub fn new(slots: SlotSet, from: Slot, held: Option<&Forest>, max: usize) -> Wanted {
         let roots = held.into_iter().flat_map(|held| {
             held.slots_from(from).filter(|&slot| slots.contains(slot)).map(|slot| (slot, held.root(slot)))
@@ -33,7 +33,7 @@ impl Wanted {
         Wanted { slots, roots, end }
     }
 
-    /// Returns the wanted slots, except those in which the requesting node already has the same data as the source.
+    /// Returns the wanted slots, except those whose data is already identical on the requesting node and the source.
     /// `source` is `None` if the source's trees may be out of sync with its data.
     pub fn lacking(self, source: Option<&Forest>) -> SlotSet {
         let Wanted { mut slots, roots, .. } = self;

@@ -12,8 +12,8 @@ use crate::ring::layout::{Layout, LayoutId, Member};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 6;
-/// The maximum number of layouts in force if none was forced. This leaves room for a forced layout and for the
-/// subsequent loss of another node.
+/// The maximum number of layouts in force when none has been forced. The lower limit leaves room for a forced layout
+/// and for the subsequent loss of another node.
 const UNFORCED_MAX: usize = LIVE_MAX - 2;
 /// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
@@ -48,7 +48,7 @@ impl History {
         self.0.last().expect("a history is never empty")
     }
 
-    /// Returns the versions of the newest and the oldest layout in force.
+    /// Returns the versions of the newest and oldest layouts in force.
     pub fn versions(&self) -> (u32, u32) {
         (self.newest().version, self.0.first().map_or(0, |oldest| oldest.version))
     }
@@ -73,8 +73,8 @@ impl History {
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
-    /// Returns the history after member `by` forces `next` without a majority. The new version depends on the member,
-    /// so that two sides of a partition are unlikely to force the same version.
+    /// Returns the history that results when member `by` forces `next` without a majority. The new version number
+    /// depends on `by`, so the two sides of a partition are unlikely to force the same version.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
         let eras = 2 + (by.0 % u64::from(ERA)) as u32;
         next.version = (self.newest().version / ERA + eras).checked_mul(ERA)?;
@@ -92,8 +92,8 @@ impl History {
         if self.is_forced() { LIVE_MAX } else { UNFORCED_MAX }.saturating_sub(self.0.len())
     }
 
-    /// Returns whether a replica's data under an older layout must be ignored. A node that was forcibly removed may
-    /// have kept running with the majority, so its clocks can claim to cover writes that it has never seen.
+    /// Returns whether the data that a replica holds under an older layout must be ignored. A node that was forcibly
+    /// removed may have kept running with the majority, so its clocks can claim to cover writes that it has never seen.
     pub fn disowns(&self, node: NodeId) -> bool {
         self.is_forced() && self.newest().is_lost(node)
     }
@@ -123,11 +123,12 @@ impl History {
     }
 
     /// Returns whether this node's cluster must yield to the cluster of `other`, which has the same name but was
-    /// founded separately. This can happen if the first seed node loses its disk and founds a new cluster. A founder
-    /// that has always been alone yields to any other cluster; otherwise, the younger cluster yields.
+    /// founded separately. Two such clusters can arise if the first seed node loses its disk and founds a new one. A
+    /// cluster whose only member has always been its founder yields to any other; otherwise, the younger cluster
+    /// yields.
     ///
-    /// If the same node has founded both clusters and was alone in both, the older one yields, because it ended when
-    /// that node lost its disk.
+    /// If the same node founded both clusters and was the only member of each, the older one yields, because it ceased
+    /// to exist when that node lost its disk.
     pub fn yields_to(&self, other: &History) -> bool {
         let (ours, theirs) = (self.newest().founding, other.newest().founding);
         match (self.lone_founder(), other.lone_founder()) {
@@ -136,7 +137,7 @@ impl History {
         }
     }
 
-    /// Returns the founder if the cluster has never had another member, as far as this history shows.
+    /// Returns the founder if this history shows that the cluster has never had another member.
     pub fn lone_founder(&self) -> Option<&Member> {
         match self.newest().members() {
             [founder] if self.newest().version == 1 => Some(founder),

@@ -11,7 +11,7 @@ use crate::base::site::Site;
 use crate::base::time::WallTime;
 use crate::ring::strong::StrongPrefixes;
 
-/// The maximum total capacity. It caps the number of tokens at 2 million.
+/// The maximum total capacity, which caps the number of tokens at 2 million.
 pub const CAPACITY_SUM_MAX: u64 = 4 * MEMBERS_MAX as u64;
 
 /// A member of the layout.
@@ -21,7 +21,7 @@ pub struct Member {
     pub site: Site,
     /// The node's share of the data, relative to the other members. The minimum is 1.
     pub capacity: u16,
-    /// The birth number of the node's disk when the node joined. This random number identifies the disk.
+    /// The birth number (a random identifier) of the node's disk at the time it joined.
     pub birth: u64,
     /// The ID from which the member's ring positions are derived: its own ID or, if it replaced another member, that
     /// member's seat. A replacement thus inherits exactly the slots of its predecessor.
@@ -42,7 +42,7 @@ pub struct Founding {
     pub id: u32,
 }
 
-/// The ID of a layout: the cluster's founding and the layout's version. Both numbers are zero if there is no layout.
+/// The ID of a layout: the cluster's [`Founding`] and the layout's version. Both are zero if there is no layout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct LayoutId {
     pub founding: u32,
@@ -58,7 +58,7 @@ impl LayoutId {
         LayoutId { version: self.version.saturating_add(1), ..self }
     }
 
-    /// Packs the founding and the version into a single number, for messages whose recipients only need to compare
+    /// Packs the founding and the version into a single number for messages whose recipients only need to compare
     /// layout IDs.
     pub fn number(self) -> u64 {
         u64::from(self.founding) << 32 | u64::from(self.version)
@@ -82,7 +82,7 @@ pub struct Layout {
     /// The number of replicas per key, in `1..=N_MAX`. If there are fewer hosts than `n`, every host has a replica of
     /// every key.
     pub n: u8,
-    /// The strong key prefixes. They are fixed for the lifetime of a cluster, because strong keys are stored
+    /// The prefixes of strong keys. The list is fixed for the lifetime of a cluster, because strong keys are stored
     /// differently from other keys.
     pub strong: StrongPrefixes,
     /// The members, sorted by node ID.
@@ -91,7 +91,7 @@ pub struct Layout {
     lost: Vec<NodeId>,
 }
 
-/// Why a layout is invalid.
+/// The reason a layout is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum LayoutError {
     /// `n` is not in `1..=N_MAX`.
@@ -108,7 +108,7 @@ pub enum LayoutError {
     TooMuchCapacity(u64),
     /// The zone or host name of the given member is longer than `NAME_MAX` bytes.
     LongZone(NodeId),
-    /// There are too many strong-key prefixes, or the list is not in normal form.
+    /// There are too many strong key prefixes, or the list is not in normal form.
     Prefixes,
 }
 
@@ -122,7 +122,7 @@ impl fmt::Display for LayoutError {
             }
             LayoutError::Duplicate(node) => write!(f, "{node} is listed twice"),
             LayoutError::SharedSeat(seat) => write!(f, "two members share the seat of {seat}"),
-            LayoutError::Unsorted => f.write_str("the members are not sorted by node"),
+            LayoutError::Unsorted => f.write_str("the members are not sorted by node ID"),
             LayoutError::NoCapacity(node) => write!(f, "{node} has capacity 0"),
             LayoutError::TooMuchCapacity(sum) => {
                 write!(f, "the total capacity of {sum} exceeds the limit of {CAPACITY_SUM_MAX}")

@@ -1,5 +1,6 @@
-//! Layer 1: the owners of each key, as a pure function of the layout. This module uses consistent hashing with virtual
-//! nodes (DeCandia et al., "Dynamo", SOSP 2007, sections 4.2 and 6.2) over fixed slots, as in strategy 3 of that paper.
+//! Layer 1: computes the owners of each key as a pure function of the layout. This module uses consistent hashing with
+//! virtual nodes (DeCandia et al., "Dynamo", SOSP 2007, sections 4.2 and 6.2) over fixed slots, as in strategy 3 of
+//! that paper.
 
 pub mod history;
 pub mod layout;

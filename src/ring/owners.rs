@@ -1,22 +1,22 @@
 //! [`Owners`]: the replicas of every slot under one layout, computed once. Every node computes the same owners from the
 //! same layout.
 //!
-//! The replicas of a slot are the first N distinct nodes clockwise from the slot's position. However, a node in a zone
-//! without a replica takes precedence over a node in a zone that already has one (as in Cassandra's
-//! NetworkTopologyStrategy). With at least N zones, losing a zone therefore costs each slot at most one replica. A
-//! joining node takes over at most one replica per slot, and no other node gains any.
+//! The replicas of a slot are the first N distinct nodes clockwise from the slot's position, except that nodes in zones
+//! without a replica take precedence (as in Cassandra's NetworkTopologyStrategy). With at least N zones, the loss of a
+//! zone therefore costs each slot at most one replica. A joining node takes over at most one replica per slot, and no
+//! other node gains any.
 //!
 //! Nodes on the same host are never replicas of the same slot. If there are fewer than N hosts, a slot has fewer than N
 //! replicas.
 //!
 //! For M members of capacity 1, an [`Owners`] value uses 16 bytes of memory for each of the 128 × M tokens, and at most
-//! 8 × N + 4 bytes per slot. For 1000 members, this is 2.5 MB.
+//! 8 × N + 4 bytes per slot. For 1000 members, this comes to 2.5 MB.
 //!
-//! With three replicas, a node's load relative to its share ranges from 0.93 to 1.06 for 10 members, from 0.90 to 1.12
-//! for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49 slots, which
-//! is too few to balance the load. A slot's replicas are found by walking the ring. The walk is long only if one zone
-//! has far fewer tokens than the others. On average, the number of steps is the total number of tokens divided by the
-//! number of tokens in the smallest required zone.
+//! With three replicas, a node's load relative to its fair share ranges from 0.93 to 1.06 for 10 members, from 0.90 to
+//! 1.12 for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49 slots,
+//! which is too few to balance the load. A slot's replicas are found by walking the ring. The walk is long only if one
+//! zone has far fewer tokens than the others. On average, the number of steps is the total number of tokens divided by
+//! the number of tokens in the smallest required zone.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ use crate::base::limits::SLOTS;
 use crate::ring::layout::{Layout, Member};
 use crate::ring::token::{Token, node_tokens, slot_token, slots_up_to};
 
-/// A virtual node: a token, and the index of its member in the layout.
+/// A virtual node: a token and the index of its member in the layout.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct VirtualNode {
     token: Token,
@@ -114,7 +114,7 @@ fn walk(ring: &[VirtualNode], from: usize) -> impl Iterator<Item = u32> {
     ring[from..].iter().chain(&ring[..from]).map(|virtual_node| virtual_node.member)
 }
 
-/// Returns a zone number for each member, and the number of zones.
+/// Returns each member's zone number and the total number of zones.
 fn number_zones(members: &[Member]) -> (Vec<u32>, usize) {
     let mut numbers = BTreeMap::new();
     let mut zones = Vec::with_capacity(members.len());
@@ -161,7 +161,7 @@ fn choose(
             sharing.push(member);
         }
     }
-    assert_eq!(chosen.len(), zones_wanted, "every zone has a member, and every member a token");
+    assert_eq!(chosen.len(), zones_wanted, "every zone has a member, and every member has a token");
     chosen.extend(sharing.into_iter().take(width - zones_wanted));
     chosen
 }

@@ -1,15 +1,15 @@
 //! [`Placement`]: the replicas of every slot under the layouts in force ([`History`]).
 //!
-//! Normally, only one layout is in force. During a layout change, a moving slot has the replicas from all layouts in
-//! force, and an operation needs a quorum under each layout ([`Placement::sets`]). Most slots have the same replicas
-//! under all of them and are unaffected.
+//! Normally, only one layout is in force. During a layout change, a moving slot's replicas are the union of its
+//! replicas under all layouts in force, and an operation needs a quorum under each layout ([`Placement::sets`]). Most
+//! slots have the same replicas under every layout and are unaffected.
 //!
 //! Before the older layouts can be retired, **some nodes must fetch the data for each moving slot**
-//! ([`Placement::fetches`]). These are the nodes that gain the slot and, if it has fewer replicas than before, also the
-//! nodes that keep it. Each copy then matters more: too few of the remaining replicas may have acknowledged a write, or
-//! their copies may have undetected damage.
+//! ([`Placement::fetches`]). These are the nodes that gain the slot and, if the slot ends up with fewer replicas, those
+//! that keep it. In the latter case, each copy matters more: too few of the remaining replicas may have acknowledged a
+//! write, or their copies may have undetected damage.
 //!
-//! Clones of a placement share its memory. Equality and hashing consider only the layouts.
+//! Clones of a placement share the same data. Equality and hashing consider only the layouts.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -43,14 +43,14 @@ struct Table {
     fetchers: BTreeMap<NodeId, usize>,
 }
 
-/// Consecutive slots that have the same replicas in the same order, under every layout in force.
+/// Consecutive slots that have the same replicas, in the same order, under every layout in force.
 struct SlotRun {
     slots: Range<u16>,
-    /// The replicas under all layouts in force, or `None` if these layouts agree on the replicas.
+    /// The replicas under all layouts in force, or `None` if the layouts agree on the replicas.
     moved: Option<Moved>,
 }
 
-/// The replicas of a run of slots, if they differ between the layouts in force.
+/// The replicas of a run of slots, for use when the layouts in force disagree on them.
 #[derive(Default)]
 struct Moved {
     /// The replicas under the newest layout, followed by all other replicas.
@@ -75,8 +75,7 @@ impl Placement {
     }
 
     /// Computes the placement for a valid history, reusing the owners already computed for `known`. Returns `None` if a
-    /// slot has too many replicas across all layouts combined. The members never agree on a layout that would cause
-    /// this.
+    /// slot has too many replicas across all layouts combined. The members never agree on such a layout.
     pub fn during(history: &History, known: Option<&Placement>) -> Option<Placement> {
         let find = |layout: &Layout| known?.0.owners.iter().find(|owners| owners.layout() == layout).cloned();
         let owners = history.layouts().iter();
@@ -130,7 +129,7 @@ impl Placement {
 
     /// Returns the replicas of `slot`: N nodes, or one per host if there are fewer hosts. Nodes in distinct zones come
     /// first, in ring order, followed by nodes in zones that already have a replica. During a layout change, the
-    /// replicas under older layouts follow.
+    /// replicas under older layouts come last.
     pub fn replicas(&self, slot: Slot) -> &[NodeId] {
         self.moved(slot).map_or_else(|| self.newest().replicas(slot), |moved| &moved.nodes)
     }
@@ -156,7 +155,7 @@ impl Placement {
         self.newest().replicas(slot).contains(&node)
     }
 
-    /// Returns whether a slot has the same replicas under the newest layout as under the newest layout of `other`.
+    /// Returns whether the newest layouts of `self` and `other` assign the same replicas to `slot`.
     pub fn has_same_replicas(&self, other: &Placement, slot: Slot) -> bool {
         is_same(self.newest().replicas(slot), other.newest().replicas(slot))
     }
@@ -194,8 +193,8 @@ impl Placement {
         older.iter().map(move |owners| owners.replicas(slot))
     }
 
-    /// Returns whether `lost` contains a majority of the replicas of any slot, under any layout in force. The other
-    /// replicas of such a slot may be missing acknowledged writes.
+    /// Returns whether `lost` contains a majority of some slot's replicas under any layout in force. The other replicas
+    /// of such a slot may be missing acknowledged writes.
     pub fn loses_majority(&self, lost: &[NodeId]) -> bool {
         let is_short = |set: &[NodeId]| 2 * set.iter().filter(|node| lost.contains(node)).count() > set.len();
         let mut slots = self.runs().map(|run| Slot(run.start));
@@ -212,8 +211,8 @@ impl Placement {
         if theirs == self.id() || !self.id().is_newer_than(theirs) {
             return false;
         }
-        // If the node's layout has been retired, its replica sets are no longer known, so the node is treated as
-        // outdated.
+        // If the node's layout has been retired, that layout's replica sets are no longer known, so the node is treated
+        // as outdated.
         let newer = self.0.owners.iter().skip_while(|owners| owners.layout().id() != theirs);
         let mut sets = newer.map(|owners| owners.replicas(slot));
         sets.next().is_none_or(|first| sets.any(|set| !is_same(set, first)))
@@ -225,8 +224,8 @@ impl Placement {
         self.0.partners.range(first..=last).map(|pair| pair.1)
     }
 
-    /// Returns the members that are not replicas of `slot`, in clockwise order. The iterator is lazy, so the first few
-    /// members cost only a few steps.
+    /// Returns the members that are not replicas of `slot`, in clockwise order. The iterator is lazy, so finding the
+    /// first few members takes only a few steps.
     pub fn fallbacks(&self, slot: Slot) -> impl Iterator<Item = NodeId> {
         let members = self.layout().members();
         let mut met = vec![false; members.len()];
@@ -286,8 +285,7 @@ impl SlotRun {
 }
 
 impl Moved {
-    /// Combines the replica sets of a slot. `sets` lists them newest first. Returns `None` if the slot has too many
-    /// replicas.
+    /// Combines the replica sets of a slot, given newest first. Returns `None` if the slot has too many replicas.
     fn between(sets: &[&[NodeId]]) -> Option<Moved> {
         let mut moved = Moved::default();
         for &node in sets.iter().copied().flatten() {
@@ -395,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn partners_share_a_slot() {
+    fn partners_are_the_nodes_that_share_a_slot() {
         let placement = Placement::of(&layout(3, flat(200)));
         let mut expected = BTreeSet::new();
         for slot in slots().filter(|&slot| placement.owns(NodeId(7), slot)) {
@@ -448,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placement_is_hashed_and_compared_by_its_layout() {
+    fn placements_are_hashed_and_compared_by_layout() {
         let (one, two) = (layout(3, flat(4)), layout(2, flat(4)));
         assert_eq!(state_hash(&Placement::of(&one)), state_hash(&History::from(one.clone())));
         assert_eq!(Placement::of(&one), Placement::of(&one));
@@ -467,8 +465,8 @@ mod tests {
         }
     }
 
-    /// Returns a placement under several layouts. Each element of `layouts` lists the members of one layout, which has
-    /// three replicas per slot.
+    /// Returns a placement under several layouts. Each element of `layouts` lists the members of one layout. Every
+    /// layout has three replicas per slot.
     fn during(layouts: &[&[u64]]) -> Placement {
         let members = |nodes: &[u64]| nodes.iter().map(|&node| member(node, 0, 1)).collect::<Vec<_>>();
         let mut history = History::from(layout(3, members(layouts[0])));
@@ -506,8 +504,8 @@ mod tests {
         assert!(settled.sets(moved).is_none() && settled.fetchers().next().is_none());
     }
 
-    /// A write may have been acknowledged by only two of three replicas. If one of the two leaves, only one remaining
-    /// replica has the write. If that replica also leaves, the write is lost, unless the other replica has fetched it.
+    /// A write may have been acknowledged by only two of three replicas. If one of the two leaves, only the other has
+    /// the write. If the second leaves too, the write is lost unless the third replica has fetched it.
     #[test]
     fn the_remaining_replicas_fetch_a_slot_that_loses_a_replica() {
         let placement = during(&[&[1, 2, 3], &[1, 2]]);

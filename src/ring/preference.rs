@@ -29,8 +29,8 @@ pub fn order(
     order
 }
 
-/// Returns the next usable node clockwise that can stand in for a replica of `slot`. Its host must not already run a
-/// replica of the slot or any of the `taken` nodes, because two copies on one host would count twice.
+/// Returns the next usable node clockwise that can stand in for a replica of `slot`. The node must not share a host
+/// with a replica of the slot or with any `taken` node, because two copies on one host would count twice.
 pub fn next_stand_in(
     placement: &Placement,
     slot: Slot,
@@ -42,8 +42,8 @@ pub fn next_stand_in(
     placement.fallbacks(slot).find(|&node| usable(node) && is_free(node))
 }
 
-/// Assigns the [next stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in
-/// paired with the replica that it covers. If there are too few usable nodes, some replicas get no stand-in.
+/// Assigns a [stand-in](next_stand_in) to each of the `unusable` replicas of `slot`. Returns each stand-in paired with
+/// the replica it stands in for. If there are too few usable nodes, some replicas get no stand-in.
 pub fn stand_ins(
     placement: &Placement,
     slot: Slot,

@@ -8,7 +8,7 @@ use crate::base::limits::SLOTS;
 
 const WORD: u16 = u64::BITS as u16;
 
-/// A set of slots. It allocates 2 KiB on the first insert, and nothing before that.
+/// A set of slots. Its 2 KiB bitmap is allocated on the first insert.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct SlotSet(Vec<u64>);
 

@@ -1,4 +1,4 @@
-//! [`StrongPrefixes`]: the prefixes of strong keys, which are also called registers.
+//! [`StrongPrefixes`]: the prefixes of strong keys (also called registers).
 
 use core::fmt;
 
@@ -13,7 +13,7 @@ const PREFIX: &str = "strong:";
 
 /// The prefixes of a cluster's registers: [`PREFIX`], plus those chosen when the cluster was founded.
 ///
-/// The chosen prefixes are sorted, and redundant ones are removed, so two lists that cover the same keys are equal.
+/// The chosen prefixes are sorted, with redundant ones removed, so two lists that cover the same keys are equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct StrongPrefixes(Vec<Name>);
 

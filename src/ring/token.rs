@@ -1,4 +1,4 @@
-//! Maps keys to slots, and slots and nodes to positions on the ring of 2^64 tokens.
+//! Maps keys to slots, and places slots and nodes on the ring of 2^64 tokens.
 
 use crc::{CRC_16_XMODEM, Crc, Table};
 

@@ -1,7 +1,7 @@
-//! The engine behind `kvsim debug`: steps forwards and backwards through a run, shows the state at any moment, and
+//! The engine behind `kvsim debug`. It steps forwards and backwards through a run, shows the state at any moment, and
 //! alters what happens next.
 //!
-//! - A [`session`] is a run that can move to any moment, forwards or backwards. A moment is identified by the number of
+//! - A [`session`] is a run that can seek forwards or backwards to any moment. A moment is identified by the number of
 //!   events that precede it.
 //! - A [`condition`] is a predicate that becomes true during a run, such as "n2 believes that n5 is down".
 //! - [`show`] describes the cluster, a node or a key.

@@ -1,14 +1,15 @@
-//! Explains why a run fails: which events led to the failure, and which of them were necessary for it.
+//! Explains why a run fails: which events led to the failure, and which of them were necessary.
 //!
-//! - [`causes`] finds the event that caused each event.
+//! - [`causes`] finds the cause of each event.
 //! - [`words`] provides short descriptions of messages and of a node's data for a key.
 //! - [`watched`] detects changes to a node's data.
 //! - [`record`] lists what happened to one key during a run.
 //! - [`trial`] reruns a failing simulation with an event omitted or delayed, and [`needed`] uses such trials to find
 //!   the events on which the failure depends.
-//! - [`diagram`] renders the recorded events between clients and nodes as text, and [`drawing`] renders them as SVG.
-//! - [`narrative`] summarises the most important of these events in prose.
-//! - [`explanation`] combines all of this into text, a web page or JSON.
+//! - [`diagram`] renders the recorded interactions between clients and nodes as text, and [`drawing`] renders them as
+//!   SVG.
+//! - [`narrative`] summarises the most important events in prose.
+//! - [`explanation`] combines the results into text, a web page or JSON.
 
 pub mod causes;
 pub mod diagram;

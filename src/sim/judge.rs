@@ -3,14 +3,14 @@
 //!
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
 //!   fault may happen.
-//! - The [`adversary`] chooses fault targets, using the judge's global view of the cluster.
+//! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
 //! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that this storage contains what each
 //!   acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
-//! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the
-//!   [`chain`] check that no register forks.
-//! - The [`membership`] record shows how news of failures spreads, and which nodes are wrongly declared down.
-//! - After the run, the [`history`] holds the client requests and their responses, and a [`probe`] holds the data
-//!   stored on the nodes. Each [`check`] uses them to verify one promise. [`expect`] compares the run with the
+//! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
+//!   check verifies that no register forks.
+//! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
+//! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
+//!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
 //!   scenario's expectations.
 
 pub mod adversary;
@@ -88,12 +88,12 @@ impl Judge {
         }
     }
 
-    /// Prepares for the next event in `world`. Returns false if the event is a fault that would destroy more than the
-    /// budget allows, in which case it must not be injected.
+    /// Prepares for the next event in `world`. Returns false if the event is a fault that would exceed the budget and
+    /// therefore must not be injected.
     pub fn allows_next(&mut self, world: &World) -> bool {
         let Some((at, event)) = world.next_event() else { return true };
         let changes_disks = match event {
-            // Audit just before an aimed fault, when a premature promise is most likely to be exposed.
+            // Audit just before a targeted fault, when a premature promise is most likely to be exposed.
             Event::Fault { index } => {
                 let fault = &world.faults()[*index];
                 fault.aim.is_some() || fault.action.changes_disks()
@@ -106,7 +106,7 @@ impl Judge {
             Event::Synced { node, .. } => Some(*node as usize).filter(|host| world.hosts()[*host].is_up()),
             _ => None,
         };
-        // The amount of unsynced data is largest just before a sync completes.
+        // The amount of unsynced data peaks just before a sync completes.
         if changes_disks || (self.syncing.is_some() && self.audit.is_due(at)) {
             self.audit.audit(world.hosts(), at);
         }
@@ -120,7 +120,7 @@ impl Judge {
         let harm = Harm { at, node: *host, forgets: *forgets || !lost.versions.is_empty() };
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
-        // A single node cannot repair damage.
+        // A node cannot repair damage on its own.
         let is_alone = scenario.orders_of_n().any(|n| n == 1)
             || ghost::newest_placement(world)
                 .is_some_and(|placement| placement.layout().members().len() == 1);
@@ -128,7 +128,8 @@ impl Judge {
             && (scenario.unrestricted || !is_alone)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {
-            // No repair can restore a vote whose last copy is gone, not even on replicas that were damaged earlier.
+            // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
+            // earlier.
             let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.ghost.note(harm, lost);
@@ -137,12 +138,12 @@ impl Judge {
         allowed
     }
 
-    /// Records a fault on the disk in `host`, which belongs to a different node if the disks have been swapped.
+    /// Records a fault on the disk in `host`. If disks have been swapped, that disk may belong to a different node.
     fn note_bad_disk(&mut self, world: &World, host: usize) {
         self.ghost.note_bad_disk(world.hosts()[host].owner().and_then(host_of).unwrap_or(host));
     }
 
-    /// Records what the last event in `world` revealed.
+    /// Records the observations from the last event in `world`.
     pub fn observe(&mut self, world: &World) {
         let (now, hosts) = (world.now(), world.hosts());
         if let Some(host) = self.syncing.take() {
@@ -217,10 +218,10 @@ impl Judge {
         }
         let now = world.now();
         self.vote_ledger.answered(host, question, answer, now);
-        // A node on an old copy of its disk may learn of the loss between a vote and the reply.
+        // A node running on an old copy of its disk may learn of the loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
         if node.is_some_and(Core::has_unlisted_disk) {
-            let text = format!("n{} voted at {now}, although a layout lists it with another disk", host + 1);
+            let text = format!("n{} voted at {now}, but a layout lists a different disk for it", host + 1);
             self.violations.push(Finding::new("voted-on-a-new-disk", text).on_host(host).at(now));
         }
     }
@@ -310,8 +311,8 @@ impl Judge {
         &self.violations
     }
 
-    /// Disables all further audits. Used for simulation clones that are judged in other ways, and for measuring the
-    /// cost of auditing.
+    /// Disables all further audits. Used for simulation clones that are judged in other ways and for measuring the cost
+    /// of auditing.
     pub fn stop_audits(&mut self) {
         self.audit.stop();
         self.stable.stop();

@@ -1,6 +1,6 @@
-//! Run reports: as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
-//! machine-readable [`json`]. If a run fails, the text report starts with a page showing what went wrong ([`failure`]),
-//! which presents operations and faults as a [`story`]. The reports are based on [`stats`], [`series`] and
+//! Reports on a run as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
+//! machine-readable [`json`]. If a run fails, the text report starts with a page ([`failure`]) that shows what went
+//! wrong and presents the operations and faults as a [`story`]. The reports are based on [`stats`], [`series`] and
 //! [`timeline`]. [`wrap`] fits text to the terminal width.
 
 pub mod chart;
@@ -19,7 +19,7 @@ pub mod wrap;
 
 use std::string::String;
 
-/// Information about a run that is not stored in its world.
+/// Details of a run that are not stored in its world.
 #[derive(Clone, Debug)]
 pub struct Setting {
     /// The command line that reproduces the run.

@@ -1,7 +1,7 @@
 //! [`Scenario`]: the specification of a run.
 //!
-//! A scenario file is read in two steps: it is parsed into the types in `file`, and `meaning` then applies defaults and
-//! checks that the parts are consistent. Every error message points to a location in the file and states what is
+//! A scenario file is read in two steps. The parser produces the types in `file`, and `meaning` then applies defaults
+//! and checks that the parts are consistent. Every error message points to a location in the file and states what is
 //! allowed there.
 
 pub mod adversary;
@@ -52,11 +52,11 @@ use crate::sim::world::network::NetworkPlan;
 use crate::sim::world::timing::Timing;
 use crate::sim::world::workload::plan::ClientPlan;
 
-/// The name of every simulated cluster. A context token is valid only in a cluster with the same name as the one that
-/// issued it.
+/// The name of every simulated cluster. A context token is valid only in clusters that share the issuing cluster's
+/// name.
 pub const CLUSTER: &str = "kvsim";
 
-/// The name of a scenario. It is excluded from hashes, because it has no effect on a run.
+/// The name of a scenario. Hashes exclude the name, because it has no effect on a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioName(pub String);
 
@@ -124,11 +124,11 @@ pub struct Regression {
     pub story: String,
 }
 
-/// Additional results of an earlier run. A replay reports how its own results differ from them.
+/// Additional results from an earlier run. A replay reports any deviation from them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Recorded {
     pub events: u64,
-    /// The number of operations that succeeded, were rejected, or had an unknown outcome, respectively.
+    /// The numbers of operations that succeeded, were rejected, and had an unknown outcome, respectively.
     pub ok: u64,
     pub rejected: u64,
     pub unknown: u64,
@@ -156,7 +156,7 @@ impl Scenario {
         self.nodes.iter().position(|config| config.address == *address)
     }
 
-    /// Returns every value that N takes during the run: the initial value, and each value set by an operator.
+    /// Returns every value that N takes during the run: the initial value and each value set by an operator.
     pub fn orders_of_n(&self) -> impl Iterator<Item = u8> {
         let orders = self.faults.iter().filter_map(|fault| match fault.action {
             Action::Replicas { n } => Some(n),
@@ -165,14 +165,14 @@ impl Scenario {
         core::iter::once(self.nodes[0].n).chain(orders)
     }
 
-    /// Returns the maximum number of replicas per key. A small cluster may have fewer than configured. During a layout
-    /// change, both the old and the new replicas count.
+    /// Returns the maximum number of replicas per key. A small cluster may have fewer replicas than configured. During
+    /// a layout change, both the old and the new replicas count.
     pub fn replicas(&self) -> u8 {
         let n = self.orders_of_n().max().unwrap_or(1).min(u8::try_from(self.nodes.len()).unwrap_or(u8::MAX));
         if self.changes_layout() { 2 * n } else { n }
     }
 
-    /// Returns the minimum number of replicas per key. The cluster may shrink temporarily, because some nodes may leave
+    /// Returns the minimum number of replicas per key. The cluster may shrink temporarily because some nodes may leave
     /// before others join.
     pub fn fewest_replicas(&self) -> u8 {
         if self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. })) {
@@ -219,8 +219,8 @@ impl Scenario {
         (0..self.nodes.len()).filter(|node| !leaves(node)).count()
     }
 
-    /// Returns the longest time that news of a node's failure or return may take to spread. A node that acts on stale
-    /// information for any longer is at fault.
+    /// Returns the maximum time allowed for news of a node's failure or recovery to spread. Acting on stale information
+    /// for longer than this is a violation.
     pub fn news_within(&self) -> Duration {
         let config = &self.nodes[0];
         let every = |rounds: u32| config.gossip_every.saturating_mul(rounds.into());
@@ -233,8 +233,8 @@ impl Scenario {
     }
 }
 
-/// The minimum node counts that a request requires, as calculated by the simulator. What a zone-based consistency level
-/// requires depends on the key ([`Places`](crate::sim::judge::promise::Places)), so such a level counts as 1 here.
+/// The minimum quorum sizes for a request, as calculated by the simulator. For a zone-based consistency level, the size
+/// depends on the key ([`Places`](crate::sim::judge::promise::Places)), so 1 is assumed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     /// The number of nodes that must acknowledge a write.
@@ -268,9 +268,9 @@ impl Asked {
     }
 }
 
-/// Returns the smallest number of replicas that a level may require. (The actual requirement of a zone-based level
-/// depends on the layout.) The function deliberately duplicates the nodes' own calculation: a judge must not rely on
-/// the code under test.
+/// Returns the smallest number of replicas that a level may require. (For a zone-based level, the actual number depends
+/// on the layout.) This function deliberately duplicates the nodes' own calculation: a judge must not rely on the code
+/// under test.
 fn fewest(level: Level, n: u8) -> u8 {
     match level {
         Level::One | Level::LocalQuorum | Level::EachQuorum => 1,

@@ -1,16 +1,16 @@
 //! Finds the smallest run that fails in the same way as a given run.
 //!
-//! - A [`failure`] identifies what is wrong with a run. A smaller run is accepted only if it reproduces the same
-//!   failure.
+//! - A [`failure`] identifies what is wrong with a run. The shrinker accepts a smaller run only if it reproduces the
+//!   same failure.
 //! - [`listing`] converts a run into a [`plan`]: a scenario without random clients or faults. A plan lists every
-//!   operation and every fault, so that they can be removed individually.
+//!   operation and every fault so that each can be removed individually.
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
 //! - [`focus`] proposes plans that keep only a few operations.
 //! - An [`attempt`] runs a smaller plan, and the [`shrinker`] keeps trying until no smaller plan reproduces the
 //!   failure.
 //!
-//! A plan also lists the [timing](crate::sim::world::timing) of the run, so the remaining frames keep their latencies
-//! when operations are removed.
+//! A plan also records the run's [timing](crate::sim::world::timing), so the remaining frames keep their latencies when
+//! operations are removed.
 
 pub mod attempt;
 pub mod failure;

@@ -5,7 +5,7 @@
 //! the seed.
 //!
 //! This file defines the state, and the [`handlers`] mutate it. The world accesses its nodes only through [`face`], and
-//! does not depend on the judge. Information that would be lost before the judge could read it is recorded as an
+//! does not depend on the judge. Any information that would be lost before the judge could read it is recorded as an
 //! [`Observation`].
 
 pub mod clock;
@@ -55,7 +55,7 @@ use crate::sim::world::timing::Timing;
 use crate::sim::world::trace::Trace;
 use crate::sim::world::workload::Client;
 
-/// The time window within which all founding nodes start.
+/// The window within which all founding nodes start.
 const START_WITHIN: Duration = Duration::from_millis(10);
 
 /// A processed event, as shown in reports.
@@ -92,13 +92,13 @@ pub struct World {
     drawn: Arc<[Drawn]>,
     /// The effect of each fault, in the same order as `faults`.
     effects: Vec<Effect>,
-    /// Saved disk copies, keyed by the index of the fault that will restore them.
+    /// Saved disk copies, each keyed by the index of the fault that will restore it.
     copies: BTreeMap<usize, SimDisk>,
     /// The active disk swaps, each as a fault index and two host indices.
     swapped: Vec<(usize, usize, usize)>,
     /// The adversary's faults that are still waiting for a target.
     waiting_aims: Vec<usize>,
-    /// The hosts that faults have targeted. Only these are checked for fault effects.
+    /// The hosts that faults have targeted. Only these hosts are checked for the effects of faults.
     troubled: BTreeSet<usize>,
     /// The number of times each fact has occurred, indexed by [`Fact`].
     facts: Vec<u64>,
@@ -138,7 +138,7 @@ impl Hash for Scratch {
 }
 
 impl World {
-    /// Creates a scenario's world at time zero. No node has started yet.
+    /// Creates the world for a scenario at time zero. No node has started yet.
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> World {
         let nodes = scenario.nodes.len();
         let host = |(number, config)| {
@@ -245,7 +245,7 @@ impl World {
         self.queue.schedule(at, Event::Fault { index });
     }
 
-    /// Returns the scheduled events in the order they will occur.
+    /// Returns the scheduled events in the order in which they will occur.
     pub fn pending(&self) -> impl Iterator<Item = (Instant, &Event)> {
         self.queue.in_order()
     }
@@ -257,7 +257,7 @@ impl World {
             Change::Omit => None,
             Change::Delay(by) => Some(at + by),
         };
-        // A host expects these events at an exact time. Unless that time is updated, the host never reschedules them.
+        // A host records when it expects each of these events. A stale record would prevent it from rescheduling one.
         let awaited = match event {
             Event::Wake { node, .. } => Some(&mut self.hosts[node as usize].wake_at),
             Event::Ready { node, .. } => Some(&mut self.hosts[node as usize].turn),
@@ -271,8 +271,8 @@ impl World {
         }
     }
 
-    /// Gives the world a different future: from now on, the network, the disks and the clients draw from streams that
-    /// also depend on `salt`. Faults and events that are already scheduled are unaffected.
+    /// Reseeds the world: from now on, the network, the disks and the clients draw from streams that also depend on
+    /// `salt`. Faults and events that are already scheduled are unaffected.
     pub fn reseed(&mut self, salt: u64) {
         let seed = mix(mix(self.seed, self.events), salt);
         self.timing = Timing::default();
@@ -324,7 +324,7 @@ impl World {
         &self.faults
     }
 
-    /// Returns the random choices drawn from the seed before the run.
+    /// Returns the choices drawn from the seed before the run.
     pub fn drawn(&self) -> &[Drawn] {
         &self.drawn
     }
@@ -358,8 +358,8 @@ impl World {
         state_hash(self)
     }
 
-    /// Returns the world's named parts, most informative first. When two worlds differ, their parts are compared in
-    /// this order.
+    /// Returns the world's named parts, most informative first. When two worlds differ, the simulator compares their
+    /// parts in this order.
     pub(super) fn parts(&self) -> Vec<(String, &dyn Part)> {
         // The pattern is exhaustive, so forgetting to add a new field here is a compile error.
         #[rustfmt::skip]
@@ -401,7 +401,7 @@ impl World {
         parts
     }
 
-    /// Returns the number of jobs in progress on all hosts.
+    /// Returns the number of jobs in progress across all hosts.
     pub fn jobs(&self) -> usize {
         self.hosts.iter().map(Host::jobs).sum()
     }

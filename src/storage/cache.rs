@@ -1,33 +1,34 @@
 //! A size-limited cache for table blocks, using the S3-FIFO policy (Yang et al., "FIFO Queues are All You Need for
-//! Cache Eviction", SOSP 2023). The cache is deterministic: after the same reads, it contains the same blocks on every
+//! Cache Eviction", SOSP 2023). The cache is deterministic: given the same reads, it contains the same blocks on every
 //! machine.
 //!
 //! New blocks enter a short queue, which may take up a tenth of the cache. A block that has been hit at least twice by
 //! the time it reaches the front of this queue moves to the main queue. Other blocks are evicted when they reach the
-//! front, but the cache remembers their IDs for a while. If an evicted block is read again during that time, it goes
-//! directly to the main queue. In the main queue, each hit gives a block one more pass through the queue. As a result,
-//! scanned blocks pass only through the short queue and displace nothing from the main queue, whereas a new working set
-//! reaches the main queue after two or three reads.
+//! front, but the cache remembers their IDs for a while. A block that is reread during that time goes directly to the
+//! main queue. Each hit earns a block one more pass through the main queue. As a result, scanned blocks pass only
+//! through the short queue and displace nothing from the main queue, whereas a new working set reaches the main queue
+//! after two or three reads.
 //!
-//! These hit rates were measured with a 64 MiB cache, 4 KiB blocks, and a store four times the size of the cache:
+//! The following hit rates were measured with a 64 MiB cache, 4 KiB blocks, and a store four times the size of the
+//! cache:
 //!
 //! - 85% for Zipf-distributed reads.
 //! - 94% for random reads from a working set of 12,000 blocks that changes every 400,000 reads.
 //! - 50% if these random reads are interleaved with a scan. No cache can do better on this workload.
 //!
 //! An earlier CLOCK-based cache achieved 82%, 8% and 28% in these three cases. It inserted each new block directly in
-//! front of the clock hand, making it the next to be evicted.
+//! front of the clock hand, where it was next in line for eviction.
 //!
 //! **There is only one shard.** Many caches are sharded to reduce lock contention. This cache needs no lock: it belongs
 //! to the engine, which has a single owner, and jobs bypass it. Sharding would cost an extra hash per lookup, and some
 //! shards would fill up while others still had space. The project uses neither `quick_cache` nor `moka`, because both
 //! are designed for concurrent access. Simulations also clone and hash every node's cache, and the hash must include
-//! the eviction order, which these crates do not expose.
+//! the eviction order, which neither crate exposes.
 //!
-//! Every search in a table starts with its footer and filter, so these are stored separately from the blocks and found
-//! with a single lookup by table number. Like blocks, filters count towards the cache size. They take up at most half
-//! of the cache; any that do not fit are cached like blocks. Footers do not count, because each is under a hundred
-//! bytes.
+//! Every search starts with the table's footer and filter, so the cache stores both separately from the blocks and
+//! finds them with a single lookup by table number. Like blocks, filters count towards the cache size. Filters take up
+//! at most half of the cache; any that do not fit are cached as ordinary blocks. Footers are not counted, because each
+//! is under a hundred bytes.
 
 use alloc::collections::VecDeque;
 
@@ -37,7 +38,7 @@ use crate::base::map::Map;
 use crate::storage::table::Footer;
 
 /// A block's ID: its table number and offset. File numbers are never reused, so the blocks of removed tables are never
-/// read again, and are eventually evicted.
+/// read again and are eventually evicted.
 pub type BlockId = (u64, u64);
 
 /// The ratio of the total cache size to the size of the short queue.
@@ -81,7 +82,7 @@ pub struct ReadEvents {
     pub evicted: bool,
     /// Whether the first attempt to read part of a table failed but the retry succeeded.
     pub retried: bool,
-    /// Whether a table's filter could not be read. If so, every lookup in that table has to search the table's blocks.
+    /// Whether a table's filter could not be read. If so, every lookup in that table has to search its blocks.
     pub filter_lost: bool,
 }
 
@@ -101,8 +102,7 @@ pub struct Cache {
     filter_bytes: u64,
     new: Fifo<CachedBlock>,
     main: Fifo<CachedBlock>,
-    /// The IDs of evicted blocks. When an ID is added, the oldest IDs are dropped if the IDs outnumber the cached
-    /// blocks.
+    /// The IDs of evicted blocks. When a new ID makes them outnumber the cached blocks, the oldest IDs are dropped.
     gone: Fifo<BlockId>,
     spots: Map<BlockId, Spot>,
     tables: Map<u64, CachedTable>,
@@ -159,8 +159,7 @@ impl Cache {
         Some(slot.block.clone())
     }
 
-    /// Adds a block that [`Cache::get`] did not find. A block that does not fit in the space left by the filters is not
-    /// cached.
+    /// Adds a block that [`Cache::get`] did not find, unless the block is too large for the space left by the filters.
     pub fn insert(&mut self, id: BlockId, block: Bytes) {
         let weight = block.len() as u64;
         if weight > self.capacity - self.filter_bytes {
@@ -265,15 +264,15 @@ impl Cache {
         while self.gone.items.len() > self.blocks() {
             let number = self.gone.front;
             let Some(id) = self.gone.pop() else { return };
-            // Since this ID was queued, the block may have been cached again, and may even have been evicted a second
-            // time. If so, its current location must be preserved.
+            // The block may have been cached again, and even evicted again, since this ID was queued. If so, its
+            // current location must be preserved.
             if self.spots.get(&id) == Some(&Spot::Gone(number)) {
                 self.spots.remove(&id);
             }
         }
     }
 
-    /// Evicts the oldest block in the main queue, or moves it to the back of the queue if it has been hit.
+    /// Evicts the oldest block in the main queue or, if that block has been hit, moves it to the back.
     fn evict_main(&mut self) {
         let Some(slot) = self.main.pop() else { return };
         self.main_bytes -= slot.block.len() as u64;
@@ -305,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_stays_within_its_capacity_and_finds_its_blocks() {
+    fn the_cache_stays_within_its_capacity_and_returns_cached_blocks() {
         let mut cache = Cache::new(1000);
         for n in 0..600u64 {
             let id = (n * n % 67, 0);

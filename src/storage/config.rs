@@ -18,16 +18,16 @@ chosen_limits! {
     /// Level 0 is compacted when it reaches this many tables, and writes are rejected at [`LEVEL0_STALL`] times as
     /// many.
     level0_tables: u32 = 4, 1 to 100;
-    /// Disk space reserved in case the disk fills up, in bytes. It must be enough to flush the memtables and restart.
-    /// Zero disables the reserve.
+    /// The number of bytes reserved in case the disk fills up. The reserve must be large enough to flush the memtables
+    /// and restart. Zero disables the reserve.
     reserve_bytes: u64 = 1 << 20, 0 to 1 << 30;
     /// The target size of a log frame, in bytes. A group of writes can span several frames.
     frame_bytes: usize = FRAME_BYTES, 1 to 1 << 20;
     /// The size ratio between a level and the level above it.
     level_fanout: u64 = 10, 2 to 100;
-    /// A table with deletes is compacted once this many writes have followed its newest write.
+    /// A table that contains deletes is compacted once its newest entry is this many writes old.
     delete_age: u64 = 1 << 20, 1 to 1u64 << 40;
-    /// The maximum number of tables per edit in a manifest snapshot. The limit keeps every frame small enough to
+    /// The maximum number of tables per edit in a manifest snapshot. This limit keeps every frame small enough to
     /// decode.
     edit_tables: usize = 256, 1 to 256;
     /// The number of entries that a full scan of the store reads at a time.

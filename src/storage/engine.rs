@@ -1,4 +1,4 @@
-//! The engine: its in-memory state, and the functions that keep it consistent with the disk.
+//! The engine: its in-memory state and the functions that keep this state consistent with the disk.
 
 mod background;
 mod damage;
@@ -51,7 +51,7 @@ pub struct SyncRequest {
 enum Work {
     Waiting,
     Running(JobId),
-    /// The new tables are durable, but the manifest edit that adds them is not yet durable.
+    /// The new tables are durable, but the manifest edit that adds them is not.
     Written,
 }
 
@@ -109,8 +109,8 @@ enum EngineStatus {
 pub struct Engine {
     config: Config,
     status: EngineStatus,
-    /// The memtable that receives new writes. It is shared copy-on-write with scans and engine clones: the first write
-    /// after a clone copies it.
+    /// The memtable that receives new writes. Scans and engine clones share it, so the first write after a clone has to
+    /// copy it.
     active: Arc<Memtable>,
     frozen: Option<Frozen>,
     levels: Levels,
@@ -129,8 +129,8 @@ pub struct Engine {
     unfiltered: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: BTreeSet<BlockId>,
-    /// The damaged tables, with the keys whose state is unknown as a result. `None` if the damage or the set of tables
-    /// has changed since this list was last computed.
+    /// The damaged tables, each with the keys whose state is unknown because of the damage. `None` if the damage or the
+    /// set of tables has changed since this list was last computed.
     suspects: Option<Vec<Suspect>>,
     /// Damaged blocks that have not yet been recorded in the manifest.
     unrecorded: Vec<BlockId>,
@@ -149,8 +149,8 @@ pub struct Engine {
 
 impl Engine {
     /// Opens the store on `disk`, or creates one if the disk is empty. Blocks on syncs. On success, all recovered data
-    /// is durable; on failure, no data is lost. If the disk is full, the store is opened using the reserved space and
-    /// rejects writes until more space is available.
+    /// is durable; on failure, no data is lost. If the disk is full, the engine uses the reserved space to open the
+    /// store and then rejects writes until more space is available.
     pub fn open(config: Config, disk: &mut dyn Disk) -> Result<(Engine, Recovery), OpenError> {
         assert!(config.level0_tables > 0 && config.table_bytes > 0, "the configuration must be valid");
         let Opened { levels, wal, manifest, next_file, damaged, recovery } = recovery::open(&config, disk)?;
@@ -201,12 +201,12 @@ impl Engine {
         self.wal.appended()
     }
 
-    /// Returns the position up to which all writes survive a process crash, but not necessarily a power failure.
+    /// Returns the position up to which all writes would survive a process crash, but not necessarily a power failure.
     pub fn written(&self) -> Position {
         self.wal.written()
     }
 
-    /// Returns the position up to which all writes survive even a power failure.
+    /// Returns the position up to which all writes would survive even a power failure.
     pub fn durable(&self) -> Position {
         self.wal.durable()
     }
@@ -226,8 +226,8 @@ impl Engine {
         holds(given, "jobs use only file numbers that were reserved for them")
     }
 
-    /// Returns whether the engine rejects writes because the disk was full and the reserve has not been fully restored
-    /// yet.
+    /// Returns whether the engine is rejecting writes because the disk filled up and the reserve has not yet been fully
+    /// restored.
     pub fn is_full(&self) -> bool {
         !self.reserve.takes_writes()
     }
@@ -251,8 +251,8 @@ impl Engine {
         }
     }
 
-    /// Returns the value of `key`, or `None` if it does not exist. An error means that the result is unknown because of
-    /// damage, which [`Engine::suspects`] then lists.
+    /// Returns the value of `key`, or `None` if the key does not exist. An error means that the result is unknown
+    /// because of damage. [`Engine::suspects`] then lists the damaged table.
     pub fn get(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Option<Bytes>, ReadError> {
         self.get_with(key, disk, Bytes::new)
     }
@@ -303,7 +303,7 @@ impl Engine {
     }
 
     /// Like [`Engine::scan`], but skips keys that are unknown because of damage. Fails only if a block is malformed
-    /// despite its valid checksum.
+    /// despite having a valid checksum.
     pub fn scan_around(
         &mut self,
         from: &[u8],
@@ -386,10 +386,10 @@ impl Engine {
         Ok(found)
     }
 
-    /// Sets `key` to a value, or deletes the key if `value` is `None`. The write is visible immediately, and durable
-    /// once [`Engine::durable`] reaches the returned position. Never blocks: if background work has fallen too far
-    /// behind, the write is rejected. If the disk fills up just after a write was accepted, the write becomes durable
-    /// as soon as space is available.
+    /// Sets `key` to a value, or deletes the key if `value` is `None`. The write is visible immediately and becomes
+    /// durable once [`Engine::durable`] reaches the returned position. Never blocks: if background work has fallen too
+    /// far behind, the write is rejected. If the disk fills up just after a write is accepted, the write becomes
+    /// durable as soon as space is available.
     pub fn put(
         &mut self,
         key: &[u8],
@@ -437,8 +437,8 @@ impl Engine {
     }
 
     /// Returns how long the caller should wait before the next [`Engine::put`] to let background work keep up. The
-    /// delay grows with the backlog, from zero to [`DELAY_MAX`]; beyond that, writes are rejected. Without this
-    /// backpressure, clients would write at full speed until their writes were rejected.
+    /// delay grows with the backlog, from zero to [`DELAY_MAX`]; if the backlog grows further, writes are rejected.
+    /// Without this backpressure, clients would write at full speed until their writes were rejected.
     pub fn delay(&self) -> Duration {
         let share = |value: u64, from: u64, until: u64| {
             let over = value.saturating_sub(from).min(until.saturating_sub(from));
@@ -452,8 +452,8 @@ impl Engine {
         Duration(tables.max(memory))
     }
 
-    /// Returns whether compaction has fallen too far behind, or the active memtable's log has reached twice its normal
-    /// size. The latter happens if the previous memtable is still being flushed, or if a sync takes a very long time.
+    /// Returns whether compaction has fallen too far behind or the active memtable's log has reached twice its normal
+    /// size. The latter happens if the previous memtable is still being flushed or if a sync takes a very long time.
     fn is_behind(&mut self) -> bool {
         let stall = self.config.level0_tables.saturating_mul(LEVEL0_STALL);
         let behind = self.levels.level(0).len() >= stall as usize;
@@ -483,8 +483,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns whether a flush or a compaction is running. While the disk is full, new writes are rejected until the
-    /// job finishes, because it may need the remaining space to complete and free up more.
+    /// Returns whether a flush or a compaction is running. While the disk is full, the engine rejects new writes until
+    /// the job finishes, because the job may need the remaining space before it can free any.
     fn is_working(&self) -> bool {
         let flush = self.frozen.as_ref().map(|frozen| frozen.work);
         let compaction = self.compaction.as_ref().map(|compaction| compaction.work);
@@ -503,7 +503,8 @@ impl Engine {
         poisoned
     }
 
-    /// Blocks until all writes would survive a crash. [`Engine::durable`] still waits for the driver's next sync.
+    /// Blocks until all writes would survive a crash. [`Engine::durable`] does not advance until the driver's next
+    /// sync.
     pub fn sync_now(&mut self, disk: &mut dyn Disk) -> Result<(), WriteError> {
         if !matches!(self.status, EngineStatus::Open) {
             return Err(WriteError::Poisoned);
@@ -518,7 +519,7 @@ impl Engine {
     }
 
     /// Closes the store cleanly: makes all writes durable and marks the end of the log. Blocks on syncs. A closed
-    /// engine accepts no writes. If jobs are still running, their files are removed when the store is next opened.
+    /// engine accepts no writes. The files of unfinished jobs are removed when the store is next opened.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
         match self.status {
             EngineStatus::Open => {}

@@ -19,12 +19,12 @@
 //! probing every aligned offset.
 //!
 //! The `synced` field distinguishes a torn tail from damage. After a crash, the unsynced end of a file can contain
-//! anything, so recovery truncates the file at an invalid frame unless a later frame records that the invalid frame had
-//! been synced. In that case, the frame's data was durable, and truncating the file would silently lose data. (The idea
-//! comes from Pebble's `walSync` chunk. RocksDB and fjall cannot distinguish the two cases.) There is one kind of
-//! damage that recovery cannot distinguish from a torn tail. If a log was not closed, no later frame records its last
-//! sync, so a flipped bit in the data of that sync looks like a torn write. That frame and everything after it are
-//! discarded and counted in [`super::Recovery::torn_bytes`].
+//! anything, so recovery truncates the file at an invalid frame unless a later frame shows that the invalid one had
+//! been synced. In that case, truncating the file would silently lose durable data. (The idea comes from Pebble's
+//! `walSync` chunk. RocksDB and fjall cannot distinguish the two cases.) There is one kind of damage that recovery
+//! cannot distinguish from a torn tail. If a log was not closed, no later frame records its last sync, so a flipped bit
+//! in the data covered by that sync looks like a torn write. The affected frame and everything after it are discarded
+//! and counted in [`super::Recovery::torn_bytes`].
 
 use alloc::vec::Vec;
 
@@ -84,7 +84,8 @@ pub fn encode<T: Encode>(file: FileName, offset: u64, head: Head, payload: &T) -
     bytes
 }
 
-/// Turns `bytes` into a frame. The caller passes [`HEADER_LEN`] bytes of space for the header, followed by the payload.
+/// Turns `bytes` into a frame. On entry, `bytes` must contain [`HEADER_LEN`] bytes of space for the header, followed by
+/// the payload.
 pub fn seal(file: FileName, offset: u64, head: Head, bytes: &mut Vec<u8>) {
     assert!(offset.is_multiple_of(ALIGNMENT as u64), "frames must be aligned to 8 bytes");
     let length = bytes.len() - HEADER_LEN;
@@ -156,7 +157,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Removes a partial frame, which recovery would otherwise mistake for the end of the file, ignoring everything
+    /// Removes a partial frame. Otherwise, recovery would mistake it for the end of the file and ignore everything
     /// after it.
     fn undo(&self, disk: &mut dyn Disk) -> DiskError {
         let undone = match self.len {
@@ -205,7 +206,7 @@ impl<'a> Reader<'a> {
         Ok(Reader { disk, file, len, window: Vec::new(), window_at: 0 })
     }
 
-    /// Returns the `count` bytes at `offset`, or `None` if the file is too short.
+    /// Returns `count` bytes starting at `offset`, or `None` if the file is too short.
     fn bytes(&mut self, offset: u64, count: usize) -> Result<Option<&[u8]>, DiskError> {
         let Some(end) = offset.checked_add(count as u64).filter(|end| *end <= self.len) else {
             return Ok(None);
@@ -268,7 +269,7 @@ impl<'a> Reader<'a> {
     /// Returns the highest `synced` position in any intact frame at or after `from`, or zero if there is no such frame.
     ///
     /// Checks every offset that is a multiple of 8. Part of a value could be mistaken for a frame only if it contained
-    /// the file number and its own offset. Both numbers are checked before the checksum is computed.
+    /// both the file number and its own offset. The function checks both numbers before it computes the checksum.
     pub fn furthest_promise(&mut self, from: u64) -> Result<u64, DiskError> {
         let mut offset = from.next_multiple_of(ALIGNMENT as u64);
         let mut promise = 0;

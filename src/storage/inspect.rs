@@ -19,7 +19,7 @@ use crate::storage::table::{KeyRange, TableMeta};
 pub struct TableInfo {
     pub level: u8,
     pub file: FileName,
-    /// The size according to the manifest, in bytes.
+    /// The size in bytes, according to the manifest.
     pub bytes: u64,
     pub entries: u64,
     pub deletes: u64,
@@ -52,8 +52,8 @@ pub struct Inspection {
     pub findings: Vec<Finding>,
 }
 
-/// Inspects the store on `disk`. If `verify` is set, reads every block of every table. Otherwise, only checks that each
-/// table has the expected length. The logs and the manifest are always read.
+/// Inspects the store on `disk`. If `verify` is set, reads every block of every table. Otherwise, checks only that each
+/// table has the expected length. Always reads the logs and the manifest.
 pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskError> {
     let mut found = Inspection::default();
     for file in disk.list()? {
@@ -121,8 +121,8 @@ fn check_tables(levels: &Levels, verify: bool, found: &mut Inspection, disk: &mu
         };
         let all = || Some(KeyRange { first: table.first.clone(), last: table.last.clone() });
         if disk.len(table.file()) != Ok(table.size()) {
-            // If the end of the manifest is lost as well, `examine` has already reported the first missing table. The
-            // new finding supersedes that one.
+            // If the end of the manifest is also lost, `examine` has already reported the first missing table. The new
+            // finding supersedes that report.
             found.findings.retain(|finding| finding.file != table.file());
             found.findings.push(report(0, "the file is missing or has the wrong length", all()));
             continue;

@@ -10,7 +10,7 @@ use crate::storage::table::TableMeta;
 /// The number of levels. Level 0 receives flushed memtables. With a fanout of 10, the other six levels have room for a
 /// million memtables.
 pub const LEVELS: usize = 7;
-/// The last level. There are no older values below it for a delete to shadow.
+/// The last level. A delete in this level has no older values to shadow.
 pub const LAST_LEVEL: u8 = LEVELS as u8 - 1;
 
 /// An atomic change to the set of live tables and logs.
@@ -24,13 +24,13 @@ pub struct ManifestEdit {
     pub log_floor: u64,
     /// The position up to which all writes have been flushed to tables.
     pub flushed: u64,
-    /// A number greater than all file numbers in use.
+    /// A number greater than any file number in use.
     pub next_file: u64,
     /// The damaged blocks found since the last edit, each as a table number and a block offset.
     pub damaged: Vec<(u64, u64)>,
 }
 
-/// The tables of each level. In level 0, key ranges may overlap, and the newest table comes first. In the other levels,
+/// The tables in each level. In level 0, key ranges may overlap, and the newest table comes first. In the other levels,
 /// tables are sorted by key and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Levels {
@@ -42,7 +42,7 @@ impl Levels {
         self.levels.get(usize::from(level)).map_or(&[], |tables| tables)
     }
 
-    /// Returns the table with this file number, and its level.
+    /// Returns the table with this file number, along with its level.
     pub fn find(&self, number: u64) -> Option<(u8, Arc<TableMeta>)> {
         self.iter().find_map(|(level, tables)| {
             Some((level, tables.iter().find(|table| table.number == number)?.clone()))
@@ -83,8 +83,8 @@ impl Levels {
         self.tables().map(|table| table.newest).max().unwrap_or(0)
     }
 
-    /// Returns the levels after applying `edit`, or the reason `edit` is invalid. Edits made by the engine are always
-    /// valid; edits read from disk may not be.
+    /// Returns the levels that result from applying `edit`, or the reason why `edit` is invalid. Edits made by the
+    /// engine are always valid; edits read from disk may not be.
     pub fn apply(&self, edit: &ManifestEdit) -> Result<Levels, &'static str> {
         let mut next = self.clone();
         for number in &edit.removed {

@@ -1,14 +1,14 @@
 //! The manifest: a log of [`ManifestEdit`]s stored in frames. The edits define the set of live tables and logs. The
 //! file `current` identifies the newest manifest.
 //!
-//! Each time the store is opened, a new manifest is written, starting with a snapshot of the live tables, and published
-//! atomically by replacing the file `current`. The snapshot also reflects the last edits in the old manifest. After a
-//! restart, the process may have read these edits from the page cache even though they had never reached the disk, so
-//! nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
+//! Each time the store is opened, the engine writes a new manifest, which starts with a snapshot of the live tables,
+//! and publishes it atomically by replacing the file `current`. The snapshot also reflects the last edits in the old
+//! manifest. After a restart, the process may have read these edits from the page cache even though they never reached
+//! the disk, so nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
 //!
 //! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
-//! than a torn tail. If a later edit looks torn, either its sync never succeeded, or it was the very last edit and was
-//! damaged after its sync. In the latter case, the files that the edit made obsolete may already have been removed.
+//! than as a torn tail. If a later edit looks torn, either its sync never succeeded or it was the very last edit and
+//! was damaged after its sync. In the latter case, the files that the edit made obsolete may already have been removed.
 //! Recovery then detects that these files are missing.
 
 use alloc::vec::Vec;
@@ -26,7 +26,7 @@ pub const CURRENT: FileName = FileName::new(FileKind::Current, 0);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Current {
     pub manifest: u64,
-    /// The number of edits in the manifest when it was published. Always at least one.
+    /// The number of edits that the manifest contained when it was published. Always at least one.
     pub edits: u64,
 }
 
@@ -125,7 +125,7 @@ pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
 #[derive(Clone, Debug)]
 pub struct Contents {
     pub levels: Levels,
-    /// The last edit, without its tables. It lists all known damage in live tables, including damage recorded by
+    /// The last edit, without its tables. The edit lists all known damage in live tables, including damage recorded by
     /// earlier edits.
     pub rest: ManifestEdit,
     /// Whether the file ends with an invalid frame.
@@ -168,7 +168,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                 if reader.furthest_promise(offset)? > edits {
                     return Err(corrupt(offset, "a synced edit is damaged"));
                 }
-                // There is no evidence that this edit was ever synced, so it is ignored.
+                // There is no evidence that this edit was ever synced, so ignore it.
                 contents.is_torn = true;
                 break;
             }

@@ -1,16 +1,16 @@
 //! The memtable: the newest writes, kept in memory and sorted by key.
 //!
-//! Records are stored back to back in large chunks, so a write normally needs no allocation, and only a few chunks have
-//! to be freed when a memtable is dropped. Only references to the records are sorted. A reference takes up 16 bytes:
-//! the first 8 bytes of the key and the position of the record. Most comparisons need only these 8 bytes and not the
-//! record itself. The references are stored in leaves of up to [`LEAF`] each. An array holds a lower bound for each
-//! leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts
-//! references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the array. For
-//! memtables of a few megabytes, the array fits in the CPU cache. A skip list would offer no advantage: it allows
-//! concurrent writers, but a memtable has a single owner.
+//! Records are stored back to back in large chunks, so a write normally needs no allocation, and dropping a memtable
+//! frees only a few chunks. Only references to the records are sorted. A reference takes up 16 bytes: the first 8 bytes
+//! of the key and the position of the record. Most comparisons need only the key prefix, not the record itself. The
+//! references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower bound for each leaf. Together, the
+//! array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts references in at most one
+//! leaf. If the leaf has to be split, the insert also shifts bounds in the array. For memtables of a few megabytes, the
+//! array fits in the CPU cache. A skip list would offer no advantage: it allows concurrent writers, but a memtable has
+//! a single owner.
 //!
-//! A tree search touches many cache lines, so point lookups use a hash index instead. An overwrite updates only
-//! that index, and a cursor consults the index for each key that it finds in the tree.
+//! A tree search touches many cache lines, so point lookups use a hash index instead. An overwrite updates only that
+//! index, so a cursor must consult the index for each key in the tree.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -45,10 +45,10 @@ pub struct Memtable {
     chunks: Vec<Vec<u8>>,
     /// The leaves, sorted by key. No leaf is empty.
     leaves: Vec<Vec<RecordRef>>,
-    /// One bound for each leaf. Each bound except the first is a lower bound on the keys in its leaf, and an upper
-    /// bound on the keys in the previous leaf.
+    /// One bound for each leaf. Every bound but the first is a lower bound on the keys in its leaf and an upper bound
+    /// on the keys in the previous leaf.
     bounds: Vec<RecordRef>,
-    /// The newest record for each key [hash](filter::hash).
+    /// The newest record for each key, indexed by the key's [hash](filter::hash).
     newest: Map<u64, RecordPlace>,
     /// Whether the tree may refer to records that have been overwritten.
     has_overwrites: bool,
@@ -62,7 +62,7 @@ fn prefix(key: &[u8]) -> u64 {
 }
 
 impl Memtable {
-    /// Adds a record, or replaces the record with the same key.
+    /// Adds a record, replacing any record with the same key.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
         let slot = self.keep((key, value));
         if let Some(before) = self.newest.insert(filter::hash(key), slot.place) {
@@ -71,7 +71,7 @@ impl Memtable {
                 self.has_overwrites = true;
                 return;
             }
-            // The hashes collide, so only the tree can lead to the other key's newest record.
+            // The hashes collide, so the other key's newest record can now be found only through the tree.
             if let Some((leaf, Ok(at))) = self.find(other) {
                 self.leaves[leaf][at].place = before;
             }
@@ -112,7 +112,7 @@ impl Memtable {
         if newest == key {
             return Some(value);
         }
-        // The hash collides with that of a different key, so fall back to a tree search.
+        // Another key has the same hash, so fall back to a tree search.
         let (leaf, found) = self.find(key)?;
         let (_, value) = self.record(self.leaves[leaf][found.ok()?]);
         Some(value)
@@ -160,7 +160,7 @@ impl Memtable {
         slot.prefix.cmp(&prefix).then_with(|| self.record(slot).0.cmp(key))
     }
 
-    /// Returns the index of the leaf for `key`, and the result of a binary search within that leaf. Returns `None` only
+    /// Returns the index of the leaf for `key` and the result of a binary search within that leaf. Returns `None` only
     /// if there are no leaves.
     fn find(&self, key: &[u8]) -> Option<(usize, Result<usize, usize>)> {
         let prefix = prefix(key);
@@ -172,7 +172,7 @@ impl Memtable {
     }
 }
 
-/// A cursor over a memtable. It shares ownership of the memtable, so that a job can hold the cursor across time slices.
+/// A cursor over a memtable. The cursor shares ownership of the memtable so that a job can hold it across time slices.
 #[derive(Clone, Debug, Hash)]
 pub struct MemtableCursor {
     table: Arc<Memtable>,
@@ -205,7 +205,7 @@ impl MemtableCursor {
         self.settle();
     }
 
-    /// Moves from the end of a leaf to the start of the next leaf, and looks up the record there.
+    /// Moves from the end of a leaf to the start of the next and looks up the record there.
     fn settle(&mut self) {
         if self.table.leaves.get(self.leaf).is_some_and(|slots| self.at >= slots.len()) {
             (self.leaf, self.at) = (self.leaf + 1, 0);
@@ -251,8 +251,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
-        /// Some keys are prefixes of other keys, some contain zeros, and some are slightly shorter or longer than the 8
-        /// bytes that a reference stores.
+        /// Some keys are prefixes of other keys, some contain zeros, and some are slightly shorter or longer than the
+        /// 8-byte prefix stored in a reference.
         #[test]
         fn a_memtable_behaves_like_a_sorted_map(
             writes in proptest::collection::vec(
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn ascending_and_descending_keys_and_long_values_are_stored() {
+    fn a_memtable_handles_long_values_and_ascending_or_descending_inserts() {
         for falling in [false, true] {
             let (mut table, mut model) = (Memtable::default(), Model::new());
             for n in 0..2000u32 {

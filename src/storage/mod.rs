@@ -1,13 +1,13 @@
 //! Layer 2: a node's storage engine, a log-structured merge tree (O'Neil, Cheng, Gawlick, O'Neil 1996) modelled on
-//! LevelDB. The engine knows nothing about the ring or quorums, and treats keys and values as opaque bytes.
+//! LevelDB. The engine knows nothing about the ring or quorums and treats keys and values as opaque bytes.
 //!
 //! The write path:
 //!
 //! 1. [`Engine::put`] adds the write to the next frame of the commit log (`wal`) and to the memtable. The write is
-//!    visible immediately, and durable once [`Engine::durable`] reaches its position.
+//!    visible immediately and becomes durable once [`Engine::durable`] reaches its position.
 //! 2. When the memtable is full, it is frozen and its log is closed. A flush job then writes the memtable to level 0 as
 //!    a sorted table.
-//! 3. Compaction jobs merge level 0 into a base level, and push data down from any oversized level
+//! 3. Compaction jobs merge level 0 into a base level and push data down from any oversized level
 //!    (`compaction/pick.rs`).
 //!
 //! The manifest alone defines the set of live tables and logs. The engine survives a crash between any two disk

@@ -1,10 +1,9 @@
 //! Opens a store after a clean shutdown or a crash.
 //!
 //! 1. `current` identifies the manifest, and the manifest lists the live tables and the first live log.
-//! 2. The live logs are replayed into a memtable, frame by frame, up to the first torn frame.
-//! 3. The memtable is written to level 0 as a table, which is then synced. A new log and a new manifest are created,
-//!    and `current` is replaced so that it refers to the new manifest. The store is now open, and unreferenced files
-//!    are removed.
+//! 2. Recovery replays the live logs into a memtable, frame by frame, up to the first torn frame.
+//! 3. Recovery writes the memtable to level 0 as a table and syncs it. It then creates a new log and a new manifest,
+//!    and points `current` at that manifest. The store is now open, and recovery removes unreferenced files.
 //!
 //! Step 3 ensures that a restarted process never serves a write that could still be lost. If a sync failed before the
 //! restart, the kernel may return the unsynced bytes from the page cache and consider them clean even though they are
@@ -51,10 +50,10 @@ pub struct Recovery {
     pub clean: bool,
     /// The number of unreferenced files that recovery removed.
     pub removed_orphans: u64,
-    /// The number of tables among the removed files. An interrupted flush or compaction leaves its output or its inputs
-    /// behind.
+    /// The number of tables among the removed files. These are the outputs or inputs of an interrupted flush or
+    /// compaction.
     pub orphan_tables: u64,
-    /// The number of logs replayed. There are several if a frozen memtable had not yet been flushed.
+    /// The number of logs replayed. There is more than one if a frozen memtable had not yet been flushed.
     pub logs: u64,
     /// Whether an edit at the end of the manifest was ignored because there was no evidence that it had been synced.
     pub is_manifest_torn: bool,
@@ -69,7 +68,7 @@ impl Recovery {
     }
 }
 
-/// The parts of an opened store, from which the engine is built.
+/// The parts of a newly opened store, used to build the engine.
 pub struct Opened {
     pub levels: Levels,
     pub wal: Wal,
@@ -85,7 +84,7 @@ pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let before = disk.list()?;
     match attempt(config, disk) {
         Err(OpenError::Disk(DiskError::Full)) if reserve::release(disk) => {
-            // The files created by the first attempt only waste space, and any files it removed were not needed.
+            // Files created by the first attempt are just wasting space, and any files that it removed were not needed.
             for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
                 disk.remove(file)?;
             }
@@ -168,13 +167,13 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     Ok(Survey { contents, replay, live, has_all_tables })
 }
 
-/// The levels of a store, and the result that recovery would return if the store were opened.
+/// The levels of a store and the result that recovery would return if the store were opened.
 pub struct Examined {
     pub levels: Levels,
     pub recovery: Recovery,
 }
 
-/// Reads the same files as opening the store would, without modifying anything. Returns `None` if there is no store.
+/// Reads the files that recovery would read, without modifying anything. Returns `None` if there is no store.
 pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     let files = disk.list()?;
     Numbers::above(&files)?;
@@ -183,7 +182,7 @@ pub fn examine(disk: &mut dyn Disk) -> Result<Option<Examined>, OpenError> {
     Ok((!live.is_empty()).then_some(Examined { levels: contents.levels, recovery }))
 }
 
-/// Allocates file numbers higher than that of any existing file.
+/// Allocates file numbers above those of all existing files.
 struct Numbers {
     next: u64,
 }
@@ -211,8 +210,8 @@ impl Numbers {
 }
 
 /// Checks that a directory without `current` contains no data: no table, and no log with a write. If there is no data,
-/// either the directory is new, or a crash interrupted store creation. If there is data, `current` has been lost, and
-/// starting with an empty store would discard that data.
+/// either the directory is new or a crash interrupted the creation of the store. If there is data, `current` has been
+/// lost, and starting with an empty store would discard that data.
 fn check_is_new(files: &[FileName], disk: &mut dyn Disk) -> Result<(), OpenError> {
     let what = "the file is missing, but the directory contains data";
     let lost = OpenError::Corrupt { file: CURRENT, offset: 0, what };
@@ -232,12 +231,12 @@ fn check_is_new(files: &[FileName], disk: &mut dyn Disk) -> Result<(), OpenError
 /// Returns whether all tables exist and have the expected length. A missing table is treated like a damaged block: its
 /// keys are unknown, but the store can still be opened. (Blocks are verified when they are read.)
 ///
-/// If the end of the manifest is lost as well, the store must not be opened. The lost tail may have contained the edit
-/// that removed the missing table. If so, the levels may also list other obsolete tables, and may lack new tables.
+/// If the end of the manifest is also lost, the store must not be opened. The lost tail may have contained the edit
+/// that removed the missing table. If so, the levels may also list other obsolete tables and omit new ones.
 fn check_tables(contents: &mut Contents, disk: &mut dyn Disk) -> Result<bool, OpenError> {
     let mut has_all = true;
     for table in contents.levels.tables() {
-        // If the file length cannot be read, the engine retries once, as it does for blocks.
+        // If the file's length cannot be read, retry once, as the engine does for blocks.
         let len = disk.len(table.file()).or_else(|_first| disk.len(table.file()));
         if len == Ok(table.size()) {
             continue;
@@ -268,9 +267,9 @@ struct Replay {
 
 /// How a log ends.
 enum LogEnd {
-    /// The log has valid writes up to this offset, and nothing but zeros after it.
+    /// The log has valid writes up to this offset and only zeros after it.
     Whole(u64),
-    /// The log is torn at this offset, and contains no valid writes beyond it.
+    /// The log is torn at this offset and contains no valid writes beyond it.
     Torn(u64),
 }
 
@@ -291,7 +290,7 @@ impl Replay {
         }
         self.found.logs = logs.len() as u64;
         if logs.first() != Some(&wal::file(floor)) {
-            let what = "the file is missing, or belongs to a different manifest";
+            let what = "the file is missing or belongs to a different manifest";
             return Err(OpenError::Corrupt { file: wal::file(floor), offset: 0, what });
         }
         for (at, log) in logs.iter().enumerate() {
@@ -354,7 +353,7 @@ impl Replay {
         }
     }
 
-    /// Discards the rest of `log` from `offset` on, and all later logs. Fails if a frame in the discarded part records
+    /// Discards the rest of `log` from `offset` on, and all later logs. Fails if a frame in the discarded part shows
     /// that a missing write was synced. After a clean shutdown, no write can be missing, so nothing is counted as torn.
     fn cut(
         &mut self,

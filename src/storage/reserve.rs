@@ -1,32 +1,32 @@
-//! The reserve: a placeholder file that sets disk space aside. It is deleted when the disk is full.
+//! The reserve: a placeholder file that holds spare disk space and is deleted when the disk fills up.
 //!
 //! A disk can fill up in the middle of a flush or a compaction. Without a reserve, there would be no room for the flush
 //! that frees a log, or for the manifest edit that adds the flushed table. After a restart, there would be no room for
 //! recovery either, even though no data was damaged. When the engine finds that the disk is full, it deletes the
 //! reserve and rejects new writes. Flushes and compactions in progress can use the freed space, and reads still work.
 //! From then on, the engine tries to restore part of the reserve each time it rejects a write, and the node does the
-//! same every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a full reserve
+//! same every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a restored reserve
 //! proves that space is available. (RocksDB issues 919, 8217, 9762 and 11643 report stores that remained blocked even
 //! after space had become available.)
 //!
-//! If a compaction needs more space than is available, it fails again each time the reserve has been restored. The node
-//! therefore backs off before each retry, doubling the delay after each failure ([`super::Engine::pause_jobs`]).
+//! A compaction that needs more space than is available fails again each time the reserve is restored. The node
+//! therefore retries with exponential backoff ([`super::Engine::pause_jobs`]).
 
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
 pub const FILE: FileName = FileName::new(FileKind::Reserve, 0);
 
-/// The maximum number of bytes by which the reserve grows when a write is rejected. Writing this much takes less than a
-/// millisecond.
+/// The maximum number of bytes by which the reserve grows when a write is rejected. Appending this much takes less than
+/// a millisecond.
 const PIECE: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
     /// The reserve is fully allocated, and writes are accepted.
     Whole,
-    /// The reserve was deleted so that work in progress can finish. Writes are rejected.
+    /// The reserve has been deleted so that work in progress can finish. Writes are rejected.
     Released,
-    /// The disk filled up again despite the freed space. No job that writes files starts until the reserve is fully
+    /// The disk filled up again despite the freed space. Jobs that write files cannot start until the reserve is fully
     /// restored.
     Exhausted,
 }
@@ -39,8 +39,8 @@ pub struct Reserve {
 }
 
 impl Reserve {
-    /// Allocates `target` bytes unless they are already allocated. If the disk is full, the returned reserve is only
-    /// partially allocated.
+    /// Allocates `target` bytes unless they are already allocated. If the disk is full, returns a partially allocated
+    /// reserve.
     pub fn open(target: u64, disk: &mut dyn Disk) -> Result<Reserve, DiskError> {
         let mut reserve = Reserve { target, len: 0, state: State::Whole };
         match disk.len(FILE) {
@@ -96,8 +96,8 @@ impl Reserve {
         let _ = disk.remove(FILE);
     }
 
-    /// Restores part of the reserve, and returns whether it is now fully restored. If the disk is still full, deletes
-    /// the reserve again.
+    /// Restores part of the reserve and returns whether the whole reserve is now allocated. If the disk is still full,
+    /// deletes the reserve again.
     pub fn restore(&mut self, disk: &mut dyn Disk) -> bool {
         if self.state == State::Whole {
             return true;

@@ -1,7 +1,7 @@
 //! [`LogTail`]: a reader that tails a store's commit log while the engine is writing to it.
 //!
-//! The simulator uses this reader to tail the synced part of each node's log, which shows which writes are durable
-//! without querying the node.
+//! The simulator tails the synced part of each node's log to determine which writes are durable without querying the
+//! node.
 
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::frame::{Frame, FrameKind, FrameRead, Reader};
@@ -34,8 +34,8 @@ impl LogTail {
         self.has_gap
     }
 
-    /// Calls `each` for every write appended since the last call, in log order. Passes the write's position, key and
-    /// value; the value is `None` if the key was deleted. Stops at the first incomplete frame.
+    /// Calls `each` with the position, key and value of every write appended since the last call, in log order. The
+    /// value is `None` for a delete. Stops at the first incomplete frame.
     pub fn read(
         &mut self,
         disk: &mut dyn Disk,

@@ -1,17 +1,17 @@
-//! The commit log: a sequence of frames that contain all writes, in order. A write stays in the log until it has been
+//! The commit log: a sequence of frames that records every write, in order. A write stays in the log until it has been
 //! flushed to a table.
 //!
 //! Each memtable has its own log. When the memtable is frozen, its log is closed, and the next log begins with a start
 //! frame. The positions `appended >= written >= syncing >= durable` count writes across all logs, as does the `synced`
-//! position in every frame. A frame in a later log can therefore prove that the invalid end of an earlier log is damage
-//! rather than a torn tail.
+//! position in every frame. A frame in a later log can therefore prove that invalid data at the end of an earlier log
+//! is damage rather than a torn tail.
 //!
-//! **Group commit.** Writes are buffered in memory as a group, which is written to the log when a sync is about to
-//! start. A group usually becomes one frame, with one header, one checksum and one disk operation. A large group
-//! becomes several frames. During a sync, the group stays in memory and grows, because a disk that is stuck in a sync
-//! can also block writes, which would block the whole node. The trade-off is that the group is lost not only in a power
-//! failure, but also if the process is killed. However, none of the writes in the group have been acknowledged as
-//! durable. The payload of a data frame is a sequence of [`super::record`]s.
+//! **Group commit.** Writes are buffered in memory as a group, which is written to the log just before a sync starts. A
+//! group usually becomes one frame, with one header, one checksum and one disk operation. A large group becomes several
+//! frames. During a sync, the group stays in memory and grows, because writing to a disk that is stalled on a sync
+//! could block the whole node. The trade-off is that the group is lost if the process is killed, not just if the power
+//! fails. However, none of the writes in the group have been acknowledged as durable. The payload of a data frame is a
+//! sequence of [`super::record`]s.
 //!
 //! **One sync at a time, in log order.** Each sync covers everything appended during the previous sync. A new log's
 //! records must never become durable before the old log's, or a crash could leave a gap in the sequence of writes
@@ -32,8 +32,8 @@ use crate::storage::record::{self, Record};
 /// The default target size of a data frame, in bytes.
 pub const FRAME_BYTES: usize = 64 << 10;
 
-/// The sequence number of a write. The first write to a store is number 1; 0 means no write. If a position is durable,
-/// so are all earlier ones.
+/// The sequence number of a write. A store's writes are numbered from 1; 0 means no write. If a position is durable, so
+/// are all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Position(pub u64);
 
@@ -50,8 +50,8 @@ pub fn file(number: u64) -> FileName {
 /// The payload of a start frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct LogStart {
-    /// The number of the newest manifest when the log was started. If `current` refers to a different manifest, a crash
-    /// occurred while the store was being opened: this log had been started, but the new manifest had not been
+    /// The number of the newest manifest at the time the log was started. If `current` refers to a different manifest,
+    /// a crash occurred while the store was being opened: this log had been started, but the new manifest had not been
     /// published yet.
     pub manifest: u64,
 }
@@ -96,7 +96,7 @@ struct Closed {
     last: Position,
 }
 
-/// The data that becomes durable with the current sync.
+/// The data that the current sync makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Covers {
     /// The directory entries of all logs up to this file number.
@@ -108,8 +108,8 @@ enum Covers {
 pub struct Wal {
     active: Appender,
     manifest: u64,
-    /// The number of the newest log whose directory entry is durable. Until its directory entry is durable, a log can
-    /// be lost in a crash even if its contents have been synced.
+    /// The number of the newest log whose directory entry is durable. Without a durable entry, a log can be lost in a
+    /// crash even if its contents have been synced.
     named: u64,
     closed: Option<Closed>,
     in_flight: Option<Covers>,
@@ -122,8 +122,8 @@ pub struct Wal {
 
 impl Wal {
     /// Starts the first log of a store that is being opened. All writes up to `recovered` are durable in other files.
-    /// The caller must sync the directory to make the entries for the log and other new files durable. The start frame
-    /// becomes durable with the first write.
+    /// The caller must sync the directory to persist the names of the log and any other new files. The start frame
+    /// becomes durable together with the first write.
     pub fn create(
         number: u64,
         manifest: u64,
@@ -184,12 +184,12 @@ impl Wal {
         self.appended
     }
 
-    /// Returns whether the log is writable. It is not writable during a sync.
+    /// Returns whether the log is writable (no sync is in progress).
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_none()
     }
 
-    /// Returns whether the group should be written, that is, whether it is non-empty and a sync can start.
+    /// Returns whether the group should be written (it is non-empty and a sync can start).
     pub fn is_group_due(&self) -> bool {
         self.is_idle() && self.written < self.appended
     }
@@ -278,7 +278,7 @@ impl Wal {
         Some(target)
     }
 
-    /// Records that the current sync has succeeded.
+    /// Marks the current sync as successful.
     pub fn synced(&mut self) {
         match self.in_flight.take().expect("a sync is in progress") {
             Covers::Names(newest) => self.named = newest,
@@ -295,7 +295,7 @@ impl Wal {
         }
     }
 
-    /// Syncs all writes, blocking until they are on the disk. The [durable](Wal::durable) position does not advance.
+    /// Syncs all writes, blocking until they are on disk. The [durable](Wal::durable) position does not advance.
     pub fn sync_now(&mut self, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
         let file = self.active.file;
         self.write_group(disk).map_err(|why| (Operation::Append(file), why))?;
@@ -306,8 +306,8 @@ impl Wal {
         sync(SyncTarget::File(file), disk)
     }
 
-    /// Makes all writes durable, and then appends an end frame to the log. Blocks on syncs. The end frame records that
-    /// everything before it is durable, so it must be written last.
+    /// Makes all writes durable and then appends an end frame to the log, blocking until each sync completes. The end
+    /// frame records that everything before it is durable, so it must be written last.
     pub fn end(&mut self, disk: &mut dyn Disk) -> Result<(), (Operation, DiskError)> {
         let file = self.active.file;
         self.sync_now(disk)?;

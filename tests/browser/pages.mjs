@@ -1,4 +1,5 @@
-// Compares what a browser renders with the JSON for the same run or node. The `run` script executes this file.
+// Compares each page, as rendered in a browser, with the JSON for the same run or node. The `run` script executes this
+// file.
 
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
@@ -11,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const { CHROMIUM, KVSIM, KVNODE, KV_PORT } = process.env;
-// Every wait returns as soon as its condition is true, so a generous timeout costs nothing.
+// Every wait returns as soon as its condition is true, so a generous timeout does not slow down passing tests.
 const PATIENCE = 90_000;
 const beside = (name) => new URL(name, import.meta.url);
 
@@ -49,7 +50,7 @@ async function eventually(check) {
   }
 }
 
-// Runs a `kvsim` command on a known failure, and calls `check` with the page and the JSON object.
+// Runs a `kvsim` command on a known failure and calls `check` with the page and the JSON object.
 async function visitFailure(command, code, check) {
   const url = beside(`${command}.html`);
   rmSync(url, { force: true });
@@ -78,7 +79,7 @@ test("a report marks the failure and collapses the passing checks", () => visitF
   assert.ok(Math.abs((mark.x - axis.x) / axis.width - share) < 0.01, "the failure is marked at the wrong time");
 }));
 
-// Reads a diagram as a person would: an arrow connects the participants whose names are above its ends.
+// Reads a diagram as a person would: each arrow connects the participants named above its endpoints.
 function readDiagram(svg) {
   const box = (shape) => shape.getBoundingClientRect(), middle = (shape) => box(shape).x + box(shape).width / 2;
   const names = [...svg.querySelectorAll(":scope > text")];
@@ -107,7 +108,7 @@ async function compareDiagram(svg, rows, needed) {
   });
 }
 
-test("an explanation tells the story and draws both runs", () => visitFailure("explain", 0, async (page, json) => {
+test("an explanation lists events and draws both runs", () => visitFailure("explain", 0, async (page, json) => {
   assert.deepEqual(await table(page, "#story li", "span, a"), json.story.map((one) => [one.text, `#${one.event}`]));
   const needed = Object.keys(json.needed.marks).map(Number);
   await compareDiagram(page.locator("#happened svg"), json.rows, needed);

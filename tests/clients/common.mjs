@@ -9,8 +9,8 @@ let failures = 0;
 export function report(name, good, text = "") {
   if (!good) failures += 1;
   console.log(`${good ? "ok  " : "FAIL"} ${name}${text ? ": " + text : ""}`);
-  // A node is killed between the first two steps. A request that reaches it as it dies has an unknown outcome, so the
-  // remaining steps start after a short delay. They must succeed even though a node is down.
+  // A node is killed between the first two steps. A request that reaches a dying node has an unknown outcome, so the
+  // remaining steps start after a short delay. These steps must succeed even though a node is down.
   if (process.env.KV_KILL_EARLY) {
     process.kill(Number(process.env.KV_KILL_EARLY), "SIGKILL");
     delete process.env.KV_KILL_EARLY;
@@ -18,7 +18,7 @@ export function report(name, good, text = "") {
   }
 }
 
-// Runs one step, which fails if it throws, takes more than `limit` ms or returns the wrong result.
+// Runs one step. The step fails if it throws, takes longer than `limit` ms or returns the wrong result.
 export async function check(name, step, want, limit = 4000) {
   let timer;
   const late = new Promise((_, no) => { timer = setTimeout(() => no(new Error(`no answer in ${limit} ms`)), limit); });

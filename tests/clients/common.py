@@ -55,7 +55,7 @@ def refused(name, run, slow=2.0):
         good, text = False, f"not refused: got {got!r}"
     except Exception as error:
         text = f"{type(error).__name__}: {error}"
-        good = "UNSUPPORTED" in text or "needs one node" in text
+        good = "UNSUPPORTED" in text
     report(name, good, text, time.monotonic() - start, slow)
 
 
@@ -65,8 +65,8 @@ def report(name, good, text="", seconds=0.0, slow=3.0):
     if not good:
         failures.append(name)
     print(f"{'ok  ' if good else 'FAIL'} {name}{': ' + text if text else ''}", flush=True)
-    # A node is killed between the first two steps. A request that reaches it as it dies has an unknown outcome, so the
-    # remaining steps start after a short delay. They must succeed even though a node is down.
+    # A node is killed between the first two steps. A request that reaches a dying node has an unknown outcome, so the
+    # remaining steps start after a short delay. These steps must succeed even though a node is down.
     if pid := os.environ.pop("KV_KILL_EARLY", None):
         os.kill(int(pid), signal.SIGKILL)
         time.sleep(0.2)

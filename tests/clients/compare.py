@@ -119,7 +119,7 @@ class Servers:
             if not isinstance(reply, Error):
                 return
             if time.monotonic() > end:
-                raise SystemExit(f"{name} does not start: {reply.text}")
+                raise SystemExit(f"{name} failed to start: {reply.text}")
             time.sleep(0.05)
 
     def stop(self):
@@ -129,7 +129,7 @@ class Servers:
 
 
 def lines():
-    """Returns the lines of compare.txt, grouped in blocks. A section is returned once for each word in its heading."""
+    """Returns the lines of compare.txt, grouped into blocks. Each section appears once per word in its heading."""
     blocks = []
     for section in (ROOT / "tests/clients/compare.txt").read_text().split("\n[")[1:]:
         heading, _, text = section.partition("]\n")
@@ -153,7 +153,7 @@ def decode(word, prefix):
 
 
 def normal(reply, remark):
-    """Reduces a reply to the part that is compared."""
+    """Extracts the part of a reply that is compared."""
     if isinstance(reply, Error):
         return reply
     match remark:
@@ -208,7 +208,7 @@ def short(text):
 
 
 def run(servers, protocol):
-    """Runs all lines with one protocol version, and returns each line with both replies."""
+    """Runs all lines using one protocol version. Returns each line with both servers' replies."""
     results = []
     for block in lines():
         names = ("cluster" if block[0].kind == "cluster" else "redis", "node")
@@ -223,7 +223,7 @@ def run(servers, protocol):
 
 
 def standing(node, name):
-    """Returns a command's status in the command table, and the explanation."""
+    """Returns a command's status and explanation from the command table."""
     reply = node.call("KV.HELP", name)
     if isinstance(reply, Error):
         return "unknown", reply.text
@@ -243,18 +243,18 @@ def differences(results):
     """Returns the command lines whose replies differ, grouped by command."""
     different, is_queued = {}, False
     for line, theirs, ours in results:
-        # Commands in a transaction count as part of MULTI.
+        # Commands in a transaction are grouped under MULTI.
         name = "MULTI" if is_queued else line.words[0].decode("latin-1").upper()
         is_queued = theirs == Status("QUEUED") or line.text == "MULTI" and theirs == Status("OK")
         if not is_same(theirs, ours, line.remark):
             replies = (shown(normal(theirs, line.remark)), shown(normal(ours, line.remark)))
-            # A line whose replies differ for both ordinary and strong keys, or in both protocols, is listed only once.
+            # Each line is listed once, even if its replies differ for both kinds of key or in both protocols.
             different.setdefault(name, {}).setdefault(line.text.replace("strong:", ""), (line.text, *replies))
     return different
 
 
 def judge(servers, results, different):
-    """Checks the results against the command table, and returns the discrepancies."""
+    """Checks the results against the command table and returns the discrepancies."""
     node, redis = Client(servers.ports["node"]), Client(servers.ports["redis"])
     mistakes = []
     for name, rows in different.items():
@@ -267,7 +267,7 @@ def judge(servers, results, different):
         kind = standing(node, name.split("|")[0])[0]
         arity = redis.call("COMMAND", "INFO", name)[0][1] if kind != "own" else 0
         if kind == "unknown":
-            mistakes.append(f"{name} exists in Redis, but is neither supported nor refused")
+            mistakes.append(f"{name} exists in Redis but is neither supported nor refused")
         elif kind == "refused" or "|" in name and name not in tried:
             reply = node.call(*name.split("|"), *["x"] * (abs(arity) - 1 - name.count("|")))
             if not isinstance(reply, Error) or not reply.text.startswith("UNSUPPORTED "):
@@ -275,7 +275,7 @@ def judge(servers, results, different):
         elif kind != "own" and name not in tried:
             mistakes.append(f"compare.txt does not cover {name}")
         elif kind == "differs" and "|" not in name and name not in different:
-            mistakes.append(f"{name} is documented as differing, but all its lines get the same replies")
+            mistakes.append(f"{name} is documented as differing from Redis, but all its replies match")
     return mistakes
 
 

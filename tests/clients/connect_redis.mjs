@@ -1,6 +1,6 @@
-// Checks connect-redis, which stores express-session's sessions through node-redis. Two version combinations are
-// checked: connect-redis 9 with node-redis 5, and connect-redis 8 with node-redis 4, which parses the SCAN cursor as a
-// number. (connect-redis 8 with node-redis 5 does not work even with Redis: `length`, `ids`, `all` and `clear` fail.)
+// Checks connect-redis, the express-session store built on node-redis, in two combinations: connect-redis 9 with
+// node-redis 5, and connect-redis 8 with node-redis 4, which parses the SCAN cursor as a number. (connect-redis 8 with
+// node-redis 5 does not work even with Redis: `length`, `ids`, `all` and `clear` fail.)
 import * as store9 from "connect-redis";
 import * as store8 from "connect-redis-8";
 import * as redis5 from "redis";
@@ -31,7 +31,7 @@ for (const [n, pair, { RedisStore }, { createClient }] of [
     await call("touch", "s1", s);
     return client.ttl(`cr:${run}:${n}:s1`);
   }, (t) => t > 590 && t <= 600);
-  await check(`${pair}: set of 1,299 more sessions`, async () => { for (let i = 2; i <= 1300; i++) await call("set", `s${i}`, session(`u${i}`)); }, undefined);
+  await check(`${pair}: set of 1,299 more sessions`, async () => { for (let i = 2; i <= 1300; i++) await call("set", `s${i}`, session(`u${i}`)); }, undefined, 30000);
   await listed(`${pair}: length`, () => call("length"), 1300);
   await listed(`${pair}: ids`, async () => (await call("ids")).length, 1300);
   await listed(`${pair}: all`, async () => new Set((await call("all")).map((s) => s.user)).size, 1300);

@@ -1,11 +1,11 @@
-"""Django's built-in Redis cache backend, configured as in its documentation."""
+"""Django's built-in Redis cache backend, configured as documented."""
 import time
 from django.conf import settings
 from common import RUN, URL, check, finish, refused
 
 settings.configure(
     CACHES={"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL, "KEY_PREFIX": RUN}})
-from django.core.cache import cache  # this import needs the settings
+from django.core.cache import cache  # the settings must be configured before this import
 
 
 check("set", lambda: cache.set("a", {"x": 1}, 30), None)

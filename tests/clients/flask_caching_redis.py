@@ -1,4 +1,4 @@
-"""Flask-Caching with its RedisCache, configured as in its documentation."""
+"""Flask-Caching with the RedisCache backend, configured as documented."""
 import time
 from flask import Flask
 from flask_caching import Cache

@@ -1,4 +1,4 @@
-"""Flask-Session with Redis, configured as in its documentation."""
+"""Flask-Session with Redis, configured as documented."""
 from flask import Flask, session
 from flask_session import Session
 from redis import Redis

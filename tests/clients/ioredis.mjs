@@ -1,4 +1,4 @@
-// The standalone ioredis client, used as in its README.
+// The standalone ioredis client, used as shown in its README.
 import { Redis } from "ioredis";
 import { check, finish, host, listed, port, run } from "./common.mjs";
 

@@ -1,5 +1,5 @@
-// The ioredis cluster client, used as in its README. If KV_KILL_PID is set, the check kills the node with that process
-// ID. The client must then recover automatically.
+// The ioredis cluster client, used as shown in its README. If KV_KILL_PID is set, the check kills the node with that
+// process ID. The client must then recover automatically.
 import { Cluster } from "ioredis";
 import { check, finish, host, port, report, run } from "./common.mjs";
 

@@ -14,7 +14,7 @@ const message = (promise) => promise.catch((error) => error.message);
 const admin = connect({ password: "kvpass" });
 await check("password", async () => [await admin.set(k, "v"), await admin.get(k)], ["OK", "v"]);
 const reader = connect({ username: "reader", password: "reads" });
-await check("a user reads", () => reader.get(k), "v");
+await check("a reader can read", () => reader.get(k), "v");
 await check("a reader cannot write", () => message(reader.set(k, "w")), (text) => String(text).startsWith("NOPERM"));
 await check("no password", () => message(connect({}).get(k)), (text) => String(text).startsWith("NOAUTH"));
 await check("wrong password", () => message(connect({ password: "no" }).get(k)), (text) => /WRONGPASS|NOAUTH/.test(text));

@@ -34,7 +34,7 @@ tool("redis-cli", "DEL", big)
 
 def stat():
     """Returns the first two data rows printed by `redis-cli --stat`, as lists of fields."""
-    # The tool runs forever, and line-buffers its output only when writing to a terminal.
+    # The tool runs forever and line-buffers its output only when writing to a terminal.
     ours, theirs = os.openpty()
     with subprocess.Popen(["redis-cli", "-h", HOST, "-p", str(PORT), "--stat"], stdout=theirs) as process:
         with os.fdopen(ours) as lines:

@@ -1,4 +1,4 @@
-"""redis-py's standalone client, pipelines and asyncio client, used as in its README."""
+"""redis-py's standalone client, pipelines and asyncio client, used as shown in its README."""
 import asyncio
 import redis
 import redis.asyncio as aredis

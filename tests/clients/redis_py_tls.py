@@ -1,4 +1,4 @@
-"""Checks that redis-py can use TLS, and that it verifies the node's certificate."""
+"""Checks that redis-py can use TLS and that it verifies the node's certificate."""
 import os
 import redis
 from common import HOST, RUN, check, finish

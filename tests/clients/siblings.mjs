@@ -1,4 +1,4 @@
-// Two clients update a shopping cart concurrently. The application reads both values and merges them. Then a client
+// Two clients update a shopping cart concurrently. The application reads both values and merges them. Finally, a client
 // reads its own writes through other nodes.
 import { Redis } from "ioredis";
 import { check, finish, host, port, run } from "./common.mjs";
@@ -18,7 +18,7 @@ async function read(client) {
   return { context, values };
 }
 
-// Replaces all values with a single value that contains all their items.
+// Replaces the values with a single value that contains all their items.
 async function merge() {
   const { context, values } = await read(laptop);
   const items = new Set(values.flatMap((value) => value.split(",")));

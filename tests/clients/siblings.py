@@ -23,7 +23,7 @@ def read(client):
 
 
 def merge():
-    """Replaces all values with a single value that contains all their items."""
+    """Replaces the values with a single value that contains all their items."""
     context, values = read(laptop)
     items = {item for value in values for item in value.split(",")}
     return write(laptop, ",".join(sorted(items)), context)

@@ -107,7 +107,7 @@ check("KV.CAS with a stale revision", lambda: r.execute_command("KV.CAS", f"stro
 
 settings.configure(CACHES={"default": {
     "BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": URL, "KEY_PREFIX": f"strong:{RUN}"}})
-from django.core.cache import cache  # this import needs the settings
+from django.core.cache import cache  # the settings must be configured before this import
 
 check("Django add", lambda: (cache.add("a", 1, 30), cache.add("a", 2, 30), cache.get("a")), (True, False, 1))
 check("Django get_or_set", lambda: (cache.get_or_set("b", 5), cache.get_or_set("b", 6)), (5, 5))

@@ -1,5 +1,5 @@
-//! Tests for the contract defined in `src/disk.rs`. Crash tests run only on the simulated disk; the rest run on both
-//! the simulated and the real disk.
+//! Tests for the contract defined in `src/disk.rs`. Crash tests run only on the simulated disk; the rest also run on
+//! the real disk.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, DiskError, FileKind, FileName, SyncTarget, read_all};
@@ -110,7 +110,7 @@ fn an_open_directory_is_locked_and_foreign_files_are_ignored() {
 }
 
 #[test]
-fn clones_of_a_real_disk_share_files_and_many_files_can_be_open() {
+fn clones_of_a_real_disk_share_files_and_support_many_open_files() {
     let mut real = Real::new();
     let mut disk = real.make();
     let mut other = disk.clone();
@@ -127,7 +127,8 @@ fn clones_of_a_real_disk_share_files_and_many_files_can_be_open() {
     assert_eq!(disk.len(FileName::new(FileKind::Table, 700)), Ok(2));
 }
 
-/// Returns a copy of the disk after a crash. `seed` determines which sectors and directory entries a torn crash loses.
+/// Returns a copy of the disk as it would be after a crash. `seed` determines which sectors and directory entries a
+/// torn crash loses.
 fn crash(disk: &SimDisk, unsynced: Unsynced, seed: u64) -> SimDisk {
     let mut disk = disk.clone();
     disk.crash(unsynced, &mut Stream::new(seed, "test.crash", 0));

@@ -17,7 +17,7 @@ fn run(store: &mut Store<SimDisk>, history: &mut History) -> bool {
         if !history.put(store, &key, value) {
             return true;
         }
-        // Syncs and jobs do not run after every write, so that some writes are grouped.
+        // Run syncs and jobs only after every third write, so that some writes are grouped.
         if n % 3 == 0 {
             let pumped = store.pump();
             history.observe(store);
@@ -55,8 +55,8 @@ fn crash_everywhere(unsynced: Unsynced) {
     while let Some((disk, mut history)) = crashed_at(operations, unsynced) {
         let mut store = Store::must_open(small(), disk);
         history.recovered(&mut store);
-        // A second crash must not destroy anything the store is now serving. Afterwards, the store must accept writes
-        // again.
+        // A second crash must not destroy any data that the store is now serving. Afterwards, the store must accept
+        // writes again.
         let mut disk = store.disk;
         disk.crash(unsynced, &mut Stream::new(operations, "test.crash", 1));
         let mut store = Store::must_open(small(), disk);
@@ -68,9 +68,9 @@ fn crash_everywhere(unsynced: Unsynced) {
     assert!(operations > 200, "only {operations} operations: the workload is too small");
 }
 
-/// Files are created, published and removed, and the power fails before the directory is synced, so all these changes
-/// are lost. LevelDB (issues 195, 189) lost entire stores this way, because old files were removed after a rename that
-/// was not durable.
+/// Files are created, published and removed, but the power fails before the directory is synced, so all these changes
+/// are lost. LevelDB lost entire stores this way (issues 189 and 195), because old files were removed after a rename
+/// that was not durable.
 #[test]
 fn pitfall_7_losing_unsynced_directory_entries_loses_no_synced_data() {
     crash_everywhere(Unsynced::Lost);
@@ -85,7 +85,7 @@ fn pitfall_1_a_torn_tail_is_truncated_and_synced_data_survives() {
 
 /// After a crash, the power fails again while the store is recovering.
 #[test]
-fn pitfall_15_a_crash_at_any_point_of_recovery_loses_no_synced_data() {
+fn pitfall_15_a_crash_at_any_point_in_recovery_loses_no_synced_data() {
     for unsynced in [Unsynced::Lost, Unsynced::Torn] {
         for n in (0..).step_by(13) {
             let Some((disk, history)) = crashed_at(n, unsynced) else { break };
@@ -108,8 +108,8 @@ fn pitfall_15_a_crash_at_any_point_of_recovery_loses_no_synced_data() {
     }
 }
 
-/// A restarted process reads from the page cache. If the machine crashes during recovery, some of the data it has read
-/// may be lost.
+/// A restarted process reads from the page cache. If the machine crashes during recovery, some of the data that the
+/// process has read may be lost.
 #[test]
 fn a_crash_during_recovery_loses_only_unsynced_writes() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -137,8 +137,8 @@ fn a_crash_during_recovery_loses_only_unsynced_writes() {
     assert!(lost > 0, "no crash lost an unsynced write");
 }
 
-/// A crash loses the last frames of one log, but not the log that follows it. Recovery must stop at the last write
-/// before this gap.
+/// A crash loses the last frames of one log, but the next log survives. Recovery must stop at the last write before
+/// this gap.
 #[test]
 fn a_log_that_follows_a_gap_is_discarded() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -151,8 +151,8 @@ fn a_log_that_follows_a_gap_is_discarded() {
         assert!(history.put(&mut store, &format!("key-{n}"), value()));
     }
     assert_eq!(history.writes.len(), 8, "all writes must be accepted");
-    // This call writes the group to the old log, starts a new log, and requests a sync of the old log, which the test
-    // never runs.
+    // This call writes the group to the old log, starts a new log, and requests a sync of the old log. The test never
+    // runs that sync.
     assert!(store.engine.poll_sync(&mut store.disk).expect("the disk works").is_some());
     assert_eq!(store.files(FileKind::Wal), 2);
     let mut cut = 0;
@@ -173,7 +173,7 @@ fn a_log_that_follows_a_gap_is_discarded() {
 }
 
 #[test]
-fn a_crash_leaves_orphans_that_the_next_open_removes() {
+fn opening_a_store_removes_orphans_left_by_a_crash() {
     let (mut orphans, mut tables_left, mut several_logs, mut torn_edits) = (0, 0, 0, 0);
     for n in (100..200).step_by(3) {
         let Some((disk, _)) = crashed_at(n, Unsynced::Torn) else { break };
@@ -189,7 +189,7 @@ fn a_crash_leaves_orphans_that_the_next_open_removes() {
         let tables = store.files(FileKind::Table);
         let files = store.disk.list().expect("the disk works").len();
         let again = Store::must_open(small(), store.disk);
-        assert_eq!(again.recovery.removed_orphans, 0, "the first open left unreferenced files");
+        assert_eq!(again.recovery.removed_orphans, 0, "the first open left unreferenced files behind");
         assert!(
             files == tables + 4,
             "only `current`, a manifest, a log and the reserve may exist besides the tables"

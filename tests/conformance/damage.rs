@@ -1,5 +1,5 @@
 //! Tests for damaged files: reads and scrubs find the damage, the engine reports the affected key ranges, and a repair
-//! restores the data in these ranges.
+//! restores the data in those ranges.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::rng::Stream;
@@ -11,8 +11,8 @@ use kvsim::storage::inspect::inspect;
 use crate::driver::{Store, small};
 use crate::history::{History, Model};
 
-/// Returns a store and its history. The store has several levels of tables and some writes in memory, and most of its
-/// tables contain overwritten and deleted keys.
+/// Returns a store and its history. The store has several levels of tables and some writes in memory, and most tables
+/// contain overwritten and deleted keys.
 fn filled() -> (Store<SimDisk>, History) {
     let mut store = Store::must_open(small(), SimDisk::new());
     let mut history = History::default();
@@ -141,7 +141,7 @@ fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
                 }
             }
         }
-        // A scan around the damage returns all keys that are not suspect. For suspect keys, it returns nothing, not
+        // A scan that skips the damage returns every key that is not suspect. It returns nothing for suspect keys, not
         // even stale values from older tables.
         let around =
             store.engine.scan_around(b"", b"\xff", usize::MAX, &mut store.disk).expect("the disk works");
@@ -154,10 +154,9 @@ fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
     assert!(lost > 20, "{lost}");
 }
 
-/// Without scrubs, damage to a key that no client reads for years could go unnoticed until all other copies of that key
-/// are lost as well.
+/// Without scrubs, damage to a rarely read key could go unnoticed until all other copies had been lost as well.
 #[test]
-fn a_scrub_finds_damage_in_unread_data() {
+fn a_scrub_finds_damage_in_data_that_is_never_read() {
     let (mut store, _) = filled();
     scrub_all(&mut store);
     assert_eq!(store.engine.suspects(&mut store.disk), []);
@@ -173,7 +172,7 @@ fn a_scrub_finds_damage_in_unread_data() {
 }
 
 #[test]
-fn a_table_with_a_damaged_filter_is_rewritten_without_other_replicas() {
+fn a_table_with_a_damaged_filter_is_rewritten_from_local_data() {
     let (mut store, history) = filled();
     let findings = |disk: &SimDisk| inspect(true, &mut disk.clone()).expect("the disk works").findings;
     for table in tables(&mut store) {
@@ -191,7 +190,7 @@ fn a_table_with_a_damaged_filter_is_rewritten_without_other_replicas() {
 }
 
 /// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other
-/// replicas have no entries to send for these keys. If a repair wrote only the entries that the replicas send, the
+/// replicas have no entries to send for these keys. If a repair wrote only the entries received from the replicas, the
 /// deleted keys would reappear.
 #[test]
 fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
@@ -215,7 +214,7 @@ fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
     history.check(&mut store);
 }
 
-/// Whichever block is damaged, the repair fully restores the store.
+/// No matter which block is damaged, the repair fully restores the store.
 #[test]
 fn a_repaired_store_matches_the_other_replicas() {
     let (mut store, history) = filled();
@@ -225,7 +224,7 @@ fn a_repaired_store_matches_the_other_replicas() {
     let places = files.iter().flat_map(|file| (0..12).map(move |block| (*file, 400 + block * 150 * 8)));
     for (round, (file, bit)) in places.enumerate() {
         let mut disk = store.disk.clone();
-        // Every third round flips an additional random bit.
+        // In every third round, flip an additional random bit.
         let other = *rng.pick(&files).expect("there are tables");
         let other_bit = rng.below(disk.len(other).expect("it exists") * 8);
         if !disk.flip_bit(file, bit) || (round % 3 == 0 && !disk.flip_bit(other, other_bit)) {
@@ -276,7 +275,7 @@ fn a_crash_during_a_repair_leaves_either_the_damaged_or_the_repaired_table() {
     assert!(still > 3 && healed > 0, "{still} {healed}");
 }
 
-/// The repair of a level 0 table completes while a frozen memtable is waiting to be flushed. Both the repair and the
+/// The repair of a table in level 0 completes while a frozen memtable is waiting to be flushed. Both the repair and the
 /// flush end with a manifest edit for level 0. If the engine mistook one edit for the other, it would lose the frozen
 /// memtable and never run a compaction again.
 #[test]
@@ -315,7 +314,7 @@ fn a_repair_in_level_0_is_not_mistaken_for_a_flush() {
 }
 
 /// A read finds damage, and the node restarts before the damage is repaired. If the engine forgot the damage, the node
-/// would not request the data from the other replicas until a read or a compaction hit it again.
+/// would not request the data from the other replicas until a read or a compaction hit the damaged block again.
 #[test]
 fn known_damage_is_remembered_across_restarts() {
     let (store, history) = filled();
@@ -341,7 +340,7 @@ fn known_damage_is_remembered_across_restarts() {
 }
 
 /// An operator or fsck has removed or truncated a table. Only that table's keys are lost. The store still serves all
-/// other keys, and the other replicas still have the lost keys.
+/// other keys, and the lost ones survive on the other replicas.
 #[test]
 fn a_missing_or_truncated_table_affects_only_its_own_keys() {
     let (store, history) = filled();

@@ -8,7 +8,7 @@ use kvsim::real::host::disk::RealDisk;
 use kvsim::sim::world::disk::SimDisk;
 use kvsim::storage::{Config, Engine, Job, JobId, OpenError, Poisoned, Recovery};
 
-/// Returns a configuration small enough that a few dozen writes trigger flushes and compactions.
+/// Returns a configuration with limits so low that a few dozen writes trigger flushes and compactions.
 pub fn small() -> Config {
     Config {
         memtable_bytes: 1500,
@@ -67,8 +67,8 @@ impl Maker for Real {
 
     fn reopen(&mut self, disk: RealDisk) -> RealDisk {
         drop(disk);
-        // The directory may still be locked: if another test is starting a process (`mount`), the child process holds
-        // all its parent's open files between fork and exec, including this directory's lock file.
+        // The directory may still be locked if another test is starting a process (`mount`). Between fork and exec, the
+        // child holds all its parent's open files, including this directory's lock file.
         for _ in 0..200 {
             match RealDisk::open(&self.path) {
                 Err(error) if error.kind() == std::io::ErrorKind::ResourceBusy => {
@@ -102,7 +102,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Opens a store that is expected to be intact, and panics on failure.
+    /// Opens a store that is expected to be intact. Panics on failure.
     pub fn must_open(config: Config, disk: D) -> Store<D> {
         Store::open(config, disk).unwrap_or_else(|(error, _)| panic!("{error}"))
     }
@@ -143,7 +143,7 @@ impl<D: Disk> Store<D> {
         self.engine.job_done(id, result, &mut self.disk)
     }
 
-    /// Runs all pending syncs, but no jobs.
+    /// Runs all pending syncs but no jobs.
     pub fn sync(&mut self) -> Result<(), Poisoned> {
         while let Some(request) = self.engine.poll_sync(&mut self.disk)? {
             let result = self.disk.sync(request.target);

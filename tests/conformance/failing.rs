@@ -1,6 +1,6 @@
-//! Tests with real files on a failing disk. In each round, a different operation fails with EIO or ENOSPC. A wrapper
-//! around the real disk injects the failures, and a failed append writes only half of its data. Two additional tests
-//! mount their own small file systems, and are skipped if the process lacks permission to do so.
+//! Tests that use real files on a failing disk. In each round, a different operation fails with EIO or ENOSPC. A
+//! wrapper around the real disk injects the failures, and a failed append writes only half of its data. Two additional
+//! tests mount their own small file systems and are skipped if the process is not allowed to mount.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,7 +37,7 @@ struct Failing {
     failure: Option<Failure>,
     /// The number of failed operations.
     failed: u32,
-    /// The targets of all syncs that did not fail, in order.
+    /// The targets of all successful syncs, in order.
     synced: Vec<SyncTarget>,
 }
 
@@ -104,8 +104,8 @@ impl Disk for Failing {
     }
 }
 
-/// Returns a configuration that produces many operations on few files. More files would slow the tests down, because
-/// syncs are slow on a real disk.
+/// Returns a configuration that produces many operations on only a few files. More files would slow the tests down,
+/// because syncs are slow on a real disk.
 fn config() -> Config {
     Config { memtable_bytes: 400, ..small() }
 }
@@ -144,7 +144,7 @@ fn restart(real: &mut Real, store: Store<Failing>) -> Store<Failing> {
 }
 
 /// In each round, a different append or sync fails with EIO. After such an error, the engine stops accepting writes.
-/// When the store is reopened, it recovers a prefix of the writes that includes every durable write.
+/// The reopened store recovers a prefix of the write history that includes every durable write.
 #[test]
 fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() {
     for what in [What::Append, What::Sync] {
@@ -193,9 +193,9 @@ fn pitfall_4_after_a_failed_sync_recovery_copies_the_tail_before_serving_it() {
     assert_eq!(store.disk.len(log), Err(DiskError::NotFound));
 }
 
-/// In each round, the disk fills up at a different append. One to five appends then fail with ENOSPC, and each leaves
-/// half a frame in the file. The engine rejects writes until space is available again, continues to serve reads, and
-/// loses nothing.
+/// In each round, the disk fills up at a different append. Between one and five appends then fail with ENOSPC, each
+/// leaving half a frame in the file. The engine continues to serve reads, rejects writes until space is available
+/// again, and loses no data.
 #[test]
 fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_automatically() {
     let mut refused = 0;
@@ -220,9 +220,9 @@ fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_automaticall
     assert!(refused > 5, "{refused}");
 }
 
-/// In each round, a different sync fails with ENOSPC, as can happen on file systems with delayed allocation. A table
-/// that cannot be synced is rewritten. After a failed sync of the log, the manifest or the directory, the disk's
-/// contents are unknown, so the engine is poisoned.
+/// In each round, a different sync fails with ENOSPC, as can happen on file systems with delayed allocation. If a
+/// table's sync fails, the table is rewritten. After a failed sync of the log, the manifest or the directory, the
+/// disk's contents are unknown, so the engine is poisoned.
 #[test]
 fn pitfall_6_a_sync_on_a_full_disk_poisons_the_engine_only_if_data_may_be_lost() {
     let (mut went_on, mut stopped) = (0, 0);
@@ -248,8 +248,8 @@ fn pitfall_6_a_sync_on_a_full_disk_poisons_the_engine_only_if_data_may_be_lost()
     assert!(went_on > 2 && stopped > 5, "{went_on} {stopped}");
 }
 
-/// The engine retries after the first read error. After a second error, the block's keys are unknown, and the engine
-/// remembers the damage across restarts. All other keys remain readable.
+/// The engine retries a failed read once. After a second error, the block's keys are unknown, and the engine remembers
+/// the damage across restarts. All other keys remain readable.
 #[test]
 fn pitfall_13_an_unreadable_block_of_a_real_file_affects_only_its_own_keys() {
     let (mut reread, mut unknown) = (0, 0);
@@ -292,7 +292,7 @@ fn pitfall_13_an_unreadable_block_of_a_real_file_affects_only_its_own_keys() {
     assert!(reread > 3 && unknown > 3, "{reread} {unknown}");
 }
 
-/// A backup reads everything once, and must not slow down subsequent client reads.
+/// A backup reads every block once. That scan must not slow down subsequent client reads.
 #[test]
 fn a_full_scan_does_not_evict_blocks_in_use() {
     let mut real = Real::new();
@@ -302,7 +302,7 @@ fn a_full_scan_does_not_evict_blocks_in_use() {
         store.put(&format!("key-{n:03}"), Some(&format!("{n:040}")));
         store.pump().expect("the disk works");
     }
-    // Returns the number of reads that `work` performs. `failure` is used only to count the reads; none of them fails.
+    // Returns the number of reads that `work` performs. `failure` serves only as a counter; no read actually fails.
     let reads = |store: &mut Store<Failing>, work: &dyn Fn(&mut Store<Failing>)| {
         let (after, error) = (1_000_000, DiskError::Io);
         store.disk.failure = Some(Failure { what: What::Read, after, times: 0, error });
@@ -349,8 +349,8 @@ fn run(command: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(text) }
 }
 
-/// `RealDisk` closes removed files on a separate thread, and their space is not freed until then. If a write finds the
-/// disk full, `RealDisk` waits for that thread and retries.
+/// `RealDisk` closes removed files on a separate thread, and a file's space is not freed until it is closed. If a write
+/// fails because the disk is full, `RealDisk` waits for that thread and retries.
 #[test]
 fn space_from_a_removed_file_is_available_immediately() {
     let mut real = Real::new();
@@ -371,7 +371,7 @@ fn space_from_a_removed_file_is_available_immediately() {
     drop(tmpfs);
 }
 
-/// This test fills a real file system, so it does not need the fault injection wrapper.
+/// This test fills a real file system, so it does not need the fault-injection wrapper.
 #[test]
 fn pitfall_6_a_store_on_a_full_file_system_rejects_writes_and_resumes_after_a_resize() {
     let mut real = Real::new();

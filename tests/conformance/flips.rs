@@ -27,7 +27,7 @@ fn filled(left: Left) -> (SimDisk, History) {
         assert!(history.put(&mut store, &format!("key-{:02}", n * 7 % 40), Some(format!("value-{n}"))));
         store.pump().expect("the disk works");
     }
-    // From here on, no jobs run and no memtables are flushed, so several logs stay live.
+    // From here on, no jobs run, so no memtables are flushed and several logs stay live.
     for n in 0..25u32 {
         let value = (n % 3 != 0).then(|| format!("late-{n}"));
         assert!(history.put(&mut store, &format!("key-{:02}", n * 11 % 40), value));
@@ -59,7 +59,7 @@ struct Tally {
     harmless: usize,
 }
 
-/// Flips one bit, then checks that the store never returns incorrect data.
+/// Flips one bit and checks that the store never returns incorrect data.
 fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut Tally) {
     tally.flips += 1;
     let mut disk = disk.clone();
@@ -76,11 +76,11 @@ fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut
     };
     let mut history = history.clone();
     if store.engine.appended().0 as usize != history.writes.len() {
-        // A flip in the last synced frame looks like a torn write, so recovery discards the frame, but must report that
-        // it did.
+        // A flip in the last synced frame looks like a torn write. Recovery discards the frame but must report the
+        // loss.
         assert!(
             store.recovery.torn_bytes > 0 && !store.recovery.clean,
-            "{file} bit {bit}: data was lost silently"
+            "{file} bit {bit}: data was silently lost"
         );
         history.durable = 0;
         history.writes.truncate(store.engine.appended().0 as usize);
@@ -92,7 +92,7 @@ fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut
     } else {
         tally.harmless += 1;
     }
-    // Compactions that hit the corruption must neither mask it nor stop the store.
+    // Compactions that hit the corruption must neither mask it nor halt the store.
     for n in 0..40u32 {
         assert!(history.put(&mut store, &format!("key-{:02}", n * 3 % 40), Some(format!("new-{n}"))));
         store.pump().expect("damage on disk must not poison the engine");
@@ -100,7 +100,7 @@ fn flip(disk: &SimDisk, history: &History, file: FileName, bit: u64, tally: &mut
     history.check_damaged(&mut store);
 }
 
-/// Flips `count` random bits in files of the given kind, and checks the store after each flip. If `KVSIM_ALL_BITS` is
+/// Flips `count` random bits in files of the given kind and checks the store after each flip. If `KVSIM_ALL_BITS` is
 /// set (as in the nightly sweep), flips every bit of these files instead.
 fn flip_sample(left: Left, kind: FileKind, count: u64) -> Tally {
     let (mut disk, history) = filled(left);
@@ -125,7 +125,7 @@ fn flip_sample(left: Left, kind: FileKind, count: u64) -> Tally {
 }
 
 /// Flips bits in a log's length, sequence number and type fields. In fjall, the checksum covers the items but not the
-/// start marker, so a flipped sequence number goes undetected and a flipped type byte truncates half the log. This
+/// start marker, so a flip in a sequence number goes undetected and a flip in a type byte truncates half the log. This
 /// engine's checksum covers every bit.
 #[test]
 fn pitfall_3_a_flip_in_the_log_of_a_closed_store_is_detected_or_harmless() {
@@ -135,7 +135,7 @@ fn pitfall_3_a_flip_in_the_log_of_a_closed_store_is_detected_or_harmless() {
 }
 
 #[test]
-fn a_flip_in_the_log_of_a_crashed_store_is_detected_unless_it_looks_torn() {
+fn a_flip_in_the_log_of_a_crashed_store_is_detected_unless_it_resembles_a_torn_write() {
     let tally = flip_sample(Left::Crashed, FileKind::Wal, 150);
     assert_eq!(tally.unread, 0, "{tally:?}");
     assert!(
@@ -181,16 +181,16 @@ fn pitfall_10_a_flip_in_the_current_file_is_detected() {
 }
 
 #[test]
-fn a_flip_in_a_table_affects_only_the_keys_it_hits() {
+fn a_flip_in_a_table_affects_only_the_keys_in_the_damaged_part() {
     let tally = flip_sample(Left::Crashed, FileKind::Table, 250);
     assert_eq!((tally.cut, tally.refused), (0, 0), "{tally:?}");
     assert!(tally.unread * 4 > tally.flips * 3, "{tally:?}");
 }
 
 /// Flips one bit in the middle of a log of synced writes. RocksDB opened such a log without error and dropped
-/// everything after the flip: 3,200 of 6,400 acknowledged records. In this engine, a later frame records that the
-/// corrupt data had been synced, which rules out a torn tail. The store refuses to open, reports where the corruption
-/// is, and discards nothing.
+/// everything after the flip, losing 3,200 of 6,400 acknowledged records. In this engine, a later frame records that
+/// the corrupt data had been synced, which rules out a torn tail. The store refuses to open, reports where the
+/// corruption is, and discards nothing.
 #[test]
 fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_truncated_and_counted() {
     let mut store = Store::must_open(small(), SimDisk::new());

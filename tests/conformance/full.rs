@@ -1,6 +1,5 @@
 //! Disk-full tests. The disk can fill up at any byte of a log, table or manifest write, or during recovery. The engine
-//! then rejects writes but keeps serving reads. It is not poisoned, and resumes accepting writes once space is
-//! available.
+//! then rejects writes but keeps serving reads. It is not poisoned and accepts writes again once space is available.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
@@ -25,7 +24,7 @@ fn try_write(store: &mut Store<SimDisk>, history: &mut History, range: std::ops:
     history.observe(store);
 }
 
-/// Attempts 20 writes, and checks that some of them are accepted. Each rejected write restores part of the reserve.
+/// Attempts 20 writes and checks that some of them are accepted. Each rejected write restores part of the reserve.
 fn resume(store: &mut Store<SimDisk>, history: &mut History) {
     let before = history.writes.len();
     for _ in 0..20 {
@@ -42,8 +41,8 @@ fn is_full(store: &mut Store<SimDisk>) -> bool {
     put.is_err()
 }
 
-/// Each round fills the disk at a different byte, so the failing append leaves a partial write in the file. In this
-/// situation, fjall and RocksDB reject all writes until restarted, even after space has been freed.
+/// In each round, the disk fills up at a different byte, so the failing append leaves a partial write in the file. In
+/// this situation, fjall and RocksDB reject all writes until restarted, even after space has been freed.
 #[test]
 fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_automatically() {
     let mut hit = 0;
@@ -78,7 +77,7 @@ fn pitfall_6_a_store_on_a_full_disk_rejects_writes_and_resumes_automatically() {
     assert!(hit > 80, "only {hit} disks filled up");
 }
 
-/// A node that crashed with a full disk must be able to restart and serve its data.
+/// A node that crashed while its disk was full must be able to restart and serve its data.
 #[test]
 fn recovery_on_a_full_disk_uses_the_reserve() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -102,8 +101,8 @@ fn recovery_on_a_full_disk_uses_the_reserve() {
     assert_eq!(store.disk.len(FileName::new(FileKind::Reserve, 0)), Ok(small().reserve_bytes));
 }
 
-/// The disk fills up during a sync, so writes arriving in the meantime are accepted before the engine notices that it
-/// is out of space. Those writes use the reserved space and become durable. Later writes are rejected.
+/// The disk fills up during a sync, so the engine accepts more writes before it detects the lack of space. Those writes
+/// use the reserved space and become durable. Later writes are rejected.
 #[test]
 fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -127,7 +126,7 @@ fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
-/// A group of writes that did not fit on the disk is not in any file yet, so no log sync may cover it. Otherwise, its
+/// A group of writes that did not fit on the disk is not in any file yet, so no log sync may cover it. Otherwise, the
 /// writes would be acknowledged without being on disk.
 #[test]
 fn a_sync_does_not_cover_a_write_group_that_is_waiting_for_space() {
@@ -145,8 +144,8 @@ fn a_sync_does_not_cover_a_write_group_that_is_waiting_for_space() {
     let end = |store: &mut Store<SimDisk>, (request, result): (kvsim::storage::SyncRequest, _)| {
         store.engine.synced(request.ticket, result, &mut store.disk).expect("the disk works");
     };
-    // The memtable is full, so the engine starts a new log. It syncs the closed log first, and then the directory.
-    // While the directory is being synced, another write arrives and the disk fills up.
+    // The memtable is full, so the engine starts a new log. It syncs the closed log and then the directory. While the
+    // directory is being synced, another write arrives and the disk fills up.
     let closed = begin(&mut store);
     assert_eq!(store.files(FileKind::Wal), 2);
     store.put("next", Some("value"));

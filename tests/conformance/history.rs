@@ -54,7 +54,7 @@ impl History {
         model
     }
 
-    /// Checks a newly opened store, and removes any unrecovered writes from the history.
+    /// Checks a newly opened store and removes any unrecovered writes from the history.
     pub fn recovered<D: Disk>(&mut self, store: &mut Store<D>) {
         let recovered = store.engine.appended().0 as usize;
         assert!(

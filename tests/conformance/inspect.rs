@@ -44,7 +44,7 @@ fn an_inspection_detects_every_bit_flip_and_modifies_nothing() {
             let is_torn = found.recovery.is_some_and(|recovery| recovery.torn_bytes > 0);
             torn += usize::from(is_torn);
             assert!(is_torn || !found.findings.is_empty(), "{file}");
-            // If the last manifest edit is unreadable, the earlier edits still refer to files that no longer exist. The
+            // If the last manifest edit is unreadable, the remaining edits refer to files that no longer exist. The
             // findings then point to the missing files rather than the manifest.
             let is_named = found.findings.iter().any(|finding| finding.file == *file);
             assert!(is_torn || is_named || file.kind == FileKind::Manifest, "{:?}", found.findings);

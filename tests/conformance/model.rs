@@ -151,8 +151,8 @@ impl World {
     }
 }
 
-/// Returns the number of test cases. The cases total about ten thousand operations by default, and millions in the
-/// nightly run.
+/// Returns the number of test cases. Together, the cases perform about ten thousand operations by default, and millions
+/// in the nightly run.
 fn cases() -> u32 {
     let asked = std::env::var("KVSIM_MODEL_CASES").ok();
     asked.map_or(96, |cases| cases.parse().expect("KVSIM_MODEL_CASES must be a number"))

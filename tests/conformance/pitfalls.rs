@@ -32,8 +32,8 @@ fn files(disk: &mut SimDisk, kind: FileKind) -> Vec<FileName> {
 }
 
 /// A failed append leaves half a frame in the log. If the engine kept appending, the next recovery would mistake the
-/// partial frame for a torn tail and truncate the acknowledged writes after it (fjall issue 308). Nothing may therefore
-/// be written after a failed append.
+/// partial frame for a torn tail and truncate the acknowledged writes after it (fjall issue 308). The engine must
+/// therefore stop writing after a failed append.
 #[test]
 fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -76,7 +76,7 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
                 let removed = before.iter().filter(|file| !after.contains(file)).count();
                 let is_manifest =
                     matches!(request.target, SyncTarget::File(f) if f.kind == FileKind::Manifest);
-                assert!(removed == 0 || is_manifest, "file removed after syncing {:?}", request.target);
+                assert!(removed == 0 || is_manifest, "a file was removed after syncing {:?}", request.target);
                 removals += removed;
             } else if let Some((id, job)) = store.engine.poll_job() {
                 let before = store.disk.list().expect("the disk works");
@@ -85,7 +85,7 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
                 let after = store.disk.list().expect("the disk works");
                 assert!(
                     before.iter().all(|file| after.contains(file)),
-                    "file removed before the edit synced"
+                    "a file was removed before the edit was synced"
                 );
             } else {
                 break;
@@ -95,9 +95,9 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
     assert!(removals > 20, "{removals}");
 }
 
-/// The device writes a block to the wrong location, or not at all, so a later read finds a different but intact block
-/// there. A checksum stored inside that block would still match, and would prove nothing. This engine stores the
-/// checksum in the parent block, and it also covers the file number and offset.
+/// The device writes a block to the wrong location or drops the write, so a later read finds an intact but incorrect
+/// block. A checksum stored inside that block would still match. This engine keeps each checksum in the parent block
+/// and seeds it with the file number and offset.
 #[test]
 fn pitfall_11_a_misdirected_or_lost_write_is_detected_as_damage() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -113,7 +113,7 @@ fn pitfall_11_a_misdirected_or_lost_write_is_detected_as_damage() {
     for pair in tables.windows(2) {
         for offset in [0u64, 512] {
             let mut disk = store.disk.clone();
-            // Simulate a misdirected write, using a block that belongs at the same offset in another file.
+            // Simulate a misdirected write by copying a block from the same offset in another file.
             let other = read_all(&mut disk, pair[1], 1 << 20).expect("the file exists");
             let Some(block) = other.get(offset as usize..).map(|rest| &rest[..rest.len().min(512)]) else {
                 continue;
@@ -156,7 +156,7 @@ fn pitfall_12_stale_bytes_from_another_log_are_not_replayed() {
 }
 
 /// A missing log goes unnoticed unless some remaining file references it. The manifest records the oldest live log, so
-/// losing that one is detected.
+/// the loss of that log is detected.
 #[test]
 fn the_loss_of_a_log_referenced_by_the_manifest_is_detected() {
     let mut store = Store::must_open(small(), SimDisk::new());

@@ -1,4 +1,4 @@
-//! Longer storage-engine tests, some of which run on both the simulated and the real disk.
+//! Longer storage-engine tests, some of which run on both the simulated disk and the real one.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use kvsim::storage::{Config, KEY_MAX, Position, VALUE_MAX, WriteError};
 
 use crate::driver::{Maker, Real, Simulated, Store, small};
 
-/// Performs 400 writes to 60 keys, and runs all pending syncs and jobs after each write. A quarter of the writes are
+/// Performs 400 writes to 60 keys and runs all pending syncs and jobs after each write. A quarter of the writes are
 /// deletes. Returns the expected contents.
 fn fill<D: Disk>(store: &mut Store<D>) -> BTreeMap<String, String> {
     let mut model = BTreeMap::new();
@@ -194,8 +194,8 @@ fn each_sync_covers_all_writes_buffered_during_the_previous_one() {
     assert_eq!(store.engine.poll_sync(&mut store.disk).expect("the disk works"), None);
 }
 
-/// All writes in a group share one frame, with a single header and checksum, written in a single append. Nothing is
-/// written to the log while a sync is in progress.
+/// All writes in a group share one frame, and thus one header, one checksum and one append. Nothing is written to the
+/// log while a sync is in progress.
 #[test]
 fn writes_accumulate_in_a_group_until_a_sync_can_start() {
     let mut store = new_store();
@@ -239,8 +239,8 @@ fn a_large_group_is_written_as_several_frames() {
     assert_eq!((store.all().len(), store.recovery.replayed), (3001, 3001));
 }
 
-/// A power failure after the new log became durable but before the old one did would leave a gap in the sequence of
-/// writes (LevelDB issue 193).
+/// If the new log became durable before the old one, a power failure could leave a gap in the sequence of writes
+/// (LevelDB issue 193).
 #[test]
 fn pitfall_9_the_old_log_is_durable_before_the_new_one() {
     let mut store = new_store();
@@ -326,8 +326,8 @@ fn writes_are_rejected_when_the_flush_is_too_far_behind() {
     store.put("now", Some("the write is accepted"));
 }
 
-/// fsync fails once, then succeeds without writing anything because the kernel has marked the pages clean (Rebello et
-/// al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
+/// fsync fails once and then succeeds without writing anything because the kernel has marked the pages clean (Rebello
+/// et al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
 #[test]
 fn pitfall_4_no_write_is_accepted_after_a_failed_sync() {
     let mut store = new_store();
@@ -361,7 +361,7 @@ fn pitfall_4_no_write_is_accepted_after_a_failed_sync() {
 }
 
 #[test]
-fn a_store_without_its_current_file_does_not_open() {
+fn a_store_does_not_open_if_the_current_file_is_missing() {
     let mut store = new_store();
     store.put("a", Some("1"));
     store.pump().expect("the disk works");

@@ -1,5 +1,5 @@
-//! The fuzzer. libFuzzer feeds generated inputs to one of the targets, searching for inputs that increase coverage.
-//! `tests/fuzz/run` builds and runs it.
+//! The fuzzer. libFuzzer feeds generated inputs to one of the targets and keeps those that increase coverage.
+//! `tests/fuzz/run` builds and runs this program.
 
 #![no_main]
 

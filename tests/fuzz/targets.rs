@@ -1,4 +1,4 @@
-//! The fuzz targets. Each target accepts arbitrary bytes, and must neither panic nor use excessive time or memory.
+//! The fuzz targets. Each target accepts arbitrary bytes and must neither panic nor use excessive time or memory.
 
 use kvsim::base::id::{ClientTag, ClusterId, Generation, NodeId};
 use kvsim::base::time::{Duration, Instant, Now, WallTime};
@@ -118,7 +118,7 @@ impl Lone {
 }
 
 /// The input is a sequence of headerless frames, each preceded by a two-byte length and a byte that selects the sender.
-/// A length of 0 advances time instead, by an amount that the third byte determines.
+/// If the length is 0, time advances instead, by an amount derived from the third byte.
 fn frames(mut data: &[u8]) {
     let mut member = MEMBER.with(Clone::clone);
     while let Some((&[low, high, from], rest)) = data.split_first_chunk() {
@@ -196,7 +196,7 @@ fn commands(mut data: &[u8]) {
     member.wait(Duration::from_secs(3));
 }
 
-/// Treats the input as a context token, or as a token's contents.
+/// Treats the input as a context token or as a token's payload.
 fn tokens(data: &[u8]) {
     let (cluster, key) = (ClusterId::of_name(CLUSTER), &b"a"[..]);
     let _ = context::open(cluster, key, data);
@@ -214,9 +214,9 @@ fn tokens(data: &[u8]) {
     member.wait(Duration::from_secs(3));
 }
 
-/// The input describes modifications to a store's files. Each consists of a file, a two-byte offset, a length and the
-/// new bytes. Nearly every modification invalidates a checksum, so this target mainly exercises recovery from
-/// corruption.
+/// The input describes modifications to a store's files. Each modification consists of a file selector, a two-byte
+/// offset, a length and the new bytes. Nearly every modification invalidates a checksum, so this target mainly
+/// exercises recovery from corruption.
 fn files(mut data: &[u8]) {
     let mut disk = STORE.with(Clone::clone);
     let names = disk.list().expect("the disk works");

@@ -1,13 +1,13 @@
-//! Combines the planted bugs into one copy of the repository, where an environment variable selects the active bug. The
-//! whole catalogue then needs a single build instead of one per patch.
+//! Combines the planted bugs into one copy of the repository, in which an environment variable selects the active bug.
+//! The whole catalogue then needs a single build instead of one per patch.
 //!
 //!     combine-mutants TREE [NAME...]      writes the combined tree and lists each bug's number and name
 //!
 //! In the combined tree, each patched function contains its original body plus one variant for each patch that modifies
 //! it. A patch that changes anything other than function bodies is assigned the number 0 and must be built separately.
 //!
-//! Each changed body also sets a mark at its first changed line. If `KVSIM_MARKS` is set, the combined program prints
-//! the index of each event during which a marked line runs.
+//! Each variant also sets a mark at its first changed line. If `KVSIM_MARKS` is set, the combined program prints the
+//! index of each event during which a marked line runs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,8 +19,8 @@ use syn::visit::{self, Visit};
 
 mod switch;
 
-/// The statement in which a world processes an event, the file containing it, and a replacement that also reports
-/// marks.
+/// The statement that processes a world's event, the file that contains the statement, and a replacement that also
+/// reports marks.
 const STEP: [&str; 3] = [
     "self.happen(event);",
     "src/sim/world.rs",
@@ -84,7 +84,7 @@ fn functions(text: &str) -> Option<Functions> {
     Some(Functions { bodies: finder.0, around })
 }
 
-/// Finds the innermost position at which to insert a mark so that it is set when the code at byte offset `at` runs.
+/// Finds the innermost position for a mark that must be set whenever the code at byte offset `at` runs.
 struct Marker {
     at: usize,
     /// The expression that the mark precedes, or an empty range at the beginning of a statement.
@@ -150,8 +150,8 @@ fn hunks(patch: &str) -> Vec<(String, String, String)> {
     hunks
 }
 
-/// Returns the file, the index within that file, and the new body of each function that a patch changes. Returns `None`
-/// if the patch changes anything outside function bodies.
+/// For each function that a patch changes, returns its file, its index within that file, and its new body. Returns
+/// `None` if the patch changes anything outside function bodies.
 fn changes(root: &Path, patch: &str) -> Option<Vec<(String, usize, String)>> {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
     for (file, old, new) in hunks(patch) {
@@ -194,7 +194,7 @@ fn main() {
     switch::copy(root, Path::new(&tree), &switch::files(root), |file| {
         if file == STEP[1] {
             let text = fs::read_to_string(root.join(file)).expect("a readable file");
-            assert!(text.contains(STEP[0]), "{file} no longer contains `{}`: adapt STEP", STEP[0]);
+            assert!(text.contains(STEP[0]), "{file} no longer contains `{}`: update STEP", STEP[0]);
             return Some(text.replace(STEP[0], STEP[2]));
         }
         let changed = bodies.get(file)?;

@@ -114,7 +114,7 @@ fn every_patch_applies_in_exactly_one_place() {
         for (target, expected) in hunks {
             let code = fs::read_to_string(root().join(&target)).unwrap_or_default();
             let times = code.matches(&expected).count();
-            assert_eq!(times, 1, "{}: number of matches in {target} for\n{expected}", file.display());
+            assert_eq!(times, 1, "{}: {target} must have exactly one match for\n{expected}", file.display());
         }
     }
 }

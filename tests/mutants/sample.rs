@@ -1,8 +1,8 @@
 //! Samples small mutations of the core and generates a copy of the repository that contains all of them. An environment
 //! variable selects the active one, so fifty mutations need only one build.
 //!
-//! The planted bugs in this directory were written by people who know the code. A random sample shows how many other
-//! bugs the tests catch. `tests/mutants/sampled` runs this program, then runs the tests against each mutation.
+//! The planted bugs in this directory were written by authors who knew the code. A random sample shows how well the
+//! tests catch other bugs. `tests/mutants/sampled` runs this program and then runs the tests against each mutation.
 //!
 //! Every rule replaces an expression with another of the same type, so the result compiles:
 //!

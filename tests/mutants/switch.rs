@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// The source code of the module that selects the active mutation.
+/// The source code of the module that selects the active mutation. If `KVSIM_REACHED` names a file, the module also
+/// records there which threads reach which mutations.
 const SWITCH: &str = "//! The active change.
 
 use std::sync::LazyLock;
@@ -14,8 +15,24 @@ static CHOSEN: LazyLock<u32> = LazyLock::new(|| {
     std::env::var(\"KVSIM_MUTANT\").ok().and_then(|number| number.parse().ok()).unwrap_or(0)
 });
 
+static REACHED: LazyLock<Option<std::fs::File>> = LazyLock::new(|| {
+    std::fs::File::options().append(true).open(std::env::var(\"KVSIM_REACHED\").ok()?).ok()
+});
+std::thread_local!(static NOTED: std::cell::RefCell<std::collections::BTreeSet<u32>> = Default::default());
+
 pub fn on(number: u32) -> bool {
+    if let Some(file) = &*REACHED {
+        note(number, file);
+    }
     *CHOSEN == number
+}
+
+#[cold]
+fn note(number: u32, mut file: &std::fs::File) {
+    if NOTED.with_borrow_mut(|noted| noted.insert(number)) {
+        let line = std::format!(\"{number} {}\\n\", std::thread::current().name().unwrap_or(\"unnamed\"));
+        std::io::Write::write_all(&mut file, line.as_bytes()).expect(\"a writable file\");
+    }
 }
 
 static MARKS: LazyLock<bool> = LazyLock::new(|| std::env::var(\"KVSIM_MARKS\").is_ok());

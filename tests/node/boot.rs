@@ -20,7 +20,7 @@ use kvsim::sim::world::disk::SimDisk;
 use crate::table::{Table, config, edit, get};
 
 #[test]
-fn a_restarted_node_keeps_its_layout_its_data_and_its_actor() {
+fn a_restarted_node_keeps_its_layout_data_and_actor() {
     let mut table = Table::new(3);
     let Some(Outcome::Written { dot: before, .. }) = table.put(1, "key", "value") else { panic!() };
     let config = table.crash(1);
@@ -50,8 +50,8 @@ fn a_node_that_lost_its_disk_never_reuses_a_dot() {
     assert_eq!(table.get(2, "key").0, ["value"], "the other replicas still have the key");
 }
 
-/// After losing its disk, a node receives its own old writes from the other replicas. It must not resume their
-/// numbering, or the replicas would mistake its next write for one they already have.
+/// After losing its disk, a node receives its own old writes from the other replicas. It must not continue numbering
+/// from those writes, or the replicas would mistake its next write for one they already have.
 #[test]
 fn a_node_that_recovers_its_old_writes_from_peers_never_reuses_a_dot() {
     let mut table = Table::new(3);
@@ -66,9 +66,9 @@ fn a_node_that_recovers_its_old_writes_from_peers_never_reuses_a_dot() {
     assert!((1..=3).all(|node| table.get(node, "key").0 == ["new"]));
 }
 
-/// Peers reject a message whose generation is lower than the highest they have seen from its sender. A node with a new
-/// disk starts at the first generation, and a node restored from an old copy of its disk starts at a stale one. In both
-/// cases, the node learns from its peers which generation to resume from.
+/// A peer rejects a message if it has already seen a higher generation from the same sender. A node with a new disk
+/// starts at the first generation, and a node restored from an old copy of its disk starts at a stale generation. In
+/// both cases, the node learns from its peers which generation to resume from.
 #[test]
 fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
     for copy in [false, true] {
@@ -96,8 +96,8 @@ fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
 }
 
 /// A node starts from a copy of its disk taken just before its previous run. The copy has no record of that run, so the
-/// new run gets the same number. The node does not contact its peers until its uptime exceeds the previous run's, so
-/// its heartbeat does not reveal the missing run either.
+/// new run gets the same number. The node does not contact its peers until its uptime exceeds that of the previous run,
+/// so its heartbeat does not reveal the missing run either.
 #[test]
 fn a_node_started_from_an_old_disk_copy_detects_its_missing_incarnation() {
     let mut table = Table::new(3);
@@ -174,8 +174,8 @@ fn a_frame_from_a_stale_generation_is_rejected() {
     assert_eq!(table.count(Fact::StaleFrame), before + 1);
 }
 
-/// A second process is started from a copy of a node's data directory, so two processes share an identity. The older
-/// one halts.
+/// A second process is started from a copy of a node's data directory, so the two processes share an identity. The
+/// older process halts.
 #[test]
 fn a_node_halts_when_a_newer_process_uses_its_identity() {
     let mut table = Table::new(3);
@@ -184,9 +184,8 @@ fn a_node_halts_when_a_newer_process_uses_its_identity() {
     assert_eq!(table.halts[&1], Halt::Superseded);
 }
 
-/// A cluster's founder has lost its disk. It learns that a layout exists but is temporarily unable to fetch it. If it
-/// created a new initial layout from the live members, it would place keys on nodes where no other node would look for
-/// them.
+/// A cluster's founder has lost its disk. It learns that a layout exists but cannot fetch it yet. If the founder
+/// created a new initial layout from the live members, the other nodes would not find the keys that it stored.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let mut table = Table::new(3);
@@ -205,10 +204,10 @@ fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     assert_eq!(table.count(Fact::ClusterFounded), 1);
 }
 
-/// A node with a full disk rejects writes with an explanatory error, but otherwise works normally. It resumes accepting
+/// A node with a full disk rejects writes with an explanatory error but otherwise works normally. It resumes accepting
 /// writes once space is available. (Here the node is the only replica, so no other node can take the writes.)
 #[test]
-fn a_node_with_a_full_disk_serves_reads_and_refuses_writes_until_there_is_space() {
+fn a_node_with_a_full_disk_serves_reads_but_refuses_writes_until_space_is_freed() {
     let mut table = Table::with(1, |config| config.n = 1);
     assert!(matches!(table.put(1, "key", "value"), Some(Outcome::Written { .. })));
     let config = table.crash(1);
@@ -259,7 +258,7 @@ fn a_node_with_a_full_disk_forwards_writes_to_another_replica() {
 }
 
 /// Gossip omits members that are down, and peers reject messages from a stale generation. A restarted node that was
-/// declared down must still be able to learn the highest generation its peers have seen from it.
+/// declared down must still be able to learn the highest generation that its peers have recorded for it.
 #[test]
 fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
     for old_copy in [false, true] {
@@ -283,12 +282,12 @@ fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
         assert!(table.count(Fact::GenerationRaised) > 0, "old copy: {old_copy}");
         assert!(table.nodes.values().all(|node| node.look().down().next().is_none()));
         let status = table.nodes[&1].look().status();
-        assert!(status.layout == 2 && !status.rebuilding && table.count(Fact::Recalled) > 0);
+        assert!(status.layout == 2 && !status.rebuilding && table.count(Fact::DiskRebuilt) > 0);
     }
 }
 
 /// A seed node moves to a different address. Its old address no longer belongs to a known member, so other nodes keep
-/// contacting it as a seed.
+/// contacting that address as a seed.
 #[test]
 fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     let mut table = Table::new(3);
@@ -297,7 +296,7 @@ fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     table.disks.insert(9, table.disks[&2].clone());
     table.boot(moved).expect("it starts");
     table.advance(Duration::from_secs(5));
-    // A new node at the old address has no known peers, and only node 1 can reach it.
+    // A new node at the old address knows no peers, and only node 1 can reach it.
     table.cut.extend([(3, 2), (9, 2)]);
     table.disks.insert(2, SimDisk::new());
     let own = config(2, 3);
@@ -306,7 +305,7 @@ fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     assert!(table.nodes[&1].look().knows(NodeId(7)), "the old address is no longer contacted");
 }
 
-/// While the disk is full, flushes and compactions are retried with increasing backoff. Retrying immediately would
+/// While the disk is full, flushes and compactions are retried with exponential backoff. Retrying immediately would
 /// repeatedly write and discard the same bytes.
 #[test]
 fn a_job_that_fails_on_a_full_disk_is_retried_with_backoff() {
@@ -370,9 +369,9 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     }
 }
 
-/// The other node never became a member and knows only the first layout. More layouts may have followed it.
+/// The other node never became a member and knows only the first layout, which later layouts may have superseded.
 #[test]
-fn a_wiped_founder_does_not_return_to_the_layout_in_which_it_was_alone() {
+fn a_wiped_founder_does_not_revert_to_its_single_member_layout() {
     for is_cut_off in [false, true] {
         let mut table = Table::new(1);
         table.disks.insert(2, SimDisk::new());
@@ -438,9 +437,8 @@ fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
     }
 }
 
-/// The founder loses its disk and, while partitioned, founds a second cluster. Its configured strong prefixes now
-/// differ from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be
-/// merged.
+/// The founder loses its disk and, while isolated, founds a second cluster. Its configured strong prefixes now differ
+/// from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be merged.
 #[test]
 fn a_cluster_that_yields_to_another_adopts_its_strong_prefixes() {
     let strong = |prefix: &str| StrongPrefixes::new([prefix.into()]);

@@ -10,13 +10,13 @@ use kvsim::node::request::{Outcome, Rejection};
 
 use crate::table::{Table, edit, put_with};
 
-/// Writes a value that replaces nothing, and so becomes a sibling.
+/// Writes a value that replaces nothing and so becomes a sibling.
 fn add(table: &mut Table, value: &str) -> Outcome {
     table.request(1, put_with("key", value, Some(Bytes::default()))).expect("an outcome")
 }
 
 #[test]
-fn a_key_accepts_no_more_siblings_than_allowed() {
+fn a_key_rejects_siblings_beyond_the_limit() {
     let mut table = Table::new(3);
     for number in 0..SIBLINGS_MAX {
         let outcome = add(&mut table, &number.to_string());
@@ -44,7 +44,7 @@ fn maximum_size_siblings_are_accepted_up_to_the_total_limit() {
     assert_eq!(table.get(2, "key").0.len(), SIBLINGS_BYTES_MAX / VALUE_MAX);
 }
 
-/// Each node enforces its own limit on the writes it coordinates, but stores anything that other nodes have accepted.
+/// Each node enforces its own limit on the writes it coordinates but stores anything that other nodes have accepted.
 #[test]
 fn a_node_with_a_lower_limit_still_stores_larger_values_and_can_shrink_them() {
     let mut table = Table::with(3, |config| {

@@ -42,10 +42,10 @@ fn forcing_a_layout_requires_a_lost_majority_and_the_exact_set_of_missing_nodes(
     assert_eq!([table.get(3, "k0").0, table.get(3, "strong:k").0], [["v"]; 2]);
 }
 
-/// The operator is wrong: the majority is merely partitioned away, and has removed the other nodes. It reconnects while
-/// data is still moving to the forced layout.
+/// The operator is wrong: the majority is merely cut off by a partition and has removed the other nodes. The partition
+/// heals while data is still moving under the forced layout.
 #[test]
-fn a_forced_layout_prevails_over_the_later_layouts_of_a_majority_that_returns() {
+fn a_forced_layout_prevails_over_later_layouts_from_a_returning_majority() {
     let mut table = Table::new(5);
     let mut keys = table.fill(50, "v");
     keys.retain(|key| table.replicas(key).0.iter().any(|&node| node > 3));
@@ -68,7 +68,7 @@ fn a_forced_layout_prevails_over_the_later_layouts_of_a_majority_that_returns() 
 }
 
 #[test]
-fn one_layout_prevails_if_both_sides_of_a_partition_are_forced() {
+fn one_layout_prevails_if_both_sides_of_a_partition_force_a_layout() {
     let mut table = Table::new(4);
     table.partition(&[1, 2]);
     table.advance(A_WHILE);

@@ -1,5 +1,5 @@
-//! Measures each operation's cost in frames, bytes and syncs against the minimum that the protocol requires. These
-//! tests also verify the table in the manual (`src/manual/operation_figures.md`).
+//! Compares each operation's cost in frames, bytes and syncs with the minimum that the protocol requires. These tests
+//! also verify the table in the manual (`src/manual/operation_figures.md`).
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::ClusterId;
@@ -24,13 +24,13 @@ struct Cost {
     bytes: usize,
     /// The minimum total size of all frames according to the model, in bytes.
     least: usize,
-    /// How many of the bytes in excess of `least` are in frame headers. The rest are in frame bodies.
+    /// The part of the excess over `least` that is due to frame headers, in bytes. The rest is due to frame bodies.
     in_headers: usize,
 }
 
 impl Cost {
     /// Checks that the counts of frames, value-carrying frames and syncs equal the minimums in `least`, and that the
-    /// manual lists these counts and the byte sizes.
+    /// manual lists these counts and the byte totals.
     fn check(&self, operation: &str, by: &str, least: [usize; 3]) {
         assert_eq!([self.frames, self.values, self.syncs], least, "{operation} by {by}");
         let counts = least.map(|count| format!("{count} | {count}")).join(" | ");
@@ -56,7 +56,7 @@ fn grouped(number: usize) -> String {
 
 /// Returns the minimum size of a frame's header. The header must contain a checksum and, because a stream has no frame
 /// boundaries, the frame's length. The cluster, sender and generation are not counted: they are the same for every
-/// frame on a connection, and could be sent once when it opens.
+/// frame on a connection and could be sent just once, when the connection opens.
 fn least_framing(body: usize) -> usize {
     number((body + CHECKSUM) as u64) + CHECKSUM
 }
@@ -209,8 +209,8 @@ fn costs(of: impl Fn(Bytes) -> Request) -> [Cost; 2] {
     [replicas[0], others[0]].map(|node| cost(&mut table.clone(), node, of(context.clone())))
 }
 
-/// The coordinator exchanges a request and a reply with every replica except itself. A coordinator that is itself a
-/// replica already has the value. Any other coordinator must receive the value once.
+/// The coordinator exchanges a request and a reply with every replica except itself. If the coordinator is a replica,
+/// it already has the value. Otherwise, it must receive the value once.
 #[test]
 fn the_cost_of_a_read_matches_the_manual() {
     let [local, elsewhere] = costs(|_| get("key"));

@@ -60,7 +60,7 @@ fn rot(table: &mut Table, node: u64, step: usize) -> usize {
     flipped
 }
 
-/// Returns the keys that damage has made unreadable on `node`. Checks that the node has all other keys.
+/// Returns the keys that are unreadable on `node` because of damage. Checks that the node has all other keys.
 fn unknown(table: &mut Table, node: u64) -> BTreeSet<String> {
     let disk = table.disks.get_mut(&node).expect("a disk");
     let node = table.nodes.get_mut(&node).expect("it runs");
@@ -111,7 +111,7 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
 }
 
 /// A damaged block may have contained a write that the node coordinated and that no other replica has received yet. A
-/// delayed frame can still deliver that write. If a new write had the same dot, replicas would treat the two as the
+/// delayed frame can still deliver that write. If a new write had the same dot, the replicas would treat the two as the
 /// same write and drop one.
 #[test]
 fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
@@ -123,7 +123,7 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
         own.map(|version| version.dot.actor.epoch).collect()
     };
     table.advance(Duration::from_secs(3));
-    // A write to another key shows which actor the node has used since its restart.
+    // A write to another key shows which actor the node has been using since it restarted.
     table.put(1, "before", "value");
     let before = actors(&mut table, "before");
     assert!(rot(&mut table, 1, 1000) > 0);
@@ -135,8 +135,8 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     assert!(before.len() == 1 && after.len() == 1 && before != after, "{before:?} {after:?}");
 }
 
-/// The other copy of a damaged write may be a hint that the node is unaware of. If a later write covered the damaged
-/// write, the replicas would discard that hint as outdated.
+/// Another copy of a damaged write may exist as a hint that the node is unaware of. If a later write covered the
+/// damaged write, the replicas would discard that hint as outdated.
 #[test]
 fn after_a_table_repair_no_new_write_covers_a_lost_one() {
     let mut table = table_with(8 << 20, |config| config.limits.hints_bytes_max = 0);
@@ -161,8 +161,8 @@ fn after_a_table_repair_no_new_write_covers_a_lost_one() {
     }
 }
 
-/// Two replicas have identical damage. Writes held only by those two are lost, so neither gains anything by waiting for
-/// the other. Both fetch the third replica's data and report the shared damage.
+/// Two replicas have identical damage. Writes held only by those two are lost, so neither replica needs to wait for the
+/// other. Both fetch the third replica's data and report the shared damage.
 #[test]
 fn two_replicas_with_the_same_damage_report_it_and_fetch_data_from_the_third() {
     let mut table = table(4096);
@@ -178,8 +178,8 @@ fn two_replicas_with_the_same_damage_report_it_and_fetch_data_from_the_third() {
     }
 }
 
-/// A key is intact in an older table, but a newer table is damaged in the range that covers this key. Only two replicas
-/// have that key, and both have this damage. Unless they exchanged the keys they can still read, their rewritten tables
+/// A key is intact in an older table, but a newer table is damaged in the range that covers the key. Only two replicas
+/// have the key, and both have the same damage. If the two did not exchange their readable keys, their rewritten tables
 /// would shadow the only copies.
 #[test]
 fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
@@ -237,8 +237,8 @@ fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary()
     assert!(table.count(Fact::DamagePassed) > 0);
 }
 
-/// A scrub finds damage that no read has encountered yet. The damaged keys stay unknown, because no other node has
-/// their data.
+/// A scrub finds damage that no read has encountered yet. The damaged keys stay unknown, because no other node has a
+/// copy.
 #[test]
 fn damage_that_no_other_replica_can_repair_remains_and_is_reported() {
     let mut table = Table::with(1, |config| {
@@ -306,7 +306,7 @@ fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {
     }
 }
 
-/// A failed append leaves half a frame in the log, with no sync in progress to report the failure. Rather than reject
+/// A failed append leaves half a frame in the log, and no sync is in progress to report the failure. Rather than reject
 /// writes forever, the node responds to its pending requests and halts. It recovers the log when it restarts.
 #[test]
 fn a_node_whose_log_fails_halts_immediately() {

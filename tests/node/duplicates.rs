@@ -1,4 +1,4 @@
-//! Tests in which two processes share an identity.
+//! Tests in which two processes have the same node identity.
 
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
@@ -20,7 +20,7 @@ fn start_duplicate(table: &mut Table, disk: SimDisk) {
     table.boot(config).expect("the disk is intact");
 }
 
-/// Returns a cluster, and a copy of node 3's disk that lacks the last write.
+/// Returns a cluster and a copy of node 3's disk that lacks the last write.
 fn with_a_copy() -> (Table, SimDisk) {
     let mut table = Table::with(3, |config| config.exchange_every = NEVER);
     table.put(3, "key", "old");
@@ -73,14 +73,14 @@ fn a_node_can_move_to_another_address_with_or_without_its_disk() {
 
         let config = table.crash(4);
         table.boot(config).expect("the disk is intact");
-        assert_eq!(table.nodes[&4].look().duplicates.asking(), None, "the node remembers its new address");
+        assert_eq!(table.nodes[&4].look().duplicates().asking(), None, "the node remembers its new address");
     }
 }
 
-/// The cluster has been using the copy for some time, so the copy wins, even though it is missing some of the
-/// original's writes.
+/// The cluster has been using the copy for some time, so the copy takes precedence, even though it is missing some of
+/// the original's writes.
 #[test]
-fn an_original_that_was_cut_off_halts_and_its_copy_fetches_what_it_lacks() {
+fn a_partitioned_original_halts_and_its_copy_fetches_the_missing_writes() {
     let (mut table, copy) = with_a_copy();
     table.advance(LONG);
     start_duplicate(&mut table, copy);

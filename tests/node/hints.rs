@@ -34,7 +34,7 @@ fn a_returning_replica_receives_its_missed_writes_through_hints() {
 }
 
 /// One replica is down, and its stand-in has the write on disk. Another replica has the write only in memory, so the
-/// coordinator is the only replica that acknowledges it.
+/// coordinator is the only replica that acknowledges the write.
 #[test]
 fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     let mut table = Table::new(5);
@@ -67,7 +67,7 @@ fn a_hint_is_stored_for_each_replica_that_misses_the_deadline() {
     assert_eq!(hints(&table), 2);
 }
 
-/// If the coordinator crashed before syncing the write, it would lose the write and could reuse its dot.
+/// If the coordinator crashed before its sync, it would lose the write and could reuse the write's dot.
 #[test]
 fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
     let mut table = Table::new(5);
@@ -85,7 +85,7 @@ fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
 }
 
 #[test]
-fn hints_survive_a_crash_of_their_keeper() {
+fn hints_survive_a_keeper_crash() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (keeper, away) = (replicas[0], replicas[2]);
@@ -102,10 +102,10 @@ fn hints_survive_a_crash_of_their_keeper() {
     assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"));
 }
 
-/// If a hint were deleted when it was sent, or while its target had the write only in memory, the write could be lost
-/// if the target crashed.
+/// If a hint were deleted as soon as it was sent, or while its target had the write only in memory, a crash of the
+/// target could lose the write.
 #[test]
-fn a_hint_is_kept_until_its_target_has_it_on_disk() {
+fn a_hint_is_kept_until_its_target_has_the_write_on_disk() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (keeper, away) = (replicas[0], replicas[2]);
@@ -143,16 +143,16 @@ fn an_expired_hint_is_dropped_and_reported() {
     assert_eq!(table.count(Fact::HintExpired), 1);
     let config = table.crash(keeper);
     table.boot(config).expect("it restarts");
-    assert_eq!(hints(&table), 0, "the hint must also be deleted from disk");
+    assert_eq!(hints(&table), 0, "the hint must be deleted from disk too");
     table.heal();
     table.advance(Duration::from_secs(30));
     assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"), "repair delivers the write instead");
 }
 
-/// A hint that counted towards W may contain the only copy of the write other than the coordinator's, so it does not
-/// expire.
+/// A hint that counted towards W does not expire, because it may be the only copy of the write besides the
+/// coordinator's.
 #[test]
-fn a_hint_that_counted_towards_w_outlives_the_age_limit() {
+fn a_hint_that_counted_towards_w_is_exempt_from_the_age_limit() {
     let mut table = Table::with(5, |config| config.hint_age_max = Duration::from_secs(60));
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[1..]);
@@ -184,13 +184,13 @@ fn stored_hints_never_exceed_their_size_limit() {
     assert_eq!((hints(&table), table.count(Fact::HintDropped), table.count(Fact::HintsFull)), (2, 2, 2));
 }
 
-/// A hint's target leaves the layout. Its replacement now needs the write, and may be unable to get it from any other
-/// node.
+/// A hint's target leaves the layout. The target's replacement now needs the write and may be unable to get it from any
+/// other node.
 #[test]
 fn a_hint_for_a_node_that_left_the_layout_goes_to_a_current_replica() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, others) = table.replicas("key");
-    // Only the coordinator and the stand-ins get the write, and the coordinator is cut off afterwards.
+    // Only the coordinator and the stand-ins get the write, and the coordinator is then cut off.
     table.partition(&replicas[1..]);
     table.advance(Duration::from_secs(8));
     table.put(replicas[0], "key", "value");
@@ -253,8 +253,8 @@ fn hint_replay_is_throttled_while_client_requests_time_out() {
     assert!((1..8).contains(&strained), "{strained}");
 }
 
-/// Returns a message that announces the next layout. `capacity` assigns a capacity to each member, and a member with
-/// capacity 0 leaves the layout. The message also states that older layouts are no longer in force.
+/// Returns a message that announces the next layout. `capacity` gives each member's capacity; a member with capacity 0
+/// leaves the layout. The message also states that older layouts are no longer in force.
 fn layout_of(table: &Table, capacity: impl Fn(u64) -> u16) -> Message {
     let current = table.nodes[&1].look().placement().expect("the cluster has formed").layout();
     let members = current.members().iter().cloned();
@@ -272,7 +272,7 @@ fn adopt(table: &mut Table, capacity: impl Fn(u64) -> u16) {
     }
 }
 
-/// A replica that is down leaves the layout, and the stand-in that holds a hint for it takes its place.
+/// A replica that is down leaves the layout and is replaced by the stand-in that holds its hint.
 #[test]
 fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -290,7 +290,7 @@ fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     assert_eq!(table.peek(keeper, "key"), table.peek(replicas[0], "key"));
 }
 
-/// A hint's target is down. It is still a member, but no longer a replica of the key. The hint goes to the new replica
+/// A hint's target is down. It is still a member but no longer a replica of the key. The hint goes to the new replica
 /// immediately instead of waiting for the target to return.
 #[test]
 fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
@@ -329,8 +329,8 @@ fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     }
 }
 
-/// If a node shuts down mid-write, it stores hints for the replicas that have not yet acknowledged, as it would at the
-/// write's deadline.
+/// If a node shuts down mid-write, it stores hints for the replicas that have not yet acknowledged the write, just as
+/// it would at the write's deadline.
 #[test]
 fn a_clean_shutdown_stores_hints_for_unfinished_writes() {
     let mut table = Table::new(3);
@@ -344,7 +344,7 @@ fn a_clean_shutdown_stores_hints_for_unfinished_writes() {
     assert_eq!(table.nodes[&keeper].look().status().hints, 1);
 }
 
-/// No request times out, but each request takes about a hundred times as long as before.
+/// No request times out, but each takes about a hundred times as long as before.
 #[test]
 fn hint_replay_is_throttled_while_client_requests_are_slow() {
     let sent = |strained: bool| {

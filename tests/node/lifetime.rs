@@ -68,7 +68,7 @@ fn changing_the_lifetime_of_a_key_keeps_its_value() {
 }
 
 /// A client extends a key's lifetime while one replica is cut off. No replica may delete the key when its original
-/// lifetime expires.
+/// lifetime ends.
 #[test]
 fn expired_values_are_deleted_from_every_disk_unless_their_lifetime_was_extended() {
     let mut table = Table::new(3);

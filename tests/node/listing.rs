@@ -24,7 +24,7 @@ fn page(table: &mut Table, node: u64, from: (Slot, Bytes), max: u16) -> Outcome 
     table.replies[&tag].clone()
 }
 
-/// Returns the keys that `node` lists, and the number of pages.
+/// Returns the keys that `node` lists, along with the page count.
 fn list(table: &mut Table, node: u64, max: u16) -> (Vec<(String, Holds)>, usize) {
     let (mut keys, mut pages, mut from) = (Vec::new(), 0, (Slot(0), Bytes::default()));
     loop {
@@ -83,8 +83,8 @@ fn a_listing_is_complete_and_up_to_date_with_one_replica_unreachable() {
     assert_eq!(names(list(&mut table, 3, 10).0), wanted);
 }
 
-/// The replicas of two keys come back before the hints for their missed writes have been delivered. Until then, only
-/// the nodes holding the hints know that one key exists and the other was deleted.
+/// The replicas of two keys are back but have not yet received the hints for the writes they missed. For now, only the
+/// nodes holding the hints know that one key exists and the other was deleted.
 #[test]
 fn a_listing_includes_hinted_writes() {
     let mut table = Table::new(7);
@@ -107,7 +107,7 @@ fn a_listing_includes_hinted_writes() {
     }
 }
 
-/// One replica is dead, and another is considered silent despite being healthy.
+/// One replica is dead, and another is healthy but is considered silent.
 #[test]
 fn a_listing_queries_silent_replicas_but_waits_only_for_a_majority() {
     let mut table = Table::new(3);

@@ -27,7 +27,7 @@ fn convictions(table: &Table, by: u64) -> usize {
 /// A node can be paused for 15 seconds, for example while its virtual machine is being migrated. The other nodes are
 /// right to declare it down during the pause, but the paused node must not declare them down afterwards.
 #[test]
-fn a_node_that_was_paused_declares_no_member_down() {
+fn a_node_declares_no_member_down_after_being_paused() {
     let mut table = Table::new(5);
     table.put_to_sleep(1);
     table.advance(Duration::from_secs(15));
@@ -39,7 +39,7 @@ fn a_node_that_was_paused_declares_no_member_down() {
     assert!((1..=5).all(|by| down(&table, by).is_empty()));
 }
 
-/// Two observers suffice to declare a member down, so two nodes that were paused together could wrongly declare all
+/// Two observers are enough to declare a member down, so two nodes that were paused together could wrongly declare all
 /// other members down.
 #[test]
 fn two_nodes_paused_together_declare_no_other_member_down() {
@@ -56,7 +56,7 @@ fn two_nodes_paused_together_declare_no_other_member_down() {
     assert!((1..=5).all(|by| down(&table, by).is_empty()));
 }
 
-/// An unhealthy node withholds its accusations, and reports this to operators.
+/// An unhealthy node withholds its accusations and notifies operators that it is doing so.
 #[test]
 fn an_isolated_node_withholds_its_accusations() {
     let mut table = Table::new(5);
@@ -104,8 +104,8 @@ fn one_lying_peer_cannot_get_a_member_declared_down() {
     assert!(!passed_on, "a node relayed a single observer's accusations");
 }
 
-/// A partition lasts long enough for each side to declare the other side's nodes down. Both sides accept writes. No
-/// node is notified when the partition heals.
+/// A partition lasts long enough for each side to declare the other down. Both sides accept writes. No node is notified
+/// when the partition heals.
 #[test]
 fn a_long_partition_heals_automatically() {
     let mut table = Table::new(5);
@@ -148,9 +148,9 @@ fn a_restarted_node_remembers_the_members() {
     assert!(wanted(&table, before).iter().all(Vec::is_empty));
 }
 
-/// Two nodes die, and an operator immediately forces their removal, while the other nodes still consider them up. The
-/// new replicas must not wait for data from the dead nodes. In an earlier version they did, and a third of all keys
-/// became permanently unavailable.
+/// Two nodes die, and an operator forces their removal while the other nodes still consider them up. The new replicas
+/// must not wait for data from the dead nodes. In an earlier version they did wait, and a third of all keys became
+/// permanently unavailable.
 #[test]
 fn nodes_that_have_just_died_can_be_declared_lost() {
     let mut table = Table::new(5);
@@ -176,7 +176,7 @@ fn nodes_that_have_just_died_can_be_declared_lost() {
     }
 }
 
-/// A departing member shuts down before the others have fetched its data. The operator can still declare that data
+/// A departing member shuts down before the others have fetched its data. The operator can still declare the member
 /// lost.
 #[test]
 fn a_node_can_be_declared_lost_after_it_has_left() {

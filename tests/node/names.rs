@@ -1,5 +1,5 @@
-//! Tests for dot assignment: a replica keeps its actor for a key across crashes, so the key's clock stays small. It
-//! never assigns the same dot twice, even though each crash may lose some of its own writes.
+//! Tests for dot assignment: a replica keeps its actor for a key across crashes, so the key's clock stays small. The
+//! replica never assigns the same dot twice, even though any crash may lose some of its own writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ fn counted(table: &mut Table, node: u64) -> i64 {
     }
 }
 
-/// Returns the largest number of actors that any single node has in a clock.
+/// Returns the largest number of actors that any one node has in `clock`.
 fn most_actors(clock: &Clock) -> usize {
     let mut actors: BTreeMap<NodeId, usize> = BTreeMap::new();
     clock.actors().iter().for_each(|actor| *actors.entry(actor.node).or_default() += 1);
@@ -85,14 +85,13 @@ fn pitfall_7_a_clock_stays_small_no_matter_how_often_replicas_crash() {
         assert_eq!(counted(&mut table, node), dots.len() as i64, "through n{node}");
     }
     assert!(table.count(Fact::OwnWritesAsked) > 100 && table.count(Fact::SpareActorUsed) > 30);
-    assert_eq!(table.count(Fact::ActorRenewed), 0, "every lost write is due to a crash");
+    assert_eq!(table.count(Fact::ActorRenewed), 0, "crashes account for every lost write");
 }
 
-/// A replica loses its first write to a key, but the other replicas have that write. While the replica is cut off from
-/// them, it considers the key new, so it does not use its spare actor. It uses the spare actor only after the next
-/// crash.
+/// A replica loses its first write to a key, but the other replicas have that write. While cut off from them, the
+/// replica considers the key new, so it does not use its spare actor until after the next crash.
 #[test]
-fn a_replica_that_lost_its_first_write_to_a_key_has_at_most_two_actors() {
+fn a_replica_that_lost_its_first_write_to_a_key_uses_at_most_two_actors() {
     let mut table = Table::new(3);
     table.slow_disks.insert(1);
     count(&mut table, 1, Level::Quorum);

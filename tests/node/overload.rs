@@ -24,7 +24,7 @@ fn requests_over_the_open_operation_limit_are_rejected_immediately() {
     assert!(matches!(table.put(replicas[0], "key", "value"), Some(Outcome::Written { .. })));
 }
 
-/// If a node's disk hangs, its clients can still write, because another replica takes over.
+/// If a node's disk hangs, the node's clients can still write because another replica takes over.
 #[test]
 fn writes_over_the_unsynced_write_limit_are_forwarded() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
@@ -58,7 +58,7 @@ fn a_write_is_rejected_and_not_applied_if_every_replica_has_a_full_backlog() {
     assert!(matches!(table.put(replicas[0], "{key}4", "value"), Some(Outcome::Written { .. })));
 }
 
-/// A replica with a slow disk rejects excess writes immediately, so their coordinator does not have to wait for a
+/// A replica with a slow disk rejects excess writes immediately, so the coordinator does not have to wait for a
 /// timeout. The limit is per coordinator.
 #[test]
 fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
@@ -76,7 +76,7 @@ fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
     assert!(!table.replies.contains_key(&tag), "an accepted write must wait for the disk");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 3, .. }));
-    // The replica that rejected the write receives it later through a hint.
+    // The replica that rejected the write receives it later as a hint.
     assert!(table.peek(replicas[2], "{key}4").is_empty());
     table.advance(Duration::from_secs(5));
     assert!(table.count(Fact::HintDelivered) > 0);

@@ -107,11 +107,11 @@ fn any_node_accepts_a_write_and_one_replica_coordinates_it() {
 /// Returns the sender, receiver and message of the first forwarded write that was delivered.
 fn forwarded(table: &Table) -> (u64, u64, Message) {
     let is_forward = |sent: &&(u64, u64, Message)| matches!(sent.2, Message::Forward { .. });
-    table.delivered.iter().find(is_forward).cloned().expect("it was forwarded")
+    table.delivered.iter().find(is_forward).cloned().expect("a write was forwarded")
 }
 
 /// The network may duplicate frames. If a replica coordinated both copies of a forwarded write, the second would have
-/// the same context as the first and would become its sibling.
+/// the same context as the first, and the two would become siblings.
 #[test]
 fn a_write_forwarded_twice_is_coordinated_only_once() {
     let mut table = Table::new(5);
@@ -151,9 +151,9 @@ fn a_forwarded_write_is_resent_to_the_same_replica_if_no_reply_arrives() {
 }
 
 /// The network delivers a second copy of a forwarded write after the replica has restarted. The replica no longer
-/// remembers the first copy. If it coordinated the old write again, it would undo a newer write.
+/// remembers the first copy. Coordinating the old write again would undo a newer one.
 #[test]
-fn a_duplicate_forward_that_arrives_after_a_restart_is_not_coordinated_again() {
+fn a_forwarded_write_redelivered_after_a_restart_is_not_coordinated_again() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     table.put(others[0], "key", "old");
@@ -168,8 +168,8 @@ fn a_duplicate_forward_that_arrives_after_a_restart_is_not_coordinated_again() {
     assert_eq!(table.get(others[0], "key").0, ["new"]);
 }
 
-/// A forwarded write carries its target replica's generation. If the replica has restarted in the meantime, it rejects
-/// the write immediately and reports its new generation, so the next forwarded write succeeds.
+/// A forwarded write carries its target replica's generation. If the replica has since restarted, it rejects the write
+/// immediately and reports its new generation so that the next forwarded write succeeds.
 #[test]
 fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds() {
     let mut table = Table::new(5);
@@ -186,8 +186,8 @@ fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds
     assert!(matches!(table.put(others[0], "key", "fourth"), Some(Outcome::Written { .. })));
 }
 
-/// The coordinator of a forwarded write knows more about its outcome than the forwarding node does, so it must reply
-/// before that node times out.
+/// The coordinator knows more about a forwarded write's outcome than the forwarding node does, so the coordinator must
+/// reply before that node times out.
 #[test]
 fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
     let mut table = Table::new(5);
@@ -201,11 +201,11 @@ fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
     assert!(matches!(reply, Outcome::Unknown { acks: 1, needed: 2, write: Some(_), .. }), "{reply:?}");
 }
 
-/// One node cannot reach a replica that all other nodes can reach, so the replica is not declared down. The first write
-/// that the node forwards to this replica times out. After that, the node forwards all writes to the next replica until
-/// the first one has responded to another request.
+/// One node cannot reach a replica, but all other nodes can, so the replica is not declared down. The first write that
+/// the node forwards to this replica times out. After that, the node forwards all writes to the next replica until the
+/// first replica responds to another request.
 #[test]
-fn after_a_timeout_no_writes_are_forwarded_to_a_replica_until_it_responds() {
+fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     let mut table = Table::new(5);
     let (_, others) = table.replicas("key");
     let asked = |table: &Table| {
@@ -230,7 +230,7 @@ fn after_a_timeout_no_writes_are_forwarded_to_a_replica_until_it_responds() {
     table.advance(Duration::from_secs(5));
     table.delivered.clear();
     assert!((0..3).all(|_| outcome(&mut table)));
-    // When it forwards the first of these writes, the node also probes the replica to see whether it is responding.
+    // When it forwards the first of these writes, the node also probes the replica to see whether it has recovered.
     assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` is preferred again");
 }
 
@@ -260,7 +260,7 @@ fn an_acknowledgement_for_an_earlier_incarnation_does_not_count() {
 }
 
 #[test]
-fn a_write_without_a_reachable_quorum_of_replicas_is_rejected_and_not_applied() {
+fn a_write_is_rejected_and_not_applied_if_no_replica_quorum_is_reachable() {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");
     table.partition(&replicas[1..]);

@@ -51,7 +51,7 @@ fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
     table.partition(&replicas[1..]);
     let tag = table.ask(replicas[0], strict(get("key")));
     table.deliver();
-    // The coordinator has its own copy, but cannot reach the other replicas.
+    // The coordinator has a local copy but cannot reach the other replicas.
     let op = table.open_read(replicas[0]);
     for &other in &others {
         for held in [Held::Digest(None), Held::Siblings(std::sync::Arc::new(foreign.clone())), Held::Refused]
@@ -66,10 +66,10 @@ fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
     assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the request is resent");
 }
 
-/// Only one replica has "new". If the read returned this value immediately, the result could be rolled back if that
-/// replica crashed: the next quorum read would reach only the other two replicas and return "old".
+/// Only one replica has "new". If the read returned this value immediately, a crash of that replica could roll the
+/// result back: the next quorum read would reach only the other two replicas and return "old".
 #[test]
-fn a_quorum_read_returns_nothing_that_a_later_one_could_miss() {
+fn a_quorum_read_never_returns_data_that_a_later_one_could_miss() {
     let (mut table, replicas) = with_a_failed_write();
     table.partition(&replicas[2..]);
     table.slow_disks.insert(replicas[1]);
@@ -108,7 +108,7 @@ fn a_read_is_rejected_when_its_value_does_not_become_durable_in_time() {
     };
 }
 
-/// A client must not see a value that is only in memory, because it could be lost in a crash.
+/// A client must not see a value that is only in memory and could still be lost in a crash.
 #[test]
 fn a_replica_returns_only_durable_data() {
     let mut table = Table::new(3);
@@ -147,7 +147,7 @@ fn a_read_never_returns_data_older_than_its_context() {
     table.partition(&replicas[..1]);
     let one = table.request(replicas[0], at(get("key"), Level::One));
     let Some(Outcome::Found { context: seen, .. }) = one else { panic!("{one:?}") };
-    // The client has seen "new", and now contacts a node that cannot reach the only replica with this value.
+    // The client has seen "new" and now contacts a node that cannot reach the only replica with this value.
     let request = at(get_with("key", &seen), Level::One);
     let tag = table.ask(replicas[1], request.clone());
     table.advance(Duration::from_secs(3));
@@ -156,14 +156,13 @@ fn a_read_never_returns_data_older_than_its_context() {
         values(table.request(replicas[1], at(get("key"), Level::One)).as_ref()),
         Some(vec![&b"old"[..]])
     );
-    // Once the node can reach that replica, the read waits for its response, even though a single response would
-    // satisfy R.
+    // Once that replica is reachable, the read waits for it, even though a single response would satisfy R.
     table.heal();
     assert_eq!(values(table.request(replicas[1], strict(request)).as_ref()), Some(vec![&b"new"[..]]));
 }
 
 /// Only one replica has the value that the client has seen, and the coordinator treats this replica as silent. The
-/// replica is now reachable again, and responds immediately.
+/// replica is now reachable again and responds immediately.
 #[test]
 fn a_read_waits_for_a_silent_replica_if_no_other_can_satisfy_its_context() {
     let (mut table, replicas) = with_a_failed_write();
@@ -213,8 +212,8 @@ fn bytes_read(table: &Table) -> usize {
     })
 }
 
-/// With a 1 KiB value and N = 3, a read's frames total about 280 bytes if a replica coordinates it, and 1.4 KiB if
-/// another node does. Even for a one-byte value, a fingerprint is shorter than the full copy.
+/// With a 1 KiB value and N = 3, a read's frames total about 280 bytes if a replica coordinates the read, and 1.4 KiB
+/// if another node does. Even for a one-byte value, a fingerprint is shorter than the full copy.
 #[test]
 fn replicas_that_agree_with_the_coordinator_send_no_values() {
     let mut table = Table::new(5);
@@ -233,7 +232,7 @@ fn replicas_that_agree_with_the_coordinator_send_no_values() {
 }
 
 #[test]
-fn a_replica_whose_fingerprint_differs_then_sends_its_full_copy() {
+fn a_replica_sends_its_full_copy_after_a_fingerprint_mismatch() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (old, new) = ("o".repeat(1000), "n".repeat(1000));
@@ -254,8 +253,8 @@ fn a_replica_whose_fingerprint_differs_then_sends_its_full_copy() {
     assert_eq!(told(|held| matches!(held, Held::Siblings(_))), 2);
 }
 
-/// A read requests a full copy from one replica, and fingerprints from the others. If the full copy does not arrive,
-/// the fingerprints are useless, so the coordinator must request a full copy from another replica.
+/// A read requests a full copy from one replica and fingerprints from the others. If the full copy does not arrive, the
+/// fingerprints are useless, so the coordinator must request a full copy from another replica.
 #[test]
 fn a_read_queries_another_replica_when_the_first_is_slow() {
     let mut table = Table::new(5);
@@ -281,8 +280,8 @@ fn a_read_queries_another_replica_when_the_first_is_slow() {
     assert_ne!(asked(&table)[1], first[0]);
 }
 
-/// After about a hundred immediate responses, a coordinator waits only very briefly before it also requests a full copy
-/// from the next replica.
+/// After about a hundred immediate responses, a coordinator waits only briefly before also requesting a full copy from
+/// the next replica.
 #[test]
 fn past_response_times_determine_how_long_a_read_waits() {
     let mut table = Table::new(5);
@@ -297,7 +296,7 @@ fn past_response_times_determine_how_long_a_read_waits() {
     assert_eq!(table.count(Fact::ReadSpeculated), 2, "both other replicas are queried");
 }
 
-/// For a small value, a fingerprint saves too few bytes to justify waiting for one particular replica.
+/// For a small value, a fingerprint saves too few bytes to justify waiting for a particular replica.
 #[test]
 fn all_replicas_send_small_values_in_full() {
     let mut table = Table::new(5);
@@ -349,8 +348,7 @@ impl Reader {
         table.deliver();
     }
 
-    /// Collects the replies that have arrived, and checks that each covers everything that `shown` covered when its
-    /// read started.
+    /// Collects any new replies and checks that each covers everything `shown` covered when its read started.
     fn check(&mut self, table: &Table) {
         for (tag, before) in std::mem::take(&mut self.open) {
             match table.replies.get(&tag) {

@@ -1,6 +1,6 @@
-//! Tests with nodes that have lost some of their own writes. Such a node must not reuse those writes' dots, or replicas
-//! would mistake its new writes for the lost ones and drop acknowledged data. The `kv679` tests reproduce the cases
-//! that Riak's developers found one by one (Riak issue 679). The last tests cover rebuilding after disk loss.
+//! Tests for nodes that have lost some of their own writes. If such a node reused those writes' dots, replicas would
+//! mistake its new writes for the lost ones and drop acknowledged data. The `kv679` tests reproduce the cases that
+//! Riak's developers found one by one (Riak issue 679). The final tests cover rebuilding after disk loss.
 
 use std::collections::BTreeSet;
 
@@ -30,12 +30,12 @@ struct Trial {
 
 impl Trial {
     fn new() -> Trial {
-        // Exchanges are so infrequent that no peer sends a node its lost writes before that node writes again.
+        // Exchanges are so infrequent that a node writes again before any peer can restore its lost writes.
         let table = Table::with(3, |config| config.exchange_every = Duration::from_secs(40));
         Trial { table, dots: BTreeSet::new(), acknowledged: Vec::new() }
     }
 
-    /// Writes a value that replaces nothing, so every acknowledged value must be readable at the end.
+    /// Writes a value without replacing any others, so every acknowledged value must be readable at the end.
     fn write(&mut self, node: u64, value: &str, level: Level) {
         let request = at(put_with("key", value, Some(Bytes::default())), level);
         match self.table.request(node, request) {
@@ -81,7 +81,7 @@ impl Trial {
 /// `kv679_dataloss`: the coordinator loses its entire disk and coordinates another write to the same key before any
 /// peer has sent it data.
 #[test]
-fn kv679_a_lost_disk_loses_no_acknowledged_write() {
+fn kv679_acknowledged_writes_survive_disk_loss() {
     let mut trial = Trial::new();
     trial.write(1, "before", Level::Quorum);
     trial.write(1, "more", Level::Quorum);
@@ -94,7 +94,7 @@ fn kv679_a_lost_disk_loses_no_acknowledged_write() {
 /// A node restarts from an old copy of its disk. It resumes from the generation in that copy, so it reuses some
 /// generations.
 #[test]
-fn kv679_a_restored_backup_loses_no_acknowledged_write() {
+fn kv679_acknowledged_writes_survive_a_restore_from_backup() {
     let mut trial = Trial::new();
     trial.write(1, "in the backup", Level::Quorum);
     let backup = trial.table.disks[&1].clone();
@@ -109,9 +109,9 @@ fn kv679_a_restored_backup_loses_no_acknowledged_write() {
     trial.conclude();
 }
 
-/// `kv679_dataloss_fb`: a running node loses its copy of one key, and then coordinates another write to that key. In
-/// this test, the node is reset together with its disk, so its actor stays the same. It detects the loss because its
-/// peers hold more of its writes than it does.
+/// `kv679_dataloss_fb`: a running node loses its copy of one key and then coordinates another write to that key. In
+/// this test, the node is reset together with its disk, so its actor stays the same. The node detects the loss when it
+/// finds that its peers hold writes that it coordinated but no longer has.
 #[test]
 fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
     let mut trial = Trial::new();
@@ -129,16 +129,16 @@ fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
 }
 
 /// A running node loses its copy of one key without noticing. It coordinates another write to the key before any
-/// exchange, and the client sends an empty context, so the key looks new to the node.
+/// exchange has run, and the client sends an empty context, so the key looks new to the node.
 #[test]
-fn kv679_a_lost_key_that_goes_unnoticed_loses_no_acknowledged_write() {
+fn kv679_acknowledged_writes_survive_the_undetected_loss_of_a_key() {
     let mut trial = Trial::new();
     let before = trial.table.clone();
     trial.write(1, "first", Level::Quorum);
     trial.write(1, "second", Level::Quorum);
     trial.forget(&before);
-    // After the reset, the node would draw the same random numbers again. A node that keeps running never does this, so
-    // an extra write consumes those numbers first.
+    // After the reset, the node would draw the same random numbers again. A real node never would, so the test consumes
+    // those numbers with an extra write.
     trial.table.request(1, at(put_with("another key", "value", None), Level::One));
     let renewed = trial.table.count(Fact::ActorRenewed);
     trial.write(1, "third", Level::Quorum);
@@ -172,8 +172,8 @@ fn kv679_a_node_that_relearns_only_some_of_its_writes_never_reuses_a_dot() {
     trial.table.partition(&[3]);
     trial.write(1, "second", Level::Quorum);
     trial.forget(&before);
-    // From here on, no node can reach any other. The test itself delivers a repair from n3 to n1. It contains only the
-    // first write, because n3 missed the second.
+    // From here on, no node can reach any other. The test itself delivers a repair from n3 to n1. The repair contains
+    // only the first write, because n3 missed the second.
     trial.table.partition(&[2]);
     let siblings = std::sync::Arc::new(trial.table.peek(3, "key"));
     let from = trial.table.nodes[&3].sender();
@@ -195,8 +195,8 @@ fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
     trial.write(1, "second", Level::Quorum);
     trial.table.partition(&[1]);
     trial.forget(&before);
-    // The node asks the other replicas for its lost writes. None of them is reachable, so it proceeds without those
-    // writes.
+    // The node asks the other replicas for its lost writes. None of them is reachable, so the node proceeds without
+    // those writes.
     let tag = trial.table.ask(1, at(put_with("key", "third", Some(context)), Level::One));
     trial.table.advance(Duration::from_secs(1));
     let outcome = &trial.table.replies[&tag];
@@ -209,7 +209,7 @@ fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
 /// Each stand-in and each lost disk can add an actor to a key's clock, and the number of actors is limited. When the
 /// clock is full, writes to the key are rejected with an explanatory error, but the key can still be read.
 #[test]
-fn a_write_is_rejected_when_the_key_has_a_full_clock() {
+fn a_write_to_a_key_with_a_full_clock_is_rejected() {
     let mut table = Table::new(3);
     let actor = |epoch| Actor { node: NodeId(9), epoch };
     let mut clock = Clock::EMPTY;
@@ -229,7 +229,7 @@ fn a_write_is_rejected_when_the_key_has_a_full_clock() {
 }
 
 /// One of the two replicas that acknowledged a write loses its disk, and the other is unreachable. The reachable
-/// replicas do not have the write, and must not report that the key does not exist.
+/// replicas do not have the write, but they must not report the key as missing.
 #[test]
 fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     let mut table = Table::with(3, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -248,8 +248,8 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
         let reply = &table.replies[&tag];
         assert!(matches!(reply, Outcome::Rejected(_)), "through n{node}: {reply:?}");
     }
-    // The cluster accepts writes. The node with the new disk must not coordinate them, but its acknowledgement counts,
-    // because it stores them on that disk.
+    // The cluster accepts writes. The node with the new disk must not coordinate writes, but it does store them, so its
+    // acknowledgements count.
     let outcome = table.request(1, put_with("other", "value", Some(Bytes::default())));
     let Some(Outcome::Written { dot, acks: 2, .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(dot.actor.node, NodeId(3));
@@ -260,7 +260,7 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     assert!(table.nodes[&1].look().status().rebuilding);
     table.heal();
     table.advance(Duration::from_secs(4));
-    assert!(!table.nodes[&1].look().status().rebuilding && table.count(Fact::Recalled) == 1);
+    assert!(!table.nodes[&1].look().status().rebuilding && table.count(Fact::DiskRebuilt) == 1);
     assert!(table.count(Fact::SlotRefused) > 0 && table.count(Fact::SlotsRebuilt) > 0);
     assert_eq!(table.peek(1, "key"), table.peek(2, "key"));
     table.partition(&[2]);
@@ -270,8 +270,7 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     assert!(!table.nodes[&1].look().status().rebuilding, "rebuild completion must be durable");
 }
 
-/// A node rebuilds its data while another node is unreachable, so only the slots without a replica on the unreachable
-/// node become complete.
+/// While a peer is unreachable, a node can finish rebuilding only the slots that have no replica on that peer.
 #[test]
 fn slots_that_were_rebuilt_before_a_restart_stay_complete() {
     let mut table = Table::new(5);
@@ -304,9 +303,9 @@ fn two_nodes_that_lost_their_disks_rebuild_from_the_third() {
     }
 }
 
-/// All nodes lose power, and one of them also loses its disk. That node detects the loss, because the layout records
-/// the identity of the lost disk. It also bumps its generation, because the other nodes remember an earlier incarnation
-/// with the same generation.
+/// All nodes lose power, and one of them also loses its disk. The layout records the identity of the lost disk, which
+/// lets the affected node detect the loss. That node also bumps its generation, because the other nodes remember an
+/// earlier incarnation with the same generation.
 #[test]
 fn a_disk_lost_while_all_nodes_are_down_is_detected() {
     let mut table = Table::new(3);
@@ -318,12 +317,12 @@ fn a_disk_lost_while_all_nodes_are_down_is_detected() {
     }
     table.facts.clear();
     table.advance(Duration::from_secs(8));
-    assert_eq!((table.count(Fact::GenerationRaised), table.count(Fact::Recalled)), (1, 1));
+    assert_eq!((table.count(Fact::GenerationRaised), table.count(Fact::DiskRebuilt)), (1, 1));
     assert!(!table.peek(1, "key").is_empty() && !table.nodes[&1].look().status().rebuilding);
 }
 
-/// A founder acknowledges no writes until the first layout exists, so if it restarts before then, it needs no data from
-/// other replicas.
+/// A founder acknowledges no writes until the first layout exists, so it needs no data from other replicas if it
+/// restarts before then.
 #[test]
 fn a_founder_that_restarts_before_the_first_layout_needs_no_rebuild() {
     let mut table = Table::forming(3);
@@ -331,7 +330,7 @@ fn a_founder_that_restarts_before_the_first_layout_needs_no_rebuild() {
     table.boot(config).expect("it restarts");
     table.advance(Duration::from_secs(4));
     assert!(table.nodes[&3].look().status().layout == 1 && !table.nodes[&3].look().status().rebuilding);
-    assert_eq!(table.count(Fact::Recalled), 0);
+    assert_eq!(table.count(Fact::DiskRebuilt), 0);
 }
 
 /// Each replica has more data than fits in one message.
@@ -345,7 +344,7 @@ fn a_rebuild_fetches_a_large_replica_page_by_page() {
     table.disks.insert(1, SimDisk::new());
     table.boot(config).expect("it starts");
     table.advance(Duration::from_secs(8));
-    // The data fills six pages, and each of the two replicas then confirms that it has nothing else.
+    // The data fills six pages, and each of the two replicas then confirms that it has no more.
     let pages = table.delivered.iter().filter(|sent| sent.1 == 1 && is_content(&sent.2)).count();
     assert!(pages >= 6 + 2 && table.count(Fact::RefetchContinued) >= 4, "{pages}");
     for number in 0..300 {
@@ -354,7 +353,7 @@ fn a_rebuild_fetches_a_large_replica_page_by_page() {
     }
 }
 
-/// The network redelivers a rebuild page after the rebuild has completed.
+/// The network redelivers a page after the rebuild has completed.
 #[test]
 fn an_unsolicited_page_is_ignored() {
     let mut table = Table::new(3);

@@ -11,8 +11,8 @@ fn without_hints(nodes: u64) -> Table {
     Table::with(nodes, |config| config.limits.hints_bytes_max = 0)
 }
 
-/// Returns a cluster in which one replica has missed a write that has no hint. Also returns an up-to-date replica and
-/// the stale one.
+/// Returns a cluster in which one replica has missed a write and no hint exists for it. Also returns an up-to-date
+/// replica and the stale one.
 fn with_a_stale_replica() -> (Table, u64, u64) {
     let mut table = without_hints(5);
     let (replicas, _) = table.replicas("key");
@@ -60,7 +60,7 @@ fn a_merkle_exchange_repairs_keys_that_no_client_reads() {
     assert!(table.count(Fact::Repaired) >= 1);
 }
 
-/// A Merkle leaf with more keys than fit in a page is compared page by page. Each message lists the leaves for only a
+/// A Merkle leaf whose keys do not fit in one page is compared page by page. Each message lists the leaves for only a
 /// subset of the slots.
 #[test]
 fn an_exchange_that_hits_its_limits_continues_until_all_keys_are_repaired() {
@@ -84,7 +84,7 @@ fn an_exchange_that_hits_its_limits_continues_until_all_keys_are_repaired() {
     assert!(keys.iter().all(|key| !table.peek(3, key).is_empty()));
 }
 
-/// Returns a cluster and the keys whose writes node 3 has missed. The keys span about 25 batches of slots.
+/// Returns a cluster and the keys for which node 3 has missed writes. The keys span about 25 batches of slots.
 fn far_behind() -> (Table, Vec<String>) {
     let mut table =
         Table::with(3, |config| (config.limits.exchange_slots, config.limits.hints_bytes_max) = (8, 0));

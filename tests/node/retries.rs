@@ -1,5 +1,5 @@
 //! Tests for retries: a client that receives no reply resends its write, to the same coordinator or a different one. A
-//! different coordinator might not know of the first attempt.
+//! different coordinator might be unaware of the first attempt.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
@@ -52,7 +52,7 @@ fn a_retry_through_any_node_returns_the_original_write() {
     assert_ne!(dot(table.request(replicas[0], named(put("key", "value"), 2))), first, "another request");
 }
 
-/// The first attempt at a write reached only one disk, as its reply reported. The retry must not be acknowledged until
+/// The first attempt at a write reached only one disk, and the reply said so. The retry must not be acknowledged until
 /// W disks have the write.
 #[test]
 fn a_retry_completes_a_write_that_missed_its_quorum() {
@@ -71,12 +71,12 @@ fn a_retry_completes_a_write_that_missed_its_quorum() {
     table.heal();
     assert_eq!(dot(table.request(replicas[0], request)), first);
     assert_eq!(table.get(replicas[1], "key").0, ["value"]);
-    // The context returned with the unknown outcome is enough for a later write to replace this one.
+    // Although the outcome was unknown, the reply's context lets a later write replace this one.
     table.request(replicas[1], put_with("key", "after", Some(context)));
     assert_eq!(table.get(replicas[2], "key").0, ["after"]);
 }
 
-/// A write's first coordinator stored it but could not reach any other replica. The client then retried through a
+/// The first coordinator stored a write but could not reach any other replica. The client then retried through a
 /// different coordinator.
 #[test]
 fn two_coordinators_handling_the_same_request_produce_one_write() {
@@ -139,8 +139,8 @@ fn without_an_id_every_attempt_is_a_new_write() {
     assert_eq!(counter(&mut table, 2), 2);
 }
 
-/// Amid partitions and crashes, clients increment a counter, time out and retry through other nodes. In the end, every
-/// acknowledged request has been applied exactly once, and every other request at most once.
+/// During partitions and crashes, clients increment a counter, time out and retry through other nodes. In the end,
+/// every acknowledged request has been applied exactly once, and every other request at most once.
 #[test]
 fn a_counter_stays_exact_through_partitions_crashes_and_retries() {
     for seed in 0..6 {
@@ -158,7 +158,7 @@ fn a_counter_stays_exact_through_partitions_crashes_and_retries() {
                 _ => table.heal(),
             }
             let mut done = false;
-            // Each request adds a different power of two, so the final value shows which requests were applied, and how
+            // Each request adds a different power of two, so the final value shows which requests were applied and how
             // many times.
             let request = count(number, 1 << number);
             for _ in 0..3 {

@@ -21,7 +21,7 @@ fn with_siblings() -> (Table, Vec<u64>) {
 }
 
 #[test]
-fn concurrent_writes_are_both_kept_and_a_context_reconciles_them() {
+fn concurrent_writes_are_both_kept_until_a_write_with_a_context_replaces_them() {
     let (mut table, replicas) = with_siblings();
     let (mut values, context) = table.get(replicas[1], "cart");
     values.sort();
@@ -38,8 +38,8 @@ fn a_write_without_a_context_replaces_every_sibling() {
     assert_eq!(table.get(replicas[1], "cart").0, ["bread"]);
 }
 
-/// Simulation reports count the `SiblingCreated` fact, and scenarios can require it, so a write that leaves no siblings
-/// must not emit it.
+/// A write that leaves no siblings must not emit `SiblingCreated`, because simulation reports count this fact and
+/// scenarios can require it.
 #[test]
 fn only_a_write_that_leaves_siblings_reports_them() {
     let mut table = Table::new(3);
@@ -135,7 +135,7 @@ fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     assert_eq!(
         stamps(&mut table, 2),
         [table.now.0 + 900_000_001],
-        "must follow the replaced value's timestamp"
+        "the timestamp must be later than the replaced value's"
     );
     assert_eq!(table.count(Fact::StampRefused), 0);
     table.advance(Duration::from_secs(5));

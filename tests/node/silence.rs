@@ -1,4 +1,4 @@
-//! Tests with unresponsive replicas. Other nodes stand in for them long before the cluster declares them down.
+//! Tests with unresponsive replicas. Stand-ins take over long before the cluster declares these replicas down.
 
 use kvsim::base::time::Duration;
 use kvsim::node::fact::Fact;
@@ -34,8 +34,8 @@ fn silent_replicas_are_skipped_long_before_gossip_declares_them_down() {
     assert_eq!(table.count(Fact::MemberDown), 0);
 }
 
-/// Each write goes through a different replica and misses one of the other two. In some cases, no replica receives all
-/// three writes. No hints are handed off between the writes.
+/// Each write goes through a different replica and fails to reach one of the other two. In some cases, no replica
+/// receives all three writes. No hints are handed off between the writes.
 #[test]
 fn a_plain_write_replaces_all_earlier_ones_whichever_replicas_missed_them() {
     for nodes in [3, 5] {
@@ -64,8 +64,8 @@ fn a_plain_write_replaces_all_earlier_ones_whichever_replicas_missed_them() {
     }
 }
 
-/// Only stand-ins have the write, and they cannot reach the replicas. The read's coordinator can reach both the
-/// stand-ins and the replicas.
+/// Only stand-ins have the write, and they cannot reach the key's replicas. The node that coordinates the read can
+/// reach both the stand-ins and the replicas.
 #[test]
 fn a_read_finds_a_write_that_exists_only_as_hints() {
     let mut table = Table::with(7, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -112,10 +112,10 @@ fn a_request_to_the_only_stand_in_is_retried() {
     }
 }
 
-/// A replica responds to a read, but becomes unreachable before it can store the value that the read found on another
+/// A replica responds to a read but becomes unreachable before it can store the value that the read found on another
 /// replica.
 #[test]
-fn a_read_skips_a_replica_that_responded_but_does_not_store_the_result() {
+fn a_read_skips_a_replica_that_responds_but_does_not_store_the_result() {
     let mut table = Table::new(5);
     let (replicas, _) = table.replicas("key");
     table.partition(&replicas[1..]);
@@ -135,7 +135,7 @@ fn a_read_skips_a_replica_that_responded_but_does_not_store_the_result() {
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }
 
-/// The stand-ins for a key's replicas have no hints for it, but this does not prove that the key does not exist.
+/// The stand-ins have no hints for a key, but that does not prove that the key is absent.
 #[test]
 fn a_read_that_reaches_no_replica_fails_instead_of_reporting_a_missing_key() {
     let mut table = Table::new(5);

@@ -1,4 +1,4 @@
-//! Tests for writes made while none of the key's replicas is reachable. Another node coordinates them as a stand-in,
+//! Tests for writes to a key whose replicas are all unreachable. Another node coordinates these writes as a stand-in,
 //! and the reachable nodes store hints for the replicas.
 
 use kvsim::base::bytes::Bytes;
@@ -11,8 +11,8 @@ use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, put, put_with, strict};
 
-/// Returns a five-node cluster, the replicas of "key", and the other two nodes, which are cut off from the replicas and
-/// consider them down. Exchanges never run.
+/// Returns a five-node cluster, the replicas of "key", and the other two nodes. Those two are cut off from the replicas
+/// and consider them down. Exchanges never run.
 fn alone() -> (Table, Vec<u64>, Vec<u64>) {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, others) = table.replicas("key");
@@ -62,7 +62,7 @@ fn two_stand_ins_accept_a_write_when_no_replica_is_reachable() {
     assert_eq!(
         hints(&table, &others),
         [2, 1],
-        "one hint per node, and the third on the coordinator, because no other stand-in is left"
+        "each node keeps one hint, and the coordinator keeps the third because no stand-in is left"
     );
     assert_eq!(table.count(Fact::StoodIn), 1);
     hand_over(&mut table, &others);
@@ -102,8 +102,8 @@ fn a_reachable_replica_takes_precedence_over_a_stand_in() {
     assert_eq!(table.count(Fact::StoodIn), 0);
 }
 
-/// A coordinating stand-in derives dots from its own hints, so it acknowledges a write only after its own hint for that
-/// write is on disk.
+/// A coordinating stand-in derives dots from its own hints, so it acknowledges a write only once it has that write's
+/// hint on disk.
 #[test]
 fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     let (mut table, replicas, others) = alone();
@@ -128,10 +128,10 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write survives the loss of one hint");
 }
 
-/// A stand-in knows only about writes whose hints it still holds and writes covered by the client's context. It forgets
-/// the writes it has handed off, but must not reuse their dots.
+/// A stand-in knows of a write only if it still holds the write's hint or the client's context covers the write. It
+/// forgets the writes it has handed off but must not reuse their dots.
 #[test]
-fn a_write_at_a_stand_in_replaces_only_its_own_hints_and_what_the_client_has_seen() {
+fn a_stand_in_replaces_only_its_own_hints_and_values_that_the_client_has_seen() {
     let (mut table, replicas, others) = alone();
     let (first, _) = written(table.put(others[0], "key", "first"));
     let (second, context) = written(table.put(others[0], "key", "second"));
@@ -153,8 +153,8 @@ fn a_write_at_a_stand_in_replaces_only_its_own_hints_and_what_the_client_has_see
     assert_eq!(table.count(Fact::ActorRenewed), 0, "no write was lost, so no new actor is needed");
 }
 
-/// The two stand-ins take turns coordinating writes. Each learns of the previous write from its own hints or the
-/// other's.
+/// The two stand-ins take turns coordinating writes. Each learns of the previous write from the hints that one of them
+/// holds.
 #[test]
 fn a_plain_write_at_one_stand_in_replaces_a_write_at_another() {
     let (mut table, replicas, others) = alone();
@@ -170,7 +170,7 @@ fn a_plain_write_at_one_stand_in_replaces_a_write_at_another() {
 /// A stand-in has forgotten the writes that it handed off, and a client's old context covers only the first of them. If
 /// the stand-in resumed numbering from that context, two writes would share a dot and one would be lost.
 #[test]
-fn a_stand_in_never_reuses_a_dot_after_a_stale_context() {
+fn a_stand_in_never_reuses_a_dot_when_given_a_stale_context() {
     let (mut table, replicas, others) = alone();
     let (first, stale) = written(table.put(others[0], "key", "first"));
     let (second, _) = written(table.put(others[0], "key", "second"));
@@ -183,7 +183,7 @@ fn a_stand_in_never_reuses_a_dot_after_a_stale_context() {
     assert_eq!(values, ["third", "second"], "the client had not seen the second write");
 }
 
-/// After a restart, a stand-in has forgotten its last dots, but still has its hints.
+/// After a restart, a stand-in has forgotten its most recent dots but still has its hints.
 #[test]
 fn a_restarted_stand_in_uses_a_new_actor_and_replaces_its_own_hints() {
     let (mut table, replicas, others) = alone();

@@ -1,4 +1,4 @@
-//! Tests for strong keys: what a change costs, and what happens if its coordinator fails halfway.
+//! Tests for strong keys: what a change costs, and what happens if its coordinator fails partway through.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
@@ -14,7 +14,7 @@ use crate::table::{Table, at, edit, get, put, put_with};
 
 const KEY: &str = "strong:key";
 
-/// Returns a three-node cluster in which [`KEY`] has the value "old", and the key's replicas, starting with its home.
+/// Returns a three-node cluster in which [`KEY`] has the value "old". Also returns the key's replicas, home first.
 fn cluster() -> (Table, [u64; 3]) {
     let mut table = Table::new(3);
     let replicas: [u64; 3] = table.replicas(KEY).0.try_into().expect("three replicas");
@@ -45,7 +45,7 @@ fn cost(table: &mut Table, node: u64, request: Request) -> (usize, usize) {
 
 /// A round trip to the two other replicas takes four frames, and each replica syncs once.
 #[test]
-fn every_change_takes_one_round_trip_and_one_sync_and_a_read_takes_no_sync() {
+fn a_change_takes_one_round_trip_and_one_sync_while_a_read_needs_no_sync() {
     let (mut table, [home, other, _]) = cluster();
     let (_, revision) = table.get(home, KEY);
     for request in [
@@ -92,7 +92,7 @@ fn a_retried_append_is_applied_once_and_cannot_exceed_the_size_limit() {
 }
 
 #[test]
-fn a_home_does_not_keep_a_large_old_value_for_a_repeated_forward() {
+fn a_home_does_not_keep_a_large_old_value_for_a_duplicate_request() {
     for (old, is_kept) in [("x".repeat(1_024), true), ("x".repeat(1_025), false)] {
         let (mut table, [home, other, _]) = cluster();
         table.put(home, KEY, &old);
@@ -132,7 +132,7 @@ fn a_home_on_the_previous_version_receives_no_new_commands() {
     assert_eq!((version(home), version(other)), (Some(OLDEST), Some(VERSION)));
 }
 
-/// Returns a cluster whose home has proposed "new" to only one other replica and has then been cut off for good.
+/// Returns a cluster in which the key's home proposed "new" to only one other replica before being permanently cut off.
 fn half_proposed() -> (Table, [u64; 3]) {
     let (mut table, [home, reached, missed]) = cluster();
     table.cut.extend([(home, missed), (reached, home)]);
@@ -141,7 +141,7 @@ fn half_proposed() -> (Table, [u64; 3]) {
     (table, [home, reached, missed])
 }
 
-/// Sends a request, and waits for its outcome.
+/// Sends a request and waits for its outcome.
 fn await_outcome(table: &mut Table, node: u64, request: Request) -> Outcome {
     let tag = table.ask(node, request);
     table.advance(Duration::from_secs(3));
@@ -154,7 +154,7 @@ fn value(outcome: Outcome) -> Bytes {
 }
 
 #[test]
-fn once_a_read_has_returned_an_unfinished_change_every_majority_returns_it() {
+fn once_read_an_unfinished_change_is_visible_to_every_majority() {
     let (mut table, [home, reached, missed]) = half_proposed();
     assert_eq!(value(await_outcome(&mut table, missed, get(KEY))), Bytes::from("new"));
     for (absent, node) in [(reached, missed), (missed, home), (home, reached)] {
@@ -165,8 +165,9 @@ fn once_a_read_has_returned_an_unfinished_change_every_majority_returns_it() {
     }
 }
 
-/// Only the home has accepted its proposal, so the other two replicas decide a condition without it. They then change
-/// the key, and the old proposal must not surface when the home returns (compare scylladb/scylladb#6299).
+/// Only the home has accepted its proposal, so the other two replicas evaluate a condition without seeing that
+/// proposal. They then change the key, and the old proposal must not surface when the home returns (cf.
+/// scylladb/scylladb#6299).
 #[test]
 fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_change() {
     let (mut table, [home, one, other]) = cluster();
@@ -183,16 +184,17 @@ fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_c
 }
 
 #[test]
-fn only_a_read_that_asks_for_one_replica_succeeds_without_a_majority() {
+fn only_single_replica_reads_succeed_without_a_majority() {
     let (mut table, [_, node, _]) = cluster();
     table.partition(&[node]);
     assert!(matches!(await_outcome(&mut table, node, get(KEY)), Outcome::Rejected(_)));
     assert_eq!(value(await_outcome(&mut table, node, at(get(KEY), Level::One))), Bytes::from("old"));
 }
 
-/// The first change after the cut is lost. It reveals that the home is silent, long before gossip declares it down.
+/// The first change made during the partition is lost, so the home is marked silent long before gossip declares it
+/// down.
 #[test]
-fn one_patience_after_the_home_is_cut_off_a_change_takes_three_round_trips() {
+fn a_change_takes_three_round_trips_once_the_home_is_known_to_be_silent() {
     let (mut table, [home, next, _]) = cluster();
     for _ in 0..200 {
         table.put(next, "ordinary", "value");
@@ -204,5 +206,5 @@ fn one_patience_after_the_home_is_cut_off_a_change_takes_three_round_trips() {
     table.delivered.clear();
     assert!(matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. })));
     let asked = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Register { .. }));
-    assert_eq!(asked.count(), 3, "a refused promise, a promise and a vote");
+    assert_eq!(asked.count(), 3, "a rejected prepare, a successful prepare and a vote");
 }

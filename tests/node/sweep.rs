@@ -115,8 +115,7 @@ fn the_next_write_after_a_sweep_prunes_the_clock() {
     assert!(before == 3 && siblings.clock().entries().len() == 1, "{}", siblings.clock());
 }
 
-/// After all nodes have removed a deleted key's tombstone, one node's disk is replaced with a copy taken before the
-/// delete.
+/// After all nodes have removed a key's tombstone, one node's disk is restored from a copy taken before the delete.
 #[test]
 fn an_old_copy_of_a_disk_does_not_resurrect_a_deleted_value() {
     let mut table = table();

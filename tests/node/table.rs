@@ -1,4 +1,4 @@
-//! The test cluster: nodes, their simulated disks, the frames between them, and a shared clock.
+//! The test cluster: nodes, their simulated disks, the frames in flight, and a shared clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -31,7 +31,7 @@ pub struct Table {
     pub nodes: BTreeMap<u64, Node>,
     pub disks: BTreeMap<u64, SimDisk>,
     boots: u64,
-    /// In-flight frames, each with its sender's and receiver's node numbers.
+    /// In-flight frames, each with the node numbers of its sender and receiver.
     wire: VecDeque<(u64, u64, Sender, Message)>,
     /// The address that each node most recently learned for each peer.
     addresses: BTreeMap<(u64, NodeId), u64>,
@@ -207,7 +207,7 @@ impl Table {
         self.cut.clear();
     }
 
-    /// Advances the clock by `span`. Nodes wake when their timers are due, and frames arrive immediately.
+    /// Advances the clock by `span`. Nodes wake when their timers fire, and frames arrive immediately.
     pub fn advance(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
@@ -361,7 +361,7 @@ impl Table {
         self.nodes.get_mut(&node).expect("it runs").store().load(key.as_bytes(), disk).expect("readable")
     }
 
-    /// Returns a key's replicas and the nodes that are not replicas.
+    /// Returns a key's replicas and the remaining nodes.
     pub fn replicas(&self, key: &str) -> (Vec<u64>, Vec<u64>) {
         let first = self.nodes.values().next().expect("a node");
         let replicas: Vec<u64> = first.look().replicas(key.as_bytes()).iter().map(|node| node.0).collect();
@@ -415,7 +415,7 @@ pub fn strict(mut request: Request) -> Request {
     request
 }
 
-/// Returns whether a write's outcome is unknown because W required `wanted` acknowledgements, but only `acknowledged`
+/// Returns whether a write's outcome is unknown because W required `wanted` acknowledgements but only `acknowledged`
 /// arrived.
 pub fn is_unknown(outcome: &Outcome, acknowledged: u8, wanted: u8) -> bool {
     matches!(outcome, Outcome::Unknown { acks, needed, unmet: Knob::W, .. }

@@ -1,4 +1,4 @@
-//! Tests for convergent types: concurrent edits to counters, sets, registers and maps through several coordinators.
+//! Tests for convergent types: several coordinators concurrently edit counters, sets, registers and maps.
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::limits::EDITS_MAX;
@@ -52,7 +52,7 @@ fn result(outcome: Option<Outcome>) -> i64 {
     }
 }
 
-/// Returns a cluster and the replicas for `key`. The last replica is cut off from the other two.
+/// Returns a cluster and the replicas of `key`. The last replica is cut off from the other two.
 fn split(key: &str) -> (Table, Vec<u64>) {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas(key);
@@ -102,8 +102,7 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
     table.heal();
     let assign = |value: &str| edit("user", Some("name"), Update::Assign(Bytes::from(value)));
     table.request(replicas[0], assign("ann"));
-    // This replica will miss the delete. When it increments the counter again, it will also send its earlier
-    // increments.
+    // This replica will miss the delete. Its next increment of the counter will also carry its earlier increments.
     table.request(replicas[2], edit("user", Some("visits"), Update::Count(10)));
     table.partition(&[replicas[2]]);
     assert!(matches!(table.request(replicas[0], delete("user", None)), Some(Outcome::Written { .. })));
@@ -122,7 +121,7 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
 }
 
 #[test]
-fn an_edit_of_the_wrong_type_is_rejected_and_mixed_types_are_reported_and_can_be_overwritten() {
+fn wrong_type_edits_are_rejected_while_mixed_types_are_reported_and_can_be_overwritten() {
     let (mut table, replicas) = split("key");
     table.request(replicas[0], count("key", 1));
     let holds = Holds::Leaf(Kind::Counter);

@@ -61,10 +61,10 @@ fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
     }
 }
 
-/// A client contacts a node that cannot reach the only replica in its own zone, though all other nodes can. A replica
+/// A client contacts a node that cannot reach its zone's only replica, although all other nodes can reach it. A replica
 /// in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy the request.
 #[test]
-fn a_local_quorum_is_counted_in_the_client_zone_not_the_coordinator_zone() {
+fn local_quorum_applies_to_the_zone_of_the_client_not_of_the_coordinator() {
     let mut table = three_zones();
     let (mut acknowledged, mut refused) = (0, 0);
     for asked in 1..=6 {
@@ -90,7 +90,7 @@ fn a_local_quorum_is_counted_in_the_client_zone_not_the_coordinator_zone() {
     assert_eq!(acknowledged, 0, "the only replica in the client's zone has not synced yet");
 }
 
-/// All zones are cut off from each other. Each zone still serves requests at `local-quorum`, but not requests that need
+/// All zones are cut off from each other. Each zone still serves `local-quorum` requests, but not those that need
 /// another zone.
 #[test]
 fn local_quorum_needs_no_other_zone() {

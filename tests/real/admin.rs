@@ -13,7 +13,7 @@ pub fn get(address: SocketAddr, path: &str, more: &str) -> (u16, String) {
 /// Like `get`, but uses an existing connection.
 pub fn get_through(mut stream: impl Read + Write, path: &str, more: &str) -> (u16, String) {
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\n{more}\r\n");
-    stream.write_all(request.as_bytes()).expect("it is connected");
+    stream.write_all(request.as_bytes()).expect("the stream is connected");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("valid UTF-8");
     let (head, body) = response.split_once("\r\n\r\n").expect("the response has headers and a body");
@@ -40,7 +40,7 @@ pub fn served(scratch: &Scratch, name: &str, ports: &[u16], seeds: &[u16], more:
     (node, SocketAddr::from(([127, 0, 0, 1], ports[2])))
 }
 
-/// A cluster with strict quorums loses two of its three nodes. The remaining node is still running, but is not ready.
+/// A cluster with strict quorums loses two of its three nodes. The remaining node is still running but is not ready.
 #[test]
 fn operators_can_see_whether_a_node_is_ready_to_serve_requests() {
     let scratch = Scratch::new();
@@ -114,7 +114,7 @@ fn only_authenticated_users_see_details() {
     let half: Vec<TcpStream> = (0..100)
         .map(|_| {
             let mut stream = TcpStream::connect(http).expect("it listens");
-            stream.write_all(b"GET /status HTTP/1.1\r\nHost:").expect("it is connected");
+            stream.write_all(b"GET /status HTTP/1.1\r\nHost:").expect("the stream is connected");
             stream
         })
         .collect();

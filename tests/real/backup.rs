@@ -52,7 +52,7 @@ fn set(client: &mut Client, key: &str, value: &str) {
     assert_eq!(client.insist(&[&QUORUM[..], &["SET", key, value]].concat()), Value::from("OK"));
 }
 
-/// After a node has been backed up, it and one other replica acknowledge a write. That replica then goes down, and the
+/// A node is backed up and then acknowledges a write, as does one other replica. That replica then goes down, and the
 /// node is restored from the backup. The restored node and the third replica both lack the write, and together they
 /// would form a quorum. No reads may be served until the replica with the write comes back.
 #[test]
@@ -99,12 +99,12 @@ fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
     }
     nodes[1].start();
     reads.iter().for_each(|read| assert_eq!(nodes[0].connect().insist(read), Value::from("new")));
-    eventually("the rebuild to finish", || (nodes[0].info("fact_recalled") == 1).then_some(()));
+    eventually("the rebuild to finish", || (nodes[0].info("fact_disk_rebuilt") == 1).then_some(()));
     assert_eq!(held(&mut nodes[0].connect(), "key"), [Value::from("new")]);
 }
 
-/// Clients write between one node's backup and the next. After all nodes are restored, everything acknowledged before
-/// the first backup is still present, and new writes succeed.
+/// The nodes are backed up one at a time, with client writes in between. After all nodes are restored, everything
+/// acknowledged before the first backup is still present, and new writes succeed.
 #[test]
 fn a_cluster_can_be_restored_from_backups_taken_at_different_times() {
     let scratch = Scratch::new();
@@ -164,14 +164,15 @@ fn backups_succeed_while_the_node_replaces_its_files() {
     node.start();
     node.await_members(1);
     let address = node.client.to_string();
-    let load = ["bench", "--mix", "set", "--value-bytes", "10000", "--duration", "3s", "--node", &address];
+    let load = ["bench", "--mix", "set", "--value-bytes", "10000", "--duration", "60s", "--node", &address];
     let mut load = kvnode(&load).spawn().expect("kvnode starts");
     let mut count = 0;
-    while load.try_wait().expect("a child process").is_none() {
+    while count < 2 || node.info("fact_memtable_flushed") < 3 {
+        assert!(load.try_wait().expect("a child process").is_none(), "the load ended after {count} backups");
         back_up(&node, &scratch.0.join(format!("b{count}")));
         count += 1;
     }
-    assert!(count > 1 && node.info("fact_memtable_flushed") > 1, "{count} backups");
+    load.kill().and_then(|()| load.wait()).expect("the load can be stopped");
 }
 
 #[test]

@@ -22,7 +22,7 @@ fn count(result: &Json, kind: &str) -> u64 {
 }
 
 #[test]
-fn a_benchmark_counts_the_requests_that_the_node_has_answered() {
+fn a_benchmark_counts_the_requests_that_the_node_served() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
@@ -50,11 +50,11 @@ fn a_benchmark_counts_the_requests_that_the_node_has_answered() {
 }
 
 /// The server pauses for one second during a two-second run. At a fixed rate, every request due during that second is
-/// late. If latency were measured from the actual send time, only one would appear late.
+/// late. If latency were measured from the actual send time, only one request would appear late.
 #[test]
-fn at_a_fixed_rate_a_server_pause_delays_all_requests_that_are_due() {
+fn a_fixed_rate_run_counts_every_request_due_during_a_server_pause_as_late() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = listener.local_addr().expect("it is open").port();
+    let port = listener.local_addr().expect("the listener is open").port();
     thread::spawn(move || {
         for stream in listener.incoming() {
             let mut stream = stream.expect("a connection");

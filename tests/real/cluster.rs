@@ -53,7 +53,7 @@ fn a_three_node_cluster_survives_a_killed_node_and_repairs_it_after_restart() {
     for node in &mut nodes {
         assert_eq!(node.terminate().code(), Some(0));
     }
-    // The other nodes stay down, so the data can only come from this node's own disk.
+    // The other nodes stay down, so the data can come only from this node's own disk.
     nodes[2].start();
     let mut client = nodes[2].connect();
     assert_eq!(held(&mut client, "during"), [Value::from("2")]);
@@ -61,7 +61,7 @@ fn a_three_node_cluster_survives_a_killed_node_and_repairs_it_after_restart() {
 }
 
 /// All processes are killed simultaneously under load, and no acknowledged write is lost. (The kernel's page cache
-/// survives a kill, so this test covers recovery but not syncs. The simulator covers those.)
+/// survives a kill, so this test covers recovery but leaves syncs to the simulator.)
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     const WRITES: usize = 300;
@@ -74,7 +74,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     for number in 0..WRITES {
         client.send(&["SET", &format!("key{number}"), &number.to_string()]);
     }
-    // The nodes are killed once half the replies have arrived.
+    // The nodes are killed after half of the replies have arrived.
     let acknowledged: Vec<bool> =
         (0..WRITES / 2).map(|_| client.receive().expect("a reply") == Value::from("OK")).collect();
     nodes.iter_mut().for_each(Node::kill);
@@ -89,8 +89,8 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     }
 }
 
-/// A key's only replica is down. Unless the client requires an acknowledgement from a replica, a write to the key is
-/// accepted, and another node stores it as a hint. The replica receives the write when it comes back.
+/// A key's only replica is down. Unless the client requires an acknowledgement from a replica, another node accepts a
+/// write to the key and stores it as a hint. The replica receives the write when it comes back.
 #[test]
 fn a_write_succeeds_while_its_only_replica_is_down() {
     let scratch = Scratch::new();
@@ -107,7 +107,7 @@ fn a_write_succeeds_while_its_only_replica_is_down() {
     let put = |key: &str, word: &str, client: &mut Client| {
         client.call(&["KV.PUT", key, "kept", "CONSISTENCY", word])
     };
-    let refusal = Value::from("-REJECTED w needs 1, 0 reachable");
+    let refusal = Value::from("-REJECTED w needs 1, but 0 can be reached");
     let key = eventually("a key whose replica is down", || {
         (0..20).map(|number| format!("key{number}")).find(|key| put(key, "quorum", &mut client) == refusal)
     });
@@ -161,11 +161,11 @@ fn contexts_resolve_siblings_and_pipelines_keep_their_order() {
     assert_eq!(node.terminate().code(), Some(0));
 }
 
-/// Starts `kvnode dev`. Returns its process, its output after the node table, and the table's rows.
+/// Starts `kvnode dev`. Returns the process, the output that follows the node table, and the table's rows.
 fn dev(nodes: usize) -> (Child, Lines<BufReader<ChildStdout>>, Vec<Vec<String>>) {
     let mut command = kvnode(&["dev", "--nodes", &nodes.to_string()]);
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("kvnode starts");
-    let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+    let mut lines = BufReader::new(process.stdout.take().expect("stdout is piped")).lines();
     let mut line = || lines.next().expect("a line").expect("valid UTF-8");
     while !line().starts_with("node") {}
     let rows = (0..nodes).map(|_| line().split_whitespace().map(str::to_owned).collect()).collect();
@@ -176,20 +176,20 @@ fn signal(name: &str, process: &str) {
     assert!(Command::new("kill").args([name, process]).status().expect("kill starts").success());
 }
 
-/// A manually restarted node is not a child process of `kvnode dev`, so it keeps running when `kvnode dev` exits. Its
-/// data must not be removed.
+/// A manually restarted node is not a child process of `kvnode dev`, so it outlives `kvnode dev`, which must not remove
+/// its data.
 #[test]
 fn a_dev_cluster_keeps_the_data_of_a_node_that_is_still_running() {
     let (mut process, mut lines, rows) = dev(1);
     let folder = PathBuf::from(&rows[0][4]);
     signal("-KILL", &rows[0][1]);
-    // Until the killed process has exited, its port still accepts connections.
+    // The killed process's port accepts connections until the process has exited.
     assert!(lines.by_ref().map_while(Result::ok).any(|line| line.starts_with("n1 exited")));
     let config = folder.join("node.toml");
     let mut by_hand = eventually("a manual start", || {
         let mut node = kvnode(&["serve", "--config"]).arg(&config).spawn().expect("kvnode starts");
         let port: u16 = rows[0][2].parse().expect("a port");
-        // A node opens its port before locking its data directory, but does not respond until it holds the lock.
+        // A node opens its port before locking its data directory but does not respond until it holds the lock.
         let answers = || {
             let mut stream = TcpStream::connect(("127.0.0.1", port))?;
             stream.set_read_timeout(Some(Duration::from_secs(1)))?;

@@ -25,7 +25,7 @@ fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
     raised.expect("this test needs 8,192 open files: raise `ulimit -Hn`");
     let scratch = Scratch::new();
     let mut node = node(&scratch, "limits.clients_max = 6100");
-    // The node has to raise the default open file limit itself.
+    // The node must raise its own open-file limit from the default.
     node.start_with(|command| limit(command, "-Sn 1024"));
     node.connect().insist(&["SET", "k", "v"]);
     let open = |_| {
@@ -48,7 +48,7 @@ fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
 }
 
 #[test]
-fn a_low_open_file_limit_lowers_the_client_limit() {
+fn a_low_open_file_limit_reduces_the_maximum_number_of_clients() {
     let scratch = Scratch::new();
     let mut node = node(&scratch, "");
     node.start_with(|command| limit(command, "-n 200"));
@@ -67,7 +67,7 @@ fn a_client_that_does_not_read_its_replies_blocks_only_itself() {
     other.insist(&["SET", "large", &large]);
     let mut slow = node.connect();
     (0..1000).for_each(|_| slow.send(&["GET", "large"]));
-    // The node stops executing the commands long before their replies would take up 100 MB of memory.
+    // The node stops executing the commands long before the buffered replies reach 100 MB.
     let mut before = 0;
     let answered = eventually("a standstill", || {
         let now = node.info("ops_ok");

@@ -1,5 +1,5 @@
-// A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes and syncs do
-// not return. While the file $FULL exists, writes fail with a disk-full error.
+// A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes and syncs block.
+// While the file $FULL exists, writes fail with a disk-full error.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
 
-/// Starts a node whose disk hangs while the file `hang` exists in `scratch`, and reports being full while `full`
+/// Starts a node whose disk is controlled by files in `scratch`: it hangs while `hang` exists and is full while `full`
 /// exists.
 fn node(scratch: &Scratch) -> Node {
     let library = scratch.0.join("faulty_disk.so");
@@ -26,7 +26,7 @@ fn node(scratch: &Scratch) -> Node {
 }
 
 #[test]
-fn while_the_disk_hangs_writes_time_out_and_reads_succeed() {
+fn writes_time_out_but_reads_succeed_while_the_disk_hangs() {
     let scratch = Scratch::new();
     let node = node(&scratch);
     let mut client = node.connect();

@@ -49,7 +49,7 @@ fn invalid_input_closes_only_the_offending_connection() {
         let reply = thrown_at(node.client, bytes);
         assert!(reply.is_empty() || reply.starts_with(b"-ERR"), "{}", reply.escape_ascii());
     }
-    // A node without a secret opens each connection with this greeting, followed by its frames.
+    // A node without a secret sends this greeting at the start of each connection, before any frames.
     let greeted = |frame: &[u8]| [b"kvp\x01\x00", frame].concat();
     let mut noise: Vec<u8> = (0..100_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     thrown_at(node.peer, &noise);

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How long a test waits before failing. This is far longer than usually needed, in case the machine is under load.
+/// How long a test waits before failing. The limit is generous, in case the machine is under load.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A directory that is removed on drop.
@@ -35,13 +35,13 @@ impl Drop for Scratch {
 /// while the node is down.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // The process ID selects a range of a hundred ports, so that concurrent test processes rarely share one.
+    // The process ID selects a range of a hundred ports, so concurrent test processes rarely share a range.
     let first = 10_000 + std::process::id() % 200 * 100;
     let ports = std::iter::repeat_with(|| (first + NEXT.fetch_add(1, Ordering::Relaxed) % 100) as u16);
     ports.filter(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).take(count).collect()
 }
 
-/// A node: its directory, its addresses, and its process while it is running.
+/// A node's directory, addresses and process (if running).
 pub struct Node {
     pub folder: PathBuf,
     pub client: SocketAddr,
@@ -125,7 +125,7 @@ impl Node {
         line.parse().unwrap_or_else(|_| panic!("{key} is not a number: {line}"))
     }
 
-    /// Waits until the node has a layout and reports that the given number of members are up.
+    /// Waits until the node has a layout and reports `members` members as up.
     pub fn await_members(&self, members: u64) {
         eventually("members", || {
             (self.info("layout") > 0 && self.info("members_up") == members).then_some(())
@@ -171,7 +171,7 @@ pub fn wait(process: &mut Child) -> ExitStatus {
     eventually("a process to exit", || process.try_wait().expect("a child process"))
 }
 
-/// Retries `attempt` until it yields a value, then returns it.
+/// Retries `attempt` until it yields a value, and returns that value.
 pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -283,8 +283,8 @@ impl<S: Read + Write> Client<S> {
         let _closed = self.stream.get_mut().write_all(&request);
     }
 
-    /// Retries a command until it succeeds. A command may fail while the cluster is forming, or before it has detected
-    /// a failure.
+    /// Retries a command until it succeeds. A command may fail while the cluster is forming or before a node failure
+    /// has been detected.
     pub fn insist(&mut self, args: &[&str]) -> Value {
         eventually(&format!("success of {args:?}"), || {
             let reply = self.call(args);

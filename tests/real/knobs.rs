@@ -1,5 +1,5 @@
 //! Tests that set each consistency knob in the configuration file, on the connection and in the request. The most
-//! specific setting must be the one in effect when the request reaches the node.
+//! specific setting must be in effect when the request reaches the node.
 
 use kvsim::base::time::Duration as Span;
 use kvsim::node::config::Config;
@@ -81,7 +81,7 @@ fn toml(level: &str) -> String {
     level.parse::<u8>().map_or_else(|_| format!("'{level}'"), |number| number.to_string())
 }
 
-/// A client connection, and the receiving end of the node's inbox.
+/// A client connection and the receiving end of the node's inbox.
 struct Connection {
     session: Session,
     outlet: Outlet,
@@ -139,8 +139,8 @@ fn line(command: &str, options: &Options) -> String {
 }
 
 /// Runs every command. `node` holds the options from the node's configuration file, and `connection` those set on the
-/// connection. Each command is given all the options in `request` that it accepts. In every request that reaches the
-/// node, each knob must have the most specific of the three settings.
+/// connection. Each command gets whichever options in `request` it accepts. In every request that reaches the node,
+/// each knob must take its value from the most specific of the three sources.
 fn check(request: &Options, connection: &Options, node: &Options) {
     let config = configured(node);
     let mut client = Connection::to(&config);
@@ -207,8 +207,8 @@ fn each_knob_works_wherever_it_is_set_and_affects_no_other() {
     }
 }
 
-/// A named consistency level, such as `quorum`, overrides R, W and `sloppy` from less specific settings, but no other
-/// knob.
+/// A named consistency level, such as `quorum`, overrides R, W and `sloppy` from less specific settings, but leaves the
+/// other knobs unchanged.
 #[test]
 fn the_most_specific_consistency_level_applies() {
     let farther = Options { r: Some(Level::One), pr: Some(Level::One), ..Options::of(Word::Available) };

@@ -1,4 +1,4 @@
-//! Tests with the largest values that `limits.value_max` can allow.
+//! Tests with the largest values that `limits.value_max` can be set to allow.
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held};
 
@@ -16,7 +16,7 @@ fn key(number: usize) -> String {
     format!("{{large}}{number}")
 }
 
-/// Two nodes accept large values while the third is down. When it comes back, it receives all of them.
+/// Two nodes accept large values while the third is down. When that node comes back, it receives all the values.
 #[test]
 fn large_values_reach_a_replica_that_was_down() {
     let scratch = Scratch::new();
@@ -57,7 +57,8 @@ fn refusal(reply: &Value) -> &str {
     text
 }
 
-/// Every command that would exceed the limit fails with an error naming the setting, and leaves the value unchanged.
+/// Every command that would push a value over the limit leaves it unchanged and returns an error that names the
+/// setting.
 #[test]
 fn commands_that_exceed_the_limit_are_refused() {
     let scratch = Scratch::new();
@@ -76,7 +77,7 @@ fn commands_that_exceed_the_limit_are_refused() {
         assert_eq!(client.call(&["SETRANGE", key, &last, "x"]), Value::Integer(VALUE_MAX as i64));
     }
 
-    // The limit for a hash is twice that for a plain value, but each field adds some overhead.
+    // The limit for a hash is twice the limit for a plain value, but each field adds some overhead.
     let field = &longest[..VALUE_MAX - 100];
     refusal(&client.call(&["HSET", "hash", "one", &format!("{longest}x")]));
     assert_eq!(client.call(&["HSET", "hash", "one", field, "two", field]), Value::Integer(2));

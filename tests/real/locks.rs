@@ -16,9 +16,9 @@ use crate::members::{rounds, turn};
 const NODES: usize = 5;
 const HOLDERS: u64 = 3;
 /// How long a client waits before each attempt to acquire the lock. Without this delay, the clients would slow down
-/// other tests running at the same time.
+/// other tests running in parallel.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The time after which the lock expires if its holder does not release it.
+/// How long the lock lasts if its holder does not release it.
 const LEASE: Duration = Duration::from_secs(30);
 /// Deletes the lock if it still contains the releasing client's token, as redis-py's `Lock` class does.
 const RELEASE: &str =
@@ -55,7 +55,7 @@ impl Roamer {
         eventually(&format!("success of {args:?}"), || self.ask(args))
     }
 
-    /// Sends a command that accesses the lock, and records the operation that `act` derives from the reply.
+    /// Sends a command that accesses the lock and records the operation that `act` derives from the reply.
     fn record(&mut self, args: &[&str], act: impl FnOnce(Option<&Value>) -> Option<Act>) -> Option<Value> {
         let start = Instant::now();
         let reply = self.ask(args);
@@ -72,7 +72,7 @@ impl Roamer {
         if let Some(reply) = self.record(&["SET", "strong:lock", token, "NX", "PX", &lease], act) {
             return is_okay(&reply);
         }
-        // The request may still take effect, in which case only the end of its lease releases the lock.
+        // The request may still take effect, in which case the lock is not released until the lease expires.
         self.records.push(Record { act: Act::Release(token.into(), None), start: start + LEASE, end: None });
         let holder = |reply: &Value| if let Value::Text(text) = reply { Some(text.clone()) } else { None };
         let mut read = || self.record(&["GET", "strong:lock"], |reply| Some(Act::Read(holder(reply?))));
@@ -86,7 +86,7 @@ impl Roamer {
         eventually("a release", || self.record(&["EVAL", RELEASE, "1", "strong:lock", token], act));
     }
 
-    /// Increments a number that only the lock holder modifies, and returns its new value and its revision.
+    /// Increments a number that only the lock holder modifies, and returns its new value and revision.
     fn count(&mut self) -> (u64, u64) {
         let read = |roamer: &mut Roamer| {
             let Value::Array(parts) = roamer.insist(&["KV.GET", "strong:count"]) else {
@@ -181,7 +181,7 @@ fn a_lock_has_one_holder_while_nodes_are_killed_paused_and_replaced() {
     let (_turn, scratch, ports) = (turn(), Scratch::new(), free_ports(2 * NODES));
     let mut nodes: Vec<Node> = (0..NODES)
         .map(|number| {
-            // A node without a name returns from the loss of its disk as a new member, which replaces the old one.
+            // After losing its disk, an unnamed node rejoins as a new member, which replaces the old one.
             let name = if number % 2 == 1 { format!("node = 'n{number}'") } else { String::new() };
             let folder = scratch.0.join(format!("n{number}"));
             Node::new(folder, ports[number], ports[NODES + number], &ports[NODES..], &name)

@@ -2,11 +2,11 @@ use std::fs;
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports, held};
 
-/// A node that has lost its disk restarts at generation 1, which its peers reject because they have already seen
-/// generation 3. The node must bump its generation above 3 and use the new one in every frame, or its peers would
+/// A node that has lost its disk restarts at generation 1. Its peers have already seen generation 3, so they reject its
+/// frames. The node must bump its generation above 3 and use the new generation in every frame, or its peers will
 /// ignore it until its next restart.
 #[test]
-fn a_node_that_lost_its_disk_rejoins_and_is_rebuilt() {
+fn a_node_that_lost_its_disk_rejoins_and_rebuilds_its_data() {
     let scratch = Scratch::new();
     let ports = free_ports(6);
     let mut nodes = [0, 1, 2].map(|number| {
@@ -34,8 +34,8 @@ fn a_node_that_lost_its_disk_rejoins_and_is_rebuilt() {
     eventually("a generation above 3", || (nodes[2].info("generation") > 3).then_some(()));
     assert_eq!(nodes[2].info("fact_generation_raised"), 1);
 
-    // The write needs a response from a peer, and peers ignore frames with a stale generation, so it succeeds only if
-    // the node uses its new generation.
+    // The write succeeds only if the node uses its new generation: it needs a response from a peer, and peers ignore
+    // frames with a stale generation.
     assert_eq!(nodes[2].connect().insist(&["SET", "after", "2"]), Value::from("OK"));
     eventually("the lost data", || {
         (held(&mut nodes[2].connect(), "before") == [Value::from("1")]).then_some(())

@@ -7,7 +7,7 @@ use crate::members::turn;
 
 const KEYS: usize = 100;
 
-/// Returns processes with two members each.
+/// Returns `count` processes, each with two members.
 fn processes(scratch: &Scratch, count: usize) -> Vec<Node> {
     let pair = || {
         let mut pairs = std::iter::repeat_with(|| free_ports(2));
@@ -26,7 +26,7 @@ fn json(args: &[&str]) -> serde_json::Value {
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
-/// Waits until the given number of members have been assigned slots, and returns the cluster status.
+/// Waits until `members` members have been assigned slots, then returns the cluster status.
 fn settled(process: &Node, members: usize) -> serde_json::Value {
     process.connect();
     eventually("a settled layout", || {
@@ -87,7 +87,7 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
         let info = String::from_utf8_lossy(info.bytes());
         assert!(info.contains("fact_request_forwarded:0\r") && !info.contains("ops_ok:0\r"), "{info}");
     }
-    // Consecutive connections go to different members, which share loaded scripts.
+    // Consecutive connections go to different members, but the members share their loaded scripts.
     let script = process.connect().call(&["SCRIPT", "LOAD", "return 1"]);
     let known = process.connect().call(&[b"SCRIPT", b"EXISTS", script.bytes()]);
     assert_eq!(known, Value::Array(vec![Value::Integer(1)]));
@@ -108,11 +108,11 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
 
 /// The layout records no host for the first member, and no node changes the layout automatically.
 #[test]
-fn a_member_that_an_operator_adds_to_a_process_does_not_count_as_a_second_replica() {
+fn a_member_added_to_an_existing_process_does_not_count_as_a_second_replica() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut process = processes(&scratch, 1).remove(0);
     let path = process.folder.join("node.toml");
-    let config = format!("join = 'manual'\n{}", fs::read_to_string(&path).expect("it exists"));
+    let config = format!("join = 'manual'\n{}", fs::read_to_string(&path).expect("the file exists"));
     fs::write(&path, config.replace("members = 2", "")).expect("it is writable");
     process.start();
     write_all(&process);
@@ -126,7 +126,7 @@ fn a_member_that_an_operator_adds_to_a_process_does_not_count_as_a_second_replic
 }
 
 #[test]
-fn a_port_conflict_on_a_later_member_prevents_startup() {
+fn a_port_conflict_on_the_second_member_prevents_startup() {
     let scratch = Scratch::new();
     let process = processes(&scratch, 1).remove(0);
     let taken = TcpListener::bind((process.peer.ip(), process.peer.port() + 1)).expect("the port is free");

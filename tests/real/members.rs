@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode};
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode};
 
 /// Serialises these tests. In a debug build, each test needs a whole CPU core to compute its layouts.
 static TURN: Mutex<()> = Mutex::new(());
@@ -16,7 +16,7 @@ pub fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns nodes that know only the address of the first node.
+/// Returns `count` nodes that use the first node as their only seed.
 fn nodes(scratch: &Scratch, count: usize) -> Vec<Node> {
     let ports = free_ports(2 * count);
     let node = |number: usize| {
@@ -59,7 +59,7 @@ impl Roamer {
     }
 }
 
-/// Writes keys sequentially on a separate thread until `stop` is set. The thread returns the numbers of the keys whose
+/// Spawns a thread that writes keys sequentially until `stop` is set. The thread returns the numbers of the keys whose
 /// writes were acknowledged.
 fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
     let mut roamer = Roamer::new(nodes);
@@ -81,7 +81,7 @@ fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
     })
 }
 
-/// Waits until the node `through` reports that the given number of members are up and have all their data.
+/// Waits until `through` reports that the given number of members are up and have all their data.
 fn await_settled(through: &Node, members: usize) {
     eventually("a settled layout", || {
         let Value::Text(status) = through.connect().call(&["KV.CLUSTER", "STATUS"]) else { return None };
@@ -122,7 +122,7 @@ fn members_join_rejoin_without_data_and_leave_while_a_client_is_writing() {
     nodes[1].terminate();
 
     stop.store(true, Ordering::Relaxed);
-    let acknowledged = writer.join().expect("the writer ends");
+    let acknowledged = writer.join().expect("the writer finishes");
     // The number of writes depends on the speed of the machine.
     assert!(acknowledged.len() > 20, "{}", acknowledged.len());
     let mut reader = nodes[2].connect();
@@ -137,7 +137,7 @@ fn members_join_rejoin_without_data_and_leave_while_a_client_is_writing() {
     }
 }
 
-/// Returns the number of rounds for the tests below: `KVNODE_ROUNDS`, or `default` if it is unset.
+/// Returns the number of rounds for the tests below: `KVNODE_ROUNDS` if set, otherwise `default`.
 pub fn rounds(default: usize) -> usize {
     std::env::var("KVNODE_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(default)
 }
@@ -160,8 +160,8 @@ fn a_value_set_through_one_node_can_be_read_through_another() {
     }
 }
 
-/// The nodes are killed and restarted one at a time. With strict quorums, no read returns a stale value, and each kill
-/// leaves the client with at most one unknown outcome.
+/// The nodes are killed and restarted one at a time. With strict quorums, no read returns a stale value, and the client
+/// sees at most one unknown outcome per kill.
 #[test]
 fn no_quorum_read_is_stale_while_nodes_are_killed() {
     let (_turn, scratch) = (turn(), Scratch::new());
@@ -204,7 +204,7 @@ fn no_quorum_read_is_stale_while_nodes_are_killed() {
     let (round, unknown) = client.join().expect("no stale value");
     assert!(
         round > 20 && unknown <= kills,
-        "{unknown} unknown outcomes after {kills} kills, in {round} rounds"
+        "{unknown} unknown outcomes after {kills} kills and {round} rounds"
     );
 }
 
@@ -249,7 +249,7 @@ fn cluster(through: &Node, line: &str) -> String {
 }
 
 #[test]
-fn the_command_suggested_by_status_recovers_a_cluster_that_lost_its_majority() {
+fn the_command_suggested_by_status_restores_a_cluster_that_lost_its_majority() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut nodes = nodes(&scratch, 2);
     nodes.iter_mut().for_each(Node::start);
@@ -270,4 +270,36 @@ fn the_command_suggested_by_status_recovers_a_cluster_that_lost_its_majority() {
     assert!(cluster(&nodes[1], &force).contains("may be lost"));
     await_settled(&nodes[1], 1);
     assert_eq!(nodes[1].connect().insist(&["GETSET", "key", "2"]), Value::from("1"));
+}
+
+/// The founder loses its disk while the other members are unreachable, so it founds a second cluster of the same name.
+#[test]
+fn a_wiped_founder_hands_its_new_writes_over_to_the_older_cluster() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut nodes = nodes(&scratch, 3);
+    let keys = |prefix: &'static str| (0..100).map(move |number| format!("{prefix}-{number}"));
+    let write = |node: &Node, prefix| {
+        let mut client = node.connect();
+        keys(prefix).for_each(|key| assert_eq!(client.insist(&["SET", &key, &key]), Value::from("OK")));
+    };
+    nodes.iter_mut().for_each(Node::start);
+    await_settled(&nodes[0], 3);
+    write(&nodes[1], "first");
+
+    nodes[1..].iter().for_each(|node| node.signal("-STOP"));
+    nodes[0].kill();
+    fs::remove_dir_all(nodes[0].data()).expect("it exists");
+    nodes[0].start();
+    write(&nodes[0], "second");
+    nodes[1..].iter().for_each(|node| node.signal("-CONT"));
+
+    eventually("the second cluster to yield", || (nodes[0].info("fact_cluster_yielded") == 1).then_some(()));
+    for mut client in nodes.iter().map(Node::connect) {
+        for key in keys("first").chain(keys("second")) {
+            eventually(&format!("a copy of {key}"), || {
+                (held(&mut client, &key) == [Value::from(&*key)]).then_some(())
+            });
+        }
+    }
+    await_settled(&nodes[0], 3);
 }

@@ -1,4 +1,4 @@
-//! Tests for Redis commands on three nodes. The replies must match those of Redis.
+//! Tests for Redis commands on a three-node cluster. The replies must match Redis's.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     check(&mut b, &[("GET brief", "nil"), ("EXISTS brief", ":0"), ("DEL brief", ":0")]);
     every_node_lists_all_keys(&mut a, &mut b);
 
-    // The first replica that `CLUSTER SLOTS` lists for a slot must be a responsive node.
+    // For each slot, `CLUSTER SLOTS` must list a responsive replica first.
     let leads = |client: &mut Client, port: u16| say(client, "CLUSTER SLOTS").contains(&format!(":{port} "));
     eventually("addresses", || leads(&mut a, ports[2]).then_some(()));
     nodes[2].kill();

@@ -68,15 +68,14 @@ fn a_node_reachable_from_other_machines_requires_a_password() {
 fn a_node_whose_port_is_in_use_creates_no_data_directory() {
     let scratch = Scratch::new();
     let node = alone(&scratch, "n", "");
-    let taken = TcpListener::bind(node.peer).expect("it is free");
+    let taken = TcpListener::bind(node.peer).expect("the port is free");
     let text = failed(&refused(&node), 1);
     assert!(text.contains("cannot listen for peers") && text.contains("in use"), "{text}");
     assert!(!node.data().exists());
     drop(taken);
 }
 
-/// A node rejects a data directory that is in use by a running node or belongs to another cluster or node, and leaves
-/// it untouched.
+/// If a data directory is in use or belongs to another cluster or node, the node rejects it and leaves it untouched.
 #[test]
 fn the_data_directory_of_another_node_is_refused_and_left_unchanged() {
     let scratch = Scratch::new();

@@ -111,7 +111,7 @@ fn captured_traffic_contains_no_plaintext_and_is_rejected_when_replayed() {
         assert!(!all.windows(12).any(|some| some == b"in-the-clear" || some == b"127.0.0.1:10"));
         for connection in &recorded {
             let reply = closed_after(first.peer, connection);
-            assert_eq!(reply.len(), 2 + 49, "only the first message is answered before disconnecting");
+            assert_eq!(reply.len(), 2 + 49, "the node must answer only the first message, then disconnect");
         }
         assert!(first.is_running());
         recorded

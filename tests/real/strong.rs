@@ -17,7 +17,7 @@ fn is_error(reply: &Value, start: &str) -> bool {
 }
 
 #[test]
-fn changes_through_all_nodes_at_once_are_applied_one_at_a_time() {
+fn concurrent_changes_through_all_nodes_are_applied_one_at_a_time() {
     let scratch = Scratch::new();
     let nodes = three(&scratch);
     nodes[0].connect().insist(&["SET", "strong:swapped", "first"]);

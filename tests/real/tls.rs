@@ -32,13 +32,13 @@ impl Authority {
         Authority { issuer, folder }
     }
 
-    /// Creates the certificate `{name}.crt` for this machine, and its key `{name}.key`.
+    /// Creates the certificate `{name}.crt` and key `{name}.key` for the local machine.
     pub fn sign(&self, name: &str) {
         let names = ["localhost".to_owned(), "127.0.0.1".to_owned(), outside().to_string()];
         self.issue(name, &CertificateParams::new(names).expect("valid names"));
     }
 
-    /// Creates the certificate `{name}.crt` from `params`, and its key `{name}.key`.
+    /// Creates the certificate `{name}.crt` and key `{name}.key` from `params`.
     pub fn issue(&self, name: &str, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
@@ -75,9 +75,9 @@ impl Authority {
 /// Returns this machine's network address. A node treats connections to this address as remote.
 fn outside() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
-    // This sends nothing; it just makes the OS pick a source address.
+    // This call sends nothing; it only makes the OS pick a source address.
     socket.connect("192.0.2.1:9").expect("this test needs a network");
-    socket.local_addr().expect("it is connected").ip()
+    socket.local_addr().expect("the socket is connected").ip()
 }
 
 /// Returns a node, not yet started, that listens for clients on all interfaces and uses the certificate `node.crt`.
@@ -116,7 +116,7 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     let more = format!("tls.clients_ca = '{}'\nhttp = '0.0.0.0:{}'", authority.path("ca.crt"), http.port());
     let (mut node, address) = node(&scratch, &authority, &more);
     node.start();
-    // This connects over loopback, where a node accepts plaintext connections.
+    // This call connects over loopback, where a node accepts plaintext connections.
     node.await_members(1);
 
     let ping = &["PING"][..];
@@ -132,7 +132,7 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     let stranger = Authority::new(&scratch, "stranger");
     stranger.sign("client");
     fs::copy(authority.path("ca.crt"), stranger.path("ca.crt")).expect("the file is writable");
-    // In TLS 1.3, the client does not learn that its certificate was rejected until after its handshake completes.
+    // In TLS 1.3, the client completes its handshake before learning that its certificate was rejected.
     let reply = stranger.client(address, Some("client")).and_then(|mut client| {
         client.send(ping);
         client.receive()
@@ -140,7 +140,7 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     let error = reply.expect_err("a refusal").to_string();
     assert!(error.contains("UnknownCA"), "{error}");
 
-    // The replies are far larger than all the buffers, and the client does not read them until it has sent all
+    // The replies are far larger than all the buffers combined, and the client does not read them until it has sent all
     // requests.
     let mut client = authority.client(address, Some("client")).expect("a handshake");
     let value = "v".repeat(100_000);

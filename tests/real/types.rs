@@ -23,7 +23,7 @@ fn error(client: &mut Client, words: &[&str]) -> String {
 }
 
 /// Checks that a client can read its own edits through any node, in both Redis protocol versions. The reply to an edit
-/// with `FULL` contains a context, and a read that sends this context returns the edited value.
+/// with `FULL` contains a context, and a read with this context returns the edited value.
 fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client) {
     for dialect in ["2", "3"] {
         a.call(&["HELLO", dialect]);
@@ -35,7 +35,7 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         let (Value::Text(dot), context) = (full.at("dot").clone(), full.at("context").bytes()) else {
             panic!("{full:?}")
         };
-        // The write stored on disk has the same dot.
+        // The stored write has the same dot.
         let peeked = format!("{:?}", b.call(&["KV.PEEK", &key]));
         assert!(peeked.contains(&dot), "{dot}: {peeked}");
 
@@ -156,7 +156,7 @@ fn counters_sets_and_maps_work_through_any_node() {
 
     a_client_reads_its_own_edits_through_any_node(&mut a, &mut b);
 
-    // A counter survives even if all nodes are killed, and restarts from zero after a delete.
+    // A counter survives even if all nodes are killed. After a delete, it restarts from zero.
     nodes.iter_mut().for_each(Node::kill);
     nodes.iter_mut().for_each(Node::start);
     nodes.iter().for_each(|node| node.await_members(3));

@@ -77,7 +77,7 @@ pub fn json(output: &Output) -> Value {
 
 pub const SMALL: &str = "tests/sim/small.toml";
 
-/// A scenario that fails because quorums do not provide linearizability, even though the store is working as intended.
+/// A scenario that fails even though the store works as intended, because quorums do not provide linearizability.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
                           [network]\nloss = \"0.1%\"\n\n\
                           [clients]\ncount = 4\nkeys = 2\nthink = { min = \"1ms\", max = \"10ms\" }\n\
@@ -95,7 +95,7 @@ const WALL_CLOCK: [(&str, &str); 2] = [
 ];
 
 #[test]
-fn a_report_shows_what_happened() {
+fn the_verbose_report_of_a_passing_run_matches_its_snapshot() {
     let output = run(Path::new(SMALL), &["--verbose"]);
     assert_eq!(code(&output), 0);
     insta::with_settings!({ filters => WALL_CLOCK }, { insta::assert_snapshot!(out(&output)) });
@@ -150,7 +150,7 @@ fn a_short_report_fits_on_the_screen_and_uses_colour() {
     }
 }
 
-/// With strict quorums, there are times during the partition when all clients are waiting and no operation starts.
+/// With strict quorums, there are times during the partition when all clients are waiting and no new operation starts.
 #[test]
 fn availability_has_no_gaps_while_clients_wait() {
     let folder = Folder::new("gaps");
@@ -163,7 +163,7 @@ fn availability_has_no_gaps_while_clients_wait() {
 }
 
 #[test]
-fn a_scenario_is_found_by_name_and_assigned_a_seed() {
+fn a_scenario_can_be_run_by_name_without_specifying_a_seed() {
     let folder = Folder::new("named");
     fs::create_dir(folder.0.join("scenarios")).expect("a directory");
     folder.scenario("scenarios/little.toml", &[]);
@@ -301,7 +301,7 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let lines = history.lines().count();
     assert!(lines > 500 && out(&checked).contains(&format!("{lines} operations")), "{}", out(&checked));
 
-    // The forged history omits client 0's puts, but other clients still read the values they wrote.
+    // The forged history omits client 0's puts, but other clients still read the values from those puts.
     let is_put = |line: &&str| line.starts_with(r#"{"client":0,"op":"put""#);
     let doctored: Vec<&str> = history.lines().filter(|line| !is_put(line)).collect();
     fs::write(&path, doctored.join("\n")).expect("a file");
@@ -316,8 +316,8 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     assert!(finding["text"].as_str().is_some_and(|text| text.ends_with("which was never written")));
 }
 
-/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other. The
-/// scenario allows this, and `kvsim check` finds the scenario in the history's directory.
+/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other. These
+/// misses are allowed by the scenario, which `kvsim check` finds in the history's directory.
 #[test]
 fn a_history_is_checked_against_the_guarantees_of_its_scenario() {
     let folder = Folder::new("sloppy");
@@ -340,7 +340,7 @@ fn found<'a>(object: &'a Value, check: &str) -> &'a Vec<Value> {
     check["findings"].as_array().expect("a list")
 }
 
-/// The history comes from a register in a different store, so it has no contexts or nodes.
+/// The history was recorded against a register in another store, so it contains no contexts or nodes.
 #[test]
 fn a_history_from_another_store_can_be_checked() {
     let folder = Folder::new("elsewhere");
@@ -360,7 +360,7 @@ fn a_history_from_another_store_can_be_checked() {
         let object = json(&output);
         let result = |name| {
             let all = object["guarantees"].as_array().expect("a list");
-            let one = all.iter().find(|one| one["name"] == name).expect("all are judged");
+            let one = all.iter().find(|one| one["name"] == name).expect("every guarantee is judged");
             one["result"].as_str().map(String::from).expect("a string")
         };
         (code(&output), result("linearizable"), result("monotonic-reads"))
@@ -383,8 +383,7 @@ fn a_history_from_another_store_can_be_checked() {
 #[test]
 fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
     let folder = Folder::new("page");
-    // No healed copies of the world are made during the run, because the first copy that failed to recover would end
-    // the run.
+    // Healed copies are disabled, because the first copy that failed to recover would end the run.
     let hasty = [("settle = \"30s\"", "settle = \"1ms\"\nheal_every = \"0s\""), ("for = \"3s\", ", "")];
     let failing = folder.scenario("hasty <&>.toml", &[&[QUORUM], &hasty[..]].concat());
     for (scenario, verdict) in [(PathBuf::from(SMALL), "pass"), (failing, "liveness")] {

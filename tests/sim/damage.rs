@@ -15,19 +15,19 @@ fn count(world: &World, fact: Fact) -> u64 {
     world.facts().find(|(name, _)| *name == fact).expect("every fact is counted").1
 }
 
-/// Flips one bit in the data section of each table on a node. Returns the number of tables.
+/// Flips one bit in the data section of each of a node's tables. Returns the number of tables.
 fn rot(world: &mut World, node: usize) -> usize {
     let disk = &mut world.host_mut(node).disk;
     let files = disk.list().expect("the disk works").into_iter().filter(|file| file.kind == FileKind::Table);
     files.filter(|&file| disk.flip_bit(file, 1600)).collect::<Vec<_>>().len()
 }
 
-/// Returns a run in which bits are flipped in the tables on `nodes` while clients are writing and frames are being
+/// Returns a run in which bits are flipped in the tables of `nodes` while clients are writing and frames are being
 /// dropped.
 fn run_with_rot(nodes: &[usize], seed: u64) -> Simulation {
     let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
     let mut scenario = Scenario::read(&text, "small").expect("a scenario");
-    // The partition is removed, because it would cut off two of the nodes.
+    // Remove the partition, which would otherwise cut off two of the nodes.
     scenario.faults.remove(0);
     for node in &mut scenario.nodes {
         (node.storage.cache_bytes, node.scrub_every) = (0, Duration::from_millis(100));
@@ -68,8 +68,8 @@ fn replicas_repair_the_tables_of_a_node_under_load() {
     }
 }
 
-/// Each of the two nodes requests its damaged data from the other. Data may be lost in this test, because no budget
-/// limits the damage.
+/// Each of the two nodes requests its damaged data from the other. Data may be lost in this test, because no fault
+/// budget limits the damage.
 #[test]
 fn two_nodes_with_damage_in_the_same_range_do_not_wait_for_each_other() {
     let world = run_with_rot(&[1, 2], 42).world;

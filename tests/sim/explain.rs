@@ -18,13 +18,13 @@ fn debug(scenario: &str, seed: &str, commands: &str) -> String {
 }
 
 #[test]
-fn an_explanation_shows_the_events_that_a_failure_needs() {
+fn an_explanation_shows_the_events_required_for_a_failure() {
     let output = kvsim(["explain", FAILURE, "--seed", "1"]);
     assert_eq!(code(&output), 0, "{output:?}");
     insta::assert_snapshot!(out(&output));
 }
 
-/// The explanation is correct: omitting any marked event, or adding any reported delay, makes the run pass.
+/// Verifies the explanation: omitting any marked event, or adding any reported delay, makes the run pass.
 #[test]
 fn omitting_a_required_event_makes_the_run_pass() {
     let folder = Folder::new("explain");
@@ -61,7 +61,7 @@ fn omitting_a_required_event_makes_the_run_pass() {
     assert_eq!(needed, explained["needed"]["marks"].as_object().expect("a map").len());
 }
 
-/// A replica misses a write, and the healed copy of the world does not have enough time to repair it.
+/// A replica misses a write, and the healed copy of the world ends before that replica is repaired.
 #[test]
 fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
     let folder = Folder::new("explain-healed");
@@ -88,7 +88,7 @@ fn a_run_that_passes_cannot_be_explained() {
 }
 
 #[test]
-fn the_debugger_explains_where_data_and_beliefs_come_from() {
+fn the_debugger_traces_data_and_suspicions_to_their_origin() {
     let told = debug(SMALL, "42", "until n1 down n4; why n1 down n4; show n1");
     assert!(told.contains("suspects ") && told.contains("since event #"), "{told}");
     let told = debug(SMALL, "42", "until n3 has k1; next 300; why n3 has k1; show k1; why c0");
@@ -105,7 +105,7 @@ fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
 }
 
 #[test]
-fn the_debugger_reports_what_it_cannot_do() {
+fn the_debugger_explains_why_a_command_fails() {
     for (commands, complaint) in [
         ("dance", "unknown command: dance"),
         ("until n9 has k1", "n9 is not a node: expected a name from n1 to n5"),
@@ -138,7 +138,7 @@ fn a_fault_injected_in_the_debugger_changes_the_run() {
     assert!(told.contains("n3   not running") && told.contains(PASSES), "{told}");
 }
 
-/// Opens the small failing scenario in the debugger at the given address, and returns one command's output as JSON.
+/// Opens the small failing scenario in the debugger at the given address and returns one command's output as JSON.
 fn answer_at(address: &str, command: &str) -> Value {
     json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))
 }

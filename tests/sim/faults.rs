@@ -1,4 +1,4 @@
-//! Tests for the faults that a scenario can declare. Each fault must have its intended effect, and no other.
+//! Tests for the faults that a scenario can declare. Each fault must have its intended effect and no side effects.
 
 use std::sync::Arc;
 
@@ -62,8 +62,8 @@ fn effective(more: &str) -> Ended {
     ended
 }
 
-/// Simulates several faults in a single run, to save time. The faults occur at different times or on different nodes,
-/// and each one's effect is measured separately.
+/// Simulates several faults in a single run to save time. The faults occur at different times or on different nodes,
+/// and their effects are measured separately.
 fn family(faults: &[&str]) -> Ended {
     let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}")).collect();
     effective(&faults.join("\n"))
@@ -121,7 +121,7 @@ fn clean_shutdowns_leave_no_request_unanswered() {
     assert_eq!(silent, 0, "every request must be answered");
 }
 
-/// A paused node cannot shut down, so it stops only after it resumes.
+/// A paused node cannot shut down until it resumes.
 #[test]
 fn a_paused_node_stops_only_after_it_resumes() {
     let ended = family(&[
@@ -232,7 +232,7 @@ fn a_fault_changes_nothing_before_it_begins() {
 }
 
 #[test]
-fn an_additional_fault_rate_does_not_change_other_faults() {
+fn adding_a_fault_rate_does_not_affect_other_faults() {
     let of_kind = |faults: &[Fault], kind: FaultKind| -> Vec<Fault> {
         faults.iter().filter(|fault| fault.action.kind() == kind).cloned().collect()
     };
@@ -262,9 +262,9 @@ fn a_swarm_picks_different_fault_kinds_for_different_seeds_and_reports_them() {
     assert!((1..50).map(on).all(|on| (3..21).contains(&on)));
 }
 
-/// Each of the adversary's aims finds a target in at least one run, and every run stays identical to its twin.
+/// For each of its aims, the adversary finds a target in at least one run, and every run stays identical to its twin.
 #[test]
-fn every_adversary_aim_finds_a_target() {
+fn the_adversary_finds_a_target_for_every_aim() {
     let text = CALM.replace("duration = \"10s\"", "duration = \"20s\"");
     let text = text + "[adversary]\nevery = \"200ms\"\nfor = { min = \"200ms\", max = \"2s\" }\n";
     let scenario = Arc::new(Scenario::read(&text, "faults").expect("a scenario"));

@@ -1,4 +1,4 @@
-//! Runs the checks on small histories with known answers. The header of each file in `histories/` states what the
+//! Runs the checks on small histories with known results. The header of each file in `histories/` states what the
 //! checks must find and which guarantees are violated.
 
 use std::collections::BTreeSet;

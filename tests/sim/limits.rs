@@ -24,7 +24,7 @@ fn a_cluster_works_with_each_limit_at_either_end_of_its_range() {
         ];
         folder.scenario(&format!("{name}-{value}.toml"), &replaced)
     };
-    // The default is skipped, because all other tests use it.
+    // Skip the default, because all other tests cover it.
     let ends =
         |&Limit { min, default, max, .. }: &Limit| [min, max].into_iter().filter(move |&end| end != default);
     let files = limits::all().flat_map(|limit| ends(limit).map(|end| scenario(limit.name, end)));

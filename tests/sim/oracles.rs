@@ -1,8 +1,8 @@
 //! Tests that compare the context and visibility checks with an exhaustive search.
 //!
-//! A tiny store with two replicas produces random histories of up to six operations on one key. In half of them, one
-//! response is then randomly altered. The model below knows nothing about clocks or the checks: a copy of the key is a
-//! set of writes, and a read returns the values that no other write in that set has replaced.
+//! A tiny store with two replicas produces random histories of up to six operations on one key. In half of these
+//! histories, one response is then randomly altered. The model below knows nothing about clocks or the checks: a copy
+//! of the key is a set of writes, and a read returns the values that no other write in that set has replaced.
 
 use std::collections::BTreeSet;
 
@@ -32,9 +32,9 @@ struct Op {
 
 #[derive(Clone, Debug)]
 enum What {
-    /// A write, with the set of writes that its context covers, or `None` if it has no context.
+    /// A write and the set of writes that its context covers (`None` if it has no context).
     Write(Option<Set>),
-    /// A read, with the set of writes whose values it returned.
+    /// A read and the set of writes whose values it returned.
     Read(Set),
 }
 
@@ -88,7 +88,7 @@ fn draw(draws: &mut Stream) -> (Vec<Op>, Vec<u64>) {
     (ops, nodes)
 }
 
-/// Adds a write to, or removes one from, the set reported by one response.
+/// Alters one response by adding or removing a write.
 fn tamper(ops: &mut [Op], draws: &mut Stream) {
     let writes: Vec<usize> = (0..ops.len()).filter(|one| matches!(ops[*one].what, What::Write(_))).collect();
     let at = draws.below(ops.len() as u64) as usize;
@@ -120,7 +120,7 @@ fn is_possible(ops: &[Op]) -> bool {
             What::Read(_) => Set::new(),
         })
         .collect();
-    // `choice` has one bit for each pair consisting of a write in `free` and a write that it may have replaced.
+    // For each write in `free`, `choice` has one bit per write that it may have replaced.
     let bits = free.len() * ops.len();
     (0..1u64 << bits.min(18)).any(|choice| {
         for (place, &number) in free.iter().enumerate() {
@@ -137,7 +137,7 @@ fn explains(ops: &[Op], number: usize, op: &Op, replaced: &Replaced) -> bool {
         && match &op.what {
             What::Write(Some(given)) => *told == given.iter().copied().chain([number]).collect::<Set>(),
             What::Write(None) => told.contains(&number),
-            // A separate check tests whether a read returns an overwritten value.
+            // A separate check detects reads that return overwritten values.
             What::Read(values) => values.is_subset(told) && standing(told, replaced).is_subset(values),
         }
 }

@@ -1,9 +1,9 @@
-//! Tests for the errors reported for invalid scenario files. Each message gives the file, line and column, and what is
-//! allowed there.
+//! Tests for error messages about invalid scenario files. Each message gives the file, line and column, and states what
+//! is allowed there.
 
 use kvsim::sim::scenario::Scenario;
 
-/// Replaces one string in the otherwise valid small scenario, and returns the resulting error.
+/// Replaces one string in the otherwise valid small scenario and returns the resulting error.
 fn error(from: &str, to: &str) -> String {
     let good = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
     assert!(Scenario::read(&good, "small").is_ok());

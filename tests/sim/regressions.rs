@@ -30,7 +30,7 @@ fn a_regression_must_end_with_its_recorded_verdict() {
     let told = out(&output);
     assert!(told.contains("An example.") && told.contains("still fixed, and the run is identical"), "{told}");
 
-    // A different hash shows only that the run has changed, not that it fails.
+    // A different hash means only that the run has changed, not that it has failed.
     regression(&folder, "other.toml", 42, "pass", "state_hash = \"0123456789abcdef\"");
     let output = replay();
     assert_eq!(code(&output), 0, "{}", out(&output));
@@ -75,7 +75,7 @@ fn replaying_a_saved_failure_reproduces_the_same_run() {
     assert!(told.contains("expected liveness, got pass"), "{told}");
     assert!(told.contains("check heal: previously failed, now passes"), "{told}");
 
-    // A sweep saves one failure of each kind, and never overwrites an existing file.
+    // A sweep saves one failure of each kind and never overwrites an existing file.
     let sweep = inside(&["sweep", text(&hasty), "--seeds", "7..9", "--save"]);
     let complaint = String::from_utf8_lossy(&sweep.stderr).into_owned();
     assert!(complaint.contains("hasty-seed7-liveness.toml already exists"), "{complaint}");

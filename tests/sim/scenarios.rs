@@ -67,7 +67,7 @@ fn a_file_rejected_by_the_parser_does_not_match_the_schema() {
 }
 
 #[test]
-fn a_new_scenario_passes_and_matches_the_schema_and_is_never_overwritten() {
+fn a_new_scenario_is_valid_and_passes_and_is_never_overwritten() {
     let folder = Folder::new("new");
     let new = |name: &str| {
         let mut command = command(["new", name]);
@@ -105,7 +105,7 @@ fn the_list_shows_what_each_shipped_scenario_proves() {
     for scenario in listed {
         let (name, proves) = (scenario["scenario"].as_str(), scenario["proves"].as_str());
         let first = proves.and_then(|text| text.split(' ').next()).expect("a word");
-        // The surrounding spaces prevent matches with prose lines that happen to start with the name.
+        // The surrounding spaces prevent a match on prose lines that happen to start with the name.
         let start = format!(" {} ", name.expect("a name"));
         let row = told.lines().find(|line| line.starts_with(&start)).expect("a row");
         assert!(row.contains(first), "{row}");

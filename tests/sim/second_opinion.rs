@@ -1,8 +1,8 @@
 //! Cross-checks the simulator's linearizability checker against an independent one from the `todc-utils` crate. Both
-//! check histories from simulated clients that used strong keys during node and link failures. They must find these
-//! histories linearizable, and must also agree on randomly corrupted copies.
+//! check histories from simulated clients that used strong keys during node and link failures. The checkers must find
+//! these histories linearizable and must reach the same verdict on randomly corrupted copies.
 //!
-//! The behaviour of strong keys is specified here independently, based only on `src/manual/replication.md`.
+//! This file specifies the behaviour of strong keys independently, using only `src/manual/replication.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,8 +37,7 @@ struct Seen {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     now: Seen,
-    /// Whether the last update got no response. If so, the actual revision is unknown, but higher than the one in
-    /// `now`.
+    /// Whether the last update got no response. If so, the actual revision is unknown but higher than the one in `now`.
     is_higher: bool,
 }
 
@@ -131,7 +130,7 @@ fn number(text: &Bytes) -> i64 {
     str::from_utf8(text).expect("ASCII").parse().expect("a number")
 }
 
-/// Returns the state reported in an operation's response, along with the response's context.
+/// Returns the context and state reported in an operation's response.
 fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     let (context, value) = match &operation.result {
         End::Found { values, context, .. } => (context, values.first().cloned()),
@@ -145,7 +144,7 @@ fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     Some((context.clone(), Seen { value, revision }))
 }
 
-/// Returns the operations on a key as calls and responses. `contexts` maps each context to the state reported with it.
+/// Returns the operations on a key as calls and responses. `contexts` maps each context to its corresponding state.
 fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> History<Act> {
     // All attempts at a request count as a single update. Only the last attempt can have been acknowledged.
     let mut attempts: BTreeMap<RequestId, (Instant, usize)> = BTreeMap::new();
@@ -173,7 +172,7 @@ fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> His
                     }
                     start = first;
                 }
-                // A write that got no response may take effect at any later time, or never. Taking effect after all
+                // A write that got no response may take effect at any later time or not at all. Taking effect after all
                 // other operations is equivalent to never taking effect.
                 end = end.filter(|_| after.is_some());
                 let change = match (&operation.value, &operation.expected) {
@@ -219,8 +218,8 @@ fn corrupt(history: &mut Vec<Operation>, draws: &mut Stream) {
     }
 }
 
-/// Runs a scenario with few clients, and returns the operations on each strong key. The independent checker is slow if
-/// a key has many operations, or many writes with unknown outcomes.
+/// Runs a scenario with few clients and returns the operations on each strong key. The independent checker is slow if a
+/// key has many operations or many writes with unknown outcomes.
 fn recorded(name: &str, seed: u64) -> BTreeMap<Bytes, Vec<Operation>> {
     let path = format!("{}/scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("a scenario");

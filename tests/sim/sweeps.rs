@@ -129,12 +129,12 @@ fn a_resumed_sweep_gives_the_same_result_as_an_uninterrupted_one() {
     assert!(before.starts_with(written.lines().next().expect("the head")));
     assert_eq!(sweep(&folder, "killed.jsonl", &resumed), whole);
     assert_eq!(fs::read_to_string(&path).expect("the ledger"), before);
-    // Here, the process was killed before it finished writing the header.
+    // Simulate a process that was killed before it finished writing the header.
     for bytes in [0, 20] {
-        fs::write(&path, &before[..bytes]).expect("a torn head");
+        fs::write(&path, &before[..bytes]).expect("a torn header");
         assert_eq!(sweep(&folder, "killed.jsonl", &resumed), whole);
     }
-    // Changing a scenario results in a different sweep, which cannot resume from the old ledger.
+    // Once a scenario has changed, the sweep cannot resume from the old ledger.
     let changed = fs::read_to_string(&good).expect("the scenario") + "\n# changed\n";
     fs::write(&good, changed).expect("a file");
     assert_eq!(sweep(&folder, "killed.jsonl", &resumed).0, 2);
@@ -169,14 +169,13 @@ fn merged_shards_equal_the_whole_sweep_and_a_missing_one_is_reported() {
 
     let missing = merge(&paths[1..]);
     assert_eq!(json(&missing)["seeds"], 4);
-    assert!(String::from_utf8_lossy(&missing.stderr).contains("missing runs: 2 of 6"));
+    assert!(String::from_utf8_lossy(&missing.stderr).contains("no results for 2 of 6 runs"));
 
-    // If two shards disagree about a run, the merge reports this as a finding.
+    // If two shards disagree about a run, the merge reports the conflict as a finding.
     let doctored = folder.0.join("doctored");
     let shard = fs::read_to_string(&paths[0]).expect("a shard");
     let (hash, other) = (json(&merged)["runs"][0]["trace_hash"].clone(), "0123456789abcdef");
-    fs::write(&doctored, shard.replace(hash.as_str().expect("it is a string"), other))
-        .expect("it is writable");
+    fs::write(&doctored, shard.replace(hash.as_str().expect("a string"), other)).expect("it is writable");
     let parted = merge(&[&paths[..], &[doctored]].concat());
     assert_eq!((code(&parted), &json(&parted)["verdicts"]["nondeterminism"]), (3, &Value::from(1)));
 }

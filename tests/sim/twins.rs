@@ -15,11 +15,11 @@ const HURRY: u64 = 5;
 /// How long the cluster takes to form.
 const FORMING: Duration = Duration::from_secs(2);
 
-/// Returns a shortened version of a scenario. It might not meet the scenario's expectations, but these tests do not
-/// check them.
+/// Returns a shortened version of a scenario. The shortened run might not meet the original expectations, but these
+/// tests do not check them.
 fn hurried(path: &Path) -> Arc<Scenario> {
-    let text = fs::read_to_string(path).expect("a scenario is readable");
-    // A generated scenario is replaced by a single scenario with many clients, in which any kind of fault can occur.
+    let text = fs::read_to_string(path).expect("the scenario is readable");
+    // A generated scenario is replaced by a single one that has many clients and allows every kind of fault.
     let busy = || format!("{text}\n[run]\nduration = \"60s\"\n[clients]\n[swarm]\n");
     let text = if swarm::is_drawn(&text) { swarm::draw(&busy(), 1).expect("a valid file") } else { text };
     let mut scenario = Scenario::read(&text, "hurried").expect("a shipped scenario is valid");

@@ -49,7 +49,7 @@ fn a_clone_taken_during_a_job_and_a_partition_ends_in_the_same_state_as_the_orig
     }
     let mut clone = world.clone();
     assert_eq!(clone.state_hash(), world.state_hash());
-    // The original runs first, which must not affect the clone.
+    // Running the original first must not affect the clone.
     let before = clone.state_hash();
     let end = Instant::ZERO + Duration::from_secs(12);
     run_until(&mut world, end);
@@ -75,7 +75,7 @@ fn healed_copies_do_not_change_a_run() {
 }
 
 #[test]
-fn a_whole_run_passes_alongside_its_twin() {
+fn a_full_run_passes_and_matches_its_twin() {
     let ended = run::run(small(), 42, true, &mut |_| {});
     assert_eq!(ended.verdict, Verdict::Pass, "{:?}", ended.reasons);
     for name in ["nodes", "durable", "held", "provenance", "recency", "converge", "hints"] {
@@ -100,7 +100,7 @@ fn adding_clients_does_not_affect_the_existing_ones() {
     assert_eq!(first_of_client_0(1), first_of_client_0(4));
 }
 
-/// With R = W = 1 and clients that switch nodes, only sessions ensure that a client sees its own writes.
+/// With R = W = 1 and clients that switch nodes, a client needs a session to be sure of seeing its own writes.
 #[test]
 fn clients_with_sessions_see_their_own_writes() {
     let judged = |sessions| {
@@ -131,8 +131,7 @@ fn client_groups_run_independently() {
     run_until(&mut world, Instant::ZERO + Duration::from_secs(10));
     let of = |kind| world.history().iter().filter(move |operation| operation.kind == kind);
     assert!(of(Kind::Get).all(|one| one.client < 2) && of(Kind::Put).all(|one| (2..6).contains(&one.client)));
-    // The clients read for seven seconds at 50 reads per second, giving 350 reads on average, with a standard deviation
-    // of 19.
+    // Seven seconds at 50 reads per second gives a mean of 350 reads and a standard deviation of 19.
     let gets = of(Kind::Get).count();
     assert!((290..410).contains(&gets), "{gets}");
     assert!(of(Kind::Put).count() > 500 && of(Kind::Get).any(|one| one.due < one.start));

@@ -1,8 +1,8 @@
 //! Finds circular imports among the files in `src`.
 //!
-//! One file depends on another if any path in its code, in a `use` declaration or elsewhere, refers to an item in that
-//! file. A path through a re-export counts as a dependency on the file that defines the item. `mod` declarations,
-//! imports of whole modules and unit tests do not count.
+//! File A depends on file B if any path in A, whether in a `use` declaration or elsewhere, refers to an item in B. A
+//! path through a re-export counts as a dependency on the file that defines the item. `mod` declarations, imports of
+//! whole modules and unit tests do not count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -62,7 +62,8 @@ fn is_word(token: &str) -> bool {
 
 type Words<'a> = Vec<&'a str>;
 
-/// Returns the paths in a `use` declaration, each with its line and the name it binds. For a glob, that name is `*`.
+/// Returns the paths in a `use` declaration, each with its line number and the name it binds. For a glob, that name is
+/// `*`.
 fn leaves<'a>(tree: &[Token<'a>]) -> Vec<(usize, Words<'a>, &'a str)> {
     let mut leaves = Vec::new();
     let (mut path, mut name) = (Words::new(), None);
@@ -110,7 +111,7 @@ struct Module<'a> {
     mentions: Vec<(usize, Words<'a>)>,
 }
 
-/// All modules keyed by their path from the crate root, and the test-only modules.
+/// All modules, keyed by their path from the crate root, plus the set of test-only modules.
 #[derive(Default)]
 struct Tree<'a> {
     modules: BTreeMap<Words<'a>, Module<'a>>,
@@ -210,8 +211,8 @@ impl<'a> Tree<'a> {
         Some(Named::Module(at))
     }
 
-    /// Returns what `name` refers to in a module. A module and a function can have the same name: at the end of a path,
-    /// the name refers to the function, and anywhere else to the module.
+    /// Returns what `name` refers to in a module. If a module and a function share a name, that name means the function
+    /// when it is the last segment of a path, and the module otherwise.
     fn look_up(&self, module: &[&'a str], name: &str, last: bool, steps: usize) -> Option<Named<'a>> {
         let steps = steps.checked_sub(1)?;
         let found = self.modules.get(module)?;
@@ -313,7 +314,7 @@ fn a_cycle_is_reported_file_by_file() {
 }
 
 #[test]
-fn a_re_export_counts_as_the_file_that_defines_the_item() {
+fn a_re_export_resolves_to_the_file_that_defines_the_item() {
     let facade = ("a/mod.rs", "mod inner;\nmod user;\npub use inner::Item;");
     let user = ("a/user.rs", "use super::Item;");
     expect(&[ROOT, facade, ("a/inner.rs", "pub struct Item;"), user], &[]);

@@ -24,12 +24,11 @@ fn slug(line: &str) -> String {
     line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-")
 }
 
-/// All links in documents (`[text](target)` or `[label]: target`), and all paths in code spans, refer to files that
-/// exist.
+/// Every link (`[text](target)` or `[label]: target`) and every path in a code span refers to a file that exists.
 #[test]
 fn documents_refer_only_to_files_that_exist() {
     const ROOTS: [&str; 6] = ["src/", "tests/", "benches/", "scenarios/", "sim-results/", "deploy/"];
-    // This directory is only created when a user's first run writes its results.
+    // This directory does not exist until a user's first run writes its results.
     const CREATED: &str = "sim-results/runs/";
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut findings = Vec::new();
@@ -62,9 +61,9 @@ fn documents_refer_only_to_files_that_exist() {
     finish(findings);
 }
 
-/// Every manual page is listed in `mod.rs`, and is therefore part of the documentation.
+/// Every manual page is listed in `mod.rs` and is therefore part of the documentation.
 #[test]
-fn every_page_of_the_manual_is_in_the_documentation() {
+fn every_manual_page_is_included_in_the_documentation() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual");
     let [modules, links] =
         ["mod.rs", "links.txt"].map(|file| fs::read_to_string(root.join(file)).expect("readable"));

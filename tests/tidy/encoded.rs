@@ -1,12 +1,12 @@
-//! Detects any change to a type that nodes encode. Recorded frames and files cannot reveal a new enum variant, yet the
-//! previous version would fail to decode it.
+//! Detects any change to a type that nodes encode. Tests against recorded frames and files would miss a new enum
+//! variant, which the previous version could not decode.
 
 use crate::source::sources;
 
 const ADVICE: &str = "A type that is part of a frame or a file has changed. Follow the rules for developers in \
                       src/manual/upgrades.md, unless the encoding is unchanged. Then accept this snapshot.";
 
-/// Returns the definitions of the types that derive `Encode`, one per line. This includes the type defined by `knobs!`.
+/// Returns the definitions of the types that derive `Encode`, one per line. Includes the type defined by `knobs!`.
 fn definitions(code: &str) -> Vec<String> {
     let (mut lines, mut found) = (code.lines(), Vec::new());
     while lines.any(|line| line.starts_with("#[derive(") && line.contains("Encode") || line == "knobs! {") {

@@ -1,4 +1,4 @@
-//! Tests for house rules that the compiler does not enforce. Each finding reports the file, line and rule.
+//! Tests for house rules that the compiler does not enforce. Each finding gives the file, line and rule.
 //!
 //! The code rules ignore comments and string literals.
 
@@ -12,7 +12,7 @@ mod encoded;
 mod source;
 
 /// The top-level modules of `src` (`src/NAME` or `src/NAME.rs`): each module's name, its layer, and the other modules
-/// in that layer that it may import. Every module may import all modules in lower layers.
+/// in that layer that it may import. A module may import any module in a lower layer.
 const LAYERS: &[(&str, u8, &[&str])] = &[
     ("base", 0, &[]),
     ("disk", 1, &[]),
@@ -59,7 +59,7 @@ const BANS: &[(&str, &str)] = &[
     (concat!("FIX", "ME"), "finished code, or a note in the manual"),
 ];
 
-/// Words that are allowed only in the given file. Outside the core, only `bincode` is restricted.
+/// Words that may each appear in only one file. Outside the core, only `bincode` is restricted.
 const DOORS: &[(&str, &str)] = &[("bincode", "src/base/codec.rs"), ("HashMap", "src/base/map.rs")];
 
 /// Type names that several modules may define, because the module name disambiguates them.
@@ -111,6 +111,44 @@ fn lower_layers_never_import_higher_ones() {
     finish(findings);
 }
 
+/// Returns a finding for each line in `folder`, other than unit tests, that refers to one of the `banned` modules.
+fn references(folder: &str, banned: &[String]) -> Vec<String> {
+    let sources: Vec<_> =
+        sources().into_iter().filter(|source| source.path.with_extension("").starts_with(folder)).collect();
+    assert!(!sources.is_empty(), "{folder} does not exist");
+    let mut findings = Vec::new();
+    for source in sources.iter().filter(|source| !source.path.ends_with("tests.rs")) {
+        for (index, line) in source.code.lines().enumerate().take(tests_begin(&source.code)) {
+            let used = banned.iter().filter(|module| line.contains(*module));
+            findings
+                .extend(used.map(|module| format!("{}:{}: uses {module}", source.path.display(), index + 1)));
+        }
+    }
+    findings
+}
+
+/// Every mechanism may use the replica, where it stores its data.
+#[test]
+fn a_mechanism_never_uses_a_sibling() {
+    const MECHANISMS: [&str; 7] =
+        ["replica", "coordinate", "hints", "expiry", "repair", "cluster", "duplicate"];
+    for own in MECHANISMS {
+        let siblings = MECHANISMS[1..].iter().filter(|other| **other != own).chain(&["mechanisms", "Node"]);
+        let banned: Vec<String> = siblings.map(|other| format!("crate::node::{other}")).collect();
+        finish(references(&format!("src/node/{own}"), &banned));
+    }
+}
+
+#[test]
+fn the_world_never_uses_the_judge() {
+    finish(references("src/sim/world", &["crate::sim::judge".into()]));
+}
+
+#[test]
+fn the_router_stays_thin() {
+    assert!(include_str!("../../src/node/router.rs").lines().count() < 250);
+}
+
 #[test]
 fn the_core_is_pure() {
     let mut findings = Vec::new();
@@ -139,7 +177,7 @@ fn the_core_is_pure() {
     finish(findings);
 }
 
-/// Type names in the core are unique, so that they are easy to search for.
+/// Type names in the core are unique so that they are easy to search for.
 #[test]
 fn core_type_names_are_unique() {
     let mut places: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -82,7 +82,7 @@ def provoke_frames(program, nodes):
 
 
 def samples():
-    """Returns the shortest frame of each kind, and some longer ones."""
+    """Returns the shortest frame of each kind, plus some longer ones."""
     for _, by_length in sorted(frames.items()):
         lengths = sorted(by_length)
         lengths = [length for length in lengths if length < 1000] or lengths[:1]

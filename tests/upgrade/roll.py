@@ -15,11 +15,11 @@ import time
 
 from cluster import Failed, Node, kill_all, settle, until
 
-REFUSALS = "the peer has version|frame version|no correct node sends|checksum does not match|panicked"
+REFUSALS = "the peer has version|frame version|no correct node sends|invalid message|checksum does not match|panicked"
 
 
 class Writer(threading.Thread):
-    """Writes through random nodes, and records the expected reply to each read."""
+    """Writes through random nodes and records the expected reply to each read."""
 
     def __init__(self, name, nodes):
         super().__init__(name=name, daemon=True)
@@ -67,7 +67,7 @@ def check(step, nodes, writers):
 
 
 def replace(node, program, how, nodes, writer):
-    """Restarts a node with a different binary. The node misses more writes than the others can store as hints."""
+    """Restarts a node with a different binary. The node misses more writes than its peers can store as hints."""
     node.end(how)
     others = [other for other in nodes if other.process]
     keys = [f"missed:{len(writer.expected)}:{number}" for number in range(1000)]

@@ -69,7 +69,7 @@ fn stale_contexts_do_not_multiply_siblings() {
 
 /// A replica compares each incoming write with its stored data.
 #[test]
-fn a_replica_returns_stored_data_that_a_write_does_not_cover() {
+fn a_replica_returns_stored_data_not_covered_by_a_write() {
     let old = put(&Siblings::default(), 1, &Clock::EMPTY, "old");
     let write = put(&old, 1, old.clock(), "write");
     assert_eq!(old.beside(&write), None, "the write covers the old value");
@@ -95,7 +95,7 @@ fn concurrent_writes_survive_a_delete() {
 }
 
 #[test]
-fn the_last_writer_does_not_depend_on_merge_order() {
+fn the_winning_write_does_not_depend_on_merge_order() {
     let written = |by: u64, stamp: u64, value: Option<&str>| {
         let mut siblings = Siblings::default();
         let value = value.map(Bytes::from);
@@ -133,7 +133,8 @@ fn merged_siblings_are_valid_up_to_the_combined_limits_of_all_replicas() {
     assert!(with(count, &large).is_valid() && !with(count + 1, &large).is_valid());
 }
 
-/// The decoder reserves memory for all parts at once. The smallest parts need the most memory relative to their size.
+/// The decoder reserves memory for all parts at once. The smallest parts need the most memory relative to their encoded
+/// size.
 #[test]
 fn the_largest_set_of_small_members_can_be_decoded() {
     let part = |counter| TypedPart {
@@ -152,7 +153,7 @@ fn named(node: u64, number: u64) -> Write {
     Write { actor: actor(node), above: 0, stamp: WallTime(0), id }
 }
 
-/// Regression: the first attempt at a write survived only on a partitioned replica. The second attempt was acknowledged
+/// Regression: the first attempt at a write survived only on an isolated replica. The second attempt was acknowledged
 /// and then overwritten.
 #[test]
 fn a_retried_write_does_not_reappear_after_it_was_replaced() {
@@ -162,7 +163,7 @@ fn a_retried_write_does_not_reappear_after_it_was_replaced() {
     alone.put(named(0, 1), Some(base.clock()), value("twice"));
     others.put(named(2, 1), Some(base.clock()), value("twice"));
     let both = merged(&alone, &others);
-    assert_eq!(both.versions().len(), 2, "neither was replaced");
+    assert_eq!(both.versions().len(), 2, "neither attempt was replaced");
     let seen = others.clock().clone();
     others.write(actor(1), &seen, WallTime(0), value("newer"));
     assert_eq!(values(&merged(&alone, &others)), [b"newer"]);
@@ -185,8 +186,9 @@ fn a_retry_that_replaces_its_first_attempt_is_kept() {
     assert_eq!(values(&merged(&alone, &others)), [b"v"]);
 }
 
-/// The retry had no context and its coordinator had not seen the first attempt, so it replaced the newer value, which
-/// had itself replaced the first attempt. Dropping the retry along with the first attempt would leave no value at all.
+/// A newer value had replaced the first attempt. The retry had no context and its coordinator had not seen the first
+/// attempt, so the retry replaced that newer value. Dropping the retry along with the first attempt would leave no
+/// value at all.
 #[test]
 fn a_retry_that_replaced_a_newer_value_is_kept() {
     let value = |value: &str| Some(Bytes::from(value));
@@ -219,7 +221,7 @@ fn acts() -> impl Strategy<Value = Vec<Act>> {
 }
 
 /// The result of a sequence of actions: the replicas and a record of each write. Each record contains the request
-/// number, the clock of the writes that it superseded, and whether the client sent that clock.
+/// number, a clock covering the superseded writes, and whether the client sent that clock.
 struct Played {
     replicas: [Siblings; 3],
     writes: BTreeMap<Dot, (u64, Clock, bool)>,
@@ -257,7 +259,7 @@ fn played(acts: &[Act]) -> Played {
 }
 
 impl Played {
-    /// Returns whether `by` has seen a write that covered `dot` and belongs to a different request.
+    /// Returns whether `by` has seen a write from a different request that covered `dot`.
     fn is_replaced(&self, dot: Dot, by: &Siblings) -> bool {
         let request = self.writes[&dot].0;
         let known = self.writes.iter().filter(|(other, _)| by.clock().covers(**other));
@@ -265,7 +267,7 @@ impl Played {
     }
 }
 
-/// Generates three-replica histories. Each step either writes to one replica using any replica's context or merges one
+/// Generates three-replica histories. Each step either writes to one replica (with any replica's context) or merges one
 /// replica into another.
 fn histories() -> impl Strategy<Value = Vec<(bool, usize, usize)>> {
     proptest::collection::vec((any::<bool>(), 0usize..3, 0usize..3), 0..24)
@@ -297,8 +299,8 @@ proptest! {
         prop_assert!(both.is_valid());
     }
 
-    /// At least one attempt's result remains present until a write replaces the result of any attempt at that request.
-    /// After that, if the client sent a context, none of the request's results remain.
+    /// At least one attempt at a request survives until a write replaces any of the attempts. After that, if the client
+    /// sent a context, no attempt survives.
     #[test]
     fn a_request_is_present_until_one_of_its_attempts_is_replaced(acts in acts()) {
         let played = played(&acts);

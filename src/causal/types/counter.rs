@@ -1,12 +1,12 @@
 //! The counter type: a PN counter. Each actor keeps one part holding the sum of all the increments (positive or
-//! negative) that it has ever applied. The counter's value is the sum of these parts.
+//! negative) that the actor has ever applied. The counter's value is the sum of these parts.
 //!
 //! *Deletes.* A delete cannot simply drop the parts, because an actor that has not yet received the delete keeps
-//! incrementing. Its next part carries its entire running total and survives, because the delete did not cover it. The
+//! incrementing. The actor's next part carries its entire running total, and the delete does not cover that part. The
 //! deleted count would then reappear (the anomaly of embedded counters described by Baquero, Almeida and Lerche, PaPoC
 //! 2016). To prevent this, a delete records the total that each actor had reached, and the value includes only what
-//! each actor has counted since then. Totals are never reset to zero, so after several deletes, only the latest
-//! recorded total of each actor matters.
+//! each actor has counted since then. Totals are never reset to zero, so after several deletes, only each actor's most
+//! recently recorded total matters.
 //!
 //! *Retries.* A client that receives no reply retries its request, possibly through a different coordinator that has
 //! not seen the first attempt. Two actors then apply the same increment. To detect this, each actor keeps the request
@@ -14,11 +14,11 @@
 //! The actor with the larger identifier subtracts the duplicate from its own total on its next increment. Until then,
 //! both actors keep the ID.
 //!
-//! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so a retried increment can still be
-//! double-counted in two cases. In the first, the original coordinator applies [`RECENT_MAX`] more increments before
-//! the client retries, and the coordinator of the retry has not learned of the first attempt. In the second, the
-//! increment is applied on both sides of a partition, and one of the two actors applies [`RECENT_MAX`] more increments
-//! before the partition heals.
+//! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so there are still two cases in which a
+//! retried increment can be double-counted. In the first, the original coordinator applies [`RECENT_MAX`] more
+//! increments before the client retries, and the coordinator of the retry has not learned of the first attempt. In the
+//! second, the increment is applied on both sides of a partition, and one of the two actors applies [`RECENT_MAX`] more
+//! increments before the partition heals.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -62,7 +62,7 @@ impl<'a> Counter<'a> {
     }
 
     /// Returns the value, or `None` if nothing has been counted since the last delete. Coordinators reject an increment
-    /// that would overflow an `i64`. Concurrent increments can still overflow when combined, in which case the value
+    /// that would overflow an `i64`. The sum of concurrent increments can still overflow, in which case the value
     /// saturates.
     pub fn value(&self) -> Option<i64> {
         let live: Vec<(&Actor, &Counted)> = self.live().collect();
@@ -131,8 +131,8 @@ impl<'a> Counter<'a> {
         self.steps(actor).filter(elsewhere).copied().collect()
     }
 
-    /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. IDs of increments that another actor also applied
-    /// are kept, as long as the total does not exceed twice that limit.
+    /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also
+    /// applied, as long as the total does not exceed twice that limit.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
         let others = || self.counted.keys().filter(|&other| other != actor);
         let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));

@@ -29,7 +29,7 @@ pub enum Update {
     Assign(Bytes),
     /// Deletes the field, regardless of its type.
     Clear,
-    /// Sets the key's expiry time; `None` means never. This also works for keys with plain values.
+    /// Sets the key's expiry time; `None` means never. Also applies to keys with plain values.
     Expire(Option<WallTime>),
 }
 
@@ -82,7 +82,7 @@ impl Edit {
     }
 }
 
-/// Returns whether a correct node could have sent these edits, assuming that all nodes limit the total size of a key's
+/// Returns whether a correct node could have sent these edits, given that all nodes limit the total size of a key's
 /// values to `bytes_max`.
 pub fn edits_are_valid(edits: &[Edit], bytes_max: usize) -> bool {
     let fits = |edit: &Edit| {
@@ -97,7 +97,7 @@ pub fn edits_are_valid(edits: &[Edit], bytes_max: usize) -> bool {
 }
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns the dot of the write produced by this request, or `None` if the key has no record of the request.
+    /// Returns the dot of this request's write, or `None` if the key has no record of the request.
     pub fn coordinated(&self, id: RequestId) -> Option<Dot> {
         let counted = || self.parts().iter().find_map(|part| part.step(id));
         self.done().find(id).or_else(counted)
@@ -111,7 +111,7 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
-    /// Returns the base value for an increment: either the counter's value or an integer assigned by a client.
+    /// Returns the value that an increment starts from: either the counter's value or an integer assigned by a client.
     fn integer_at(&self, field: Option<&Bytes>) -> i64 {
         let numbers = self.leaves(field).into_iter().filter_map(|leaf| match leaf {
             Leaf::Counter(value) => Some(value),
@@ -130,13 +130,12 @@ impl Siblings {
         assert!(!edits.is_empty(), "a request must have at least one edit");
         let mut next = self.clone();
         if next.holds_all().is_empty() {
-            // The key does not exist, perhaps because the last member of a set was removed. The old lifetime must not
-            // carry over to the new value.
+            // The key does not exist, perhaps because its last set member was removed. The old lifetime must not carry
+            // over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
         let mut dot = Dot::default();
-        // Assigning a value to a field that held only a counter does not add a field, so such fields are subtracted
-        // from the count.
+        // A field that held only a counter is not new, so it is subtracted from the number of fields added.
         let mut result = -next.clear_counters(write, edits);
         for (at, edit) in edits.iter().enumerate() {
             // An edit with the same field and type as the previous edit needs no separate check.
@@ -144,8 +143,8 @@ impl Siblings {
                 next.admit(edit)?;
             }
             let (left, changed) = next.apply(write, edit)?;
-            // A removal adds no part, but it still gets a dot, which is recorded only in the clock. This ensures that
-            // the nth dot corresponds to the nth edit in every attempt at a request.
+            // A removal adds no part, but it still gets a dot, which is recorded only in the clock. As a result, the
+            // nth dot corresponds to the nth edit in every attempt at a request.
             dot = left.unwrap_or_else(|| next.number(write));
             result = if matches!(edit.update, Update::Count(_)) { changed } else { result + changed };
         }
@@ -160,8 +159,8 @@ impl Siblings {
         Ok(Edited { dot, result })
     }
 
-    /// Deletes the counters that the edits overwrite with assigned values and returns the number of fields that held
-    /// only a counter. Must be called before the first edit is applied, so that each edit still gets exactly one dot.
+    /// Deletes any counters that assignments in `edits` will overwrite. Returns the number of fields that held only a
+    /// counter. Must be called before the first edit is applied, so that each edit still gets exactly one dot.
     fn clear_counters(&mut self, write: Write, edits: &[Edit]) -> i64 {
         let counts =
             |part: &TypedPart| matches!(part.content, PartContent::Counted(_) | PartContent::Cleared(_));
@@ -176,7 +175,7 @@ impl Siblings {
         cleared
     }
 
-    /// Rejects an edit whose type does not match that of the key or field.
+    /// Rejects an edit that does not match the type of the key or field.
     fn admit(&self, edit: &Edit) -> Result<(), EditError> {
         let kind = match edit.update {
             Update::Expire(_) => return Ok(()),

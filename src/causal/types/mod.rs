@@ -1,11 +1,11 @@
 //! Convergent types. Replicas merge values of these types automatically, so concurrent writes produce no siblings.
 //!
 //! There are three types: a *counter* that can be incremented and decremented, a *set* in which an addition wins over a
-//! concurrent removal, and a *register* that returns the last value written. These types are described by Almeida,
-//! Shoker and Baquero ("Delta State Replicated Data Types", 2018, section 7). A key can also hold a map, in which each
-//! field has one of these types. Every value consists of parts, each with a dot covered by the key's clock. The types
-//! differ only in which parts a write replaces. The same merge function therefore works for plain siblings and for all
-//! of these types, and it is always commutative, associative and idempotent.
+//! concurrent removal, and a *register* that returns the last value written. Almeida, Shoker and Baquero describe these
+//! types in "Delta State Replicated Data Types" (2018, section 7). A key can also hold a map, in which each field has
+//! one of these types. Every value consists of parts, each with a dot covered by the key's clock. The types differ only
+//! in which parts a write replaces. The same merge function therefore works for plain siblings and for all of these
+//! types, and is always commutative, associative and idempotent.
 //!
 //! | write | the new part contains | replaced parts, if the coordinator has seen them |
 //! |---|---|---|
@@ -17,7 +17,7 @@
 //! | set the key's expiry time | the new expiry time | parts with previous expiry times |
 //!
 //! A part that the coordinator has not seen survives the write. This is why an addition wins over a concurrent removal
-//! and why an increment concurrent with a delete still counts.
+//! and why an increment survives a concurrent delete.
 
 pub mod counter;
 pub mod edit;

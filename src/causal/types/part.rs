@@ -21,8 +21,8 @@ pub(super) const TOTAL_MAX: i128 = 1 << 100;
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TypedPart {
     pub dot: Dot,
-    /// The write's timestamp, from the coordinator's hybrid clock. It determines which register assignment, or which
-    /// change to the key's lifetime, wins.
+    /// The write's timestamp, from the coordinator's hybrid clock. It determines the winner among register assignments
+    /// and among changes to the key's lifetime.
     pub stamp: WallTime,
     /// The map field that the part belongs to, or `None` if it belongs to the key itself.
     pub field: Option<Bytes>,
@@ -50,11 +50,11 @@ pub enum PartContent {
 pub struct Counted {
     /// The sum of all increments that the actor has ever applied, including those from before the counter was deleted.
     pub total: i128,
-    /// The actor's most recent increments that have a request ID, oldest first.
+    /// The actor's most recent increments that carried a request ID, oldest first.
     pub recent: Vec<Step>,
 }
 
-/// An applied increment with a request ID.
+/// An increment that has been applied, with its request ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Step {
     /// The counter component of the increment's dot. The dot's actor is the same as the part's.
@@ -102,19 +102,19 @@ impl TypedPart {
         if let PartContent::Assigned(value) = &self.content { Some(value) } else { None }
     }
 
-    /// Returns whether the part belongs to a value. Other parts only set the key's lifetime.
+    /// Returns whether the part belongs to a value, as opposed to setting the key's lifetime.
     pub fn is_typed(&self) -> bool {
         !matches!(self.content, PartContent::Expires(_))
     }
 
-    /// Returns the dot of the increment made by this request, if the part contains it.
+    /// Returns the dot of this request's increment, if the part contains it.
     pub fn step(&self, id: RequestId) -> Option<Dot> {
         let PartContent::Counted(counted) = &self.content else { return None };
         let step = counted.recent.iter().find(|step| step.id == id)?;
         Some(Dot { actor: self.dot.actor, counter: step.counter })
     }
 
-    /// Returns a copy in which the part's own dot, and the dots in its content, have been passed through `change`.
+    /// Returns a copy with every dot, including those in the content, mapped through `change`.
     pub(in crate::causal) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> TypedPart {
         let mut next = TypedPart { dot: change(self.dot), ..self.clone() };
         match &mut next.content {
@@ -148,8 +148,8 @@ impl TypedPart {
         OVERHEAD + self.field.as_ref().map_or(0, |field| field.len()) + content
     }
 
-    /// Returns whether a correct node could have created this part. Parts decoded from untrusted bytes must be checked
-    /// with this function.
+    /// Returns whether a correct node could have created this part. Call this on every part decoded from untrusted
+    /// bytes.
     pub fn is_valid(&self) -> bool {
         let content = match &self.content {
             PartContent::Member(bytes) | PartContent::Assigned(bytes) => bytes.len() <= VALUE_MAX,

@@ -66,11 +66,11 @@ impl Leaf {
     /// Returns the values computed from the parts of one field, or of the key itself. In the latter case, `assigned` is
     /// the key's plain value.
     ///
-    /// A client may increment an assigned integer. The stored integer does not change; the value is the sum of that
+    /// If a client increments an assigned integer, the stored integer does not change; the value is the sum of that
     /// integer and the counter. If one client assigns text while another increments the counter, the text wins.
     fn all(parts: &[&TypedPart], assigned: Option<&[u8]>) -> Vec<Leaf> {
         let parts = || parts.iter().copied();
-        // Concurrent additions of the same member each leave their own part, so the set deduplicates them.
+        // Each concurrent addition of the same member leaves its own part, so the members must be deduplicated.
         let members: BTreeSet<&Bytes> = parts().filter_map(TypedPart::member).collect();
         let mut all = Vec::new();
         if !members.is_empty() {

@@ -26,7 +26,7 @@ pub struct Cluster {
 
 #[derive(Debug, Subcommand)]
 enum Change {
-    /// List the nodes, with each one's state and share of the data.
+    /// List each node with its state and its share of the data.
     Status,
     /// Add a node as a member. Only needed with `join = "manual"`.
     Add(Subject),
@@ -46,7 +46,7 @@ enum Change {
         #[arg(long)]
         plan: bool,
     },
-    /// Show what data would move if several changes were made in one step, without changing anything.
+    /// Preview what data would move if several changes were made in one step.
     Plan(Edits),
     /// Apply several changes in one step. This moves less data than applying them one at a time.
     Commit(Edits),
@@ -58,8 +58,8 @@ enum Change {
     },
     /// Recover a cluster that has permanently lost half or more of its members.
     ///
-    /// Writes held only by the missing nodes are lost, including changes to strong keys. Make sure that these nodes are
-    /// no longer running: if they are merely partitioned, anything that clients write to them will be lost too.
+    /// Writes held only by the missing nodes are lost, including changes to strong keys. Make sure that those nodes are
+    /// no longer running: if they are merely partitioned off, anything that clients write to them will be lost too.
     Force {
         /// The complete list of unresponsive nodes, as shown by `status`.
         #[arg(value_name = "NODE")]

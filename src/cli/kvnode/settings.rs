@@ -56,7 +56,7 @@ impl From<Given> for Settings {
 pub enum Question {
     /// Validate a configuration without starting a node. Exits with code 2 if it is invalid.
     Check(Shown),
-    /// List the effective settings and where each was set. Sensitive values are redacted.
+    /// List the effective settings and their sources. Sensitive values are redacted.
     Explain(Shown),
 }
 

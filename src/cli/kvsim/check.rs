@@ -68,8 +68,8 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
     Ok(verdict.exit_code())
 }
 
-/// Reads the scenario that `kvsim run --out` wrote next to the history. It determines whether stand-ins may substitute
-/// for replicas, in which case a read may miss a write.
+/// Reads the scenario that `kvsim run --out` wrote next to the history. The scenario determines whether stand-ins may
+/// substitute for replicas, in which case a read may miss a write.
 fn beside(history: &Path) -> Result<Option<Loaded>, String> {
     let path = history.with_file_name("scenario.toml");
     path.exists().then(|| load::scenario(&path)).transpose()

@@ -58,7 +58,7 @@ fn seconds(nanos: u64) -> String {
     format!("{}.{:03}", nanos / 1_000_000_000, nanos / 1_000_000 % 1_000)
 }
 
-/// Replaces each character that XML does not allow, even in escaped form, with U+FFFD.
+/// Substitutes U+FFFD for each character that XML forbids even in escaped form.
 fn plain(text: &str) -> String {
     let allowed = |c: char| c >= ' ' || matches!(c, '\t' | '\n' | '\r');
     text.chars()

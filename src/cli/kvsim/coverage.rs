@@ -1,9 +1,8 @@
-//! Sweep coverage: the facts that occurred in the sweep's runs, and the (fact, fault kind) pairs that occurred
-//! together.
+//! Sweep coverage: the facts that occurred during a sweep, and the (fact, fault kind) pairs that occurred together.
 //!
 //! A sweep that no longer reaches a rare code path still passes but proves less. CI therefore runs a fixed range of
-//! seeds and compares the resulting coverage with a checked-in baseline. It fails if a fact or pair that is common in
-//! the baseline no longer occurs at all.
+//! seeds and compares the resulting coverage with a checked-in baseline. The comparison fails if a fact or pair that is
+//! common in the baseline no longer occurs at all.
 
 use std::collections::BTreeMap;
 use std::eprintln;
@@ -20,8 +19,8 @@ use super::record::Record;
 use crate::node::fact::Fact;
 use crate::sim::world::fault::FaultKind;
 
-/// A fact or pair is common if it occurred in at least this many runs. If a fact is expected in 16 runs of a sweep, the
-/// probability of it never occurring is about one in ten million.
+/// A fact or pair is common if it occurred in at least this many runs. If a fact occurs in 16 runs per sweep on
+/// average, the chance that a sweep misses it entirely is about one in ten million.
 const COMMON: u64 = 16;
 /// The maximum number of facts and pairs to print when reporting lost coverage.
 const TOLD: usize = 20;

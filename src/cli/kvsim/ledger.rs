@@ -1,7 +1,7 @@
 //! A sweep's ledger: a JSON Lines file. The first line describes the sweep; one line is appended for each finished run.
 //!
-//! If a sweep was killed, the last line of its ledger may be incomplete. On resume, that line is discarded and the
-//! missing runs are executed. The result is the same as for an uninterrupted sweep, because a run depends only on its
+//! If a sweep was killed, the last line of its ledger may be incomplete. A resumed sweep discards that line and
+//! executes the missing runs. The result matches that of an uninterrupted sweep, because a run depends only on its
 //! scenario and its seed. If `kvsim` or a scenario has changed in the meantime, the first line no longer matches the
 //! sweep and the ledger is rejected.
 
@@ -59,8 +59,8 @@ impl Head {
         Ok(Head { build: build()?, scenarios, seeds, shard })
     }
 
-    /// Returns the ledger's default path. The path does not depend on the `kvsim` build, so a different build will find
-    /// the same ledger and reject it.
+    /// Returns the ledger's default path. The path does not depend on the `kvsim` build, so a different build finds the
+    /// same ledger and rejects it.
     pub fn default_path(&self) -> PathBuf {
         let swept = Head { build: String::new(), ..self.clone() };
         let name = format!("sweep-{}.jsonl", json::hash(checksum(0, to_line(&swept).as_bytes())));
@@ -111,8 +111,8 @@ impl Ledger {
 
     /// Reopens the ledger at `path` and returns its runs, or creates the ledger if it does not exist.
     pub fn resume(path: &Path, head: &Head) -> Result<(Ledger, Vec<Line>), String> {
-        // If a sweep was killed just after it started, even the first line of its ledger may be incomplete, in which
-        // case the ledger is recreated.
+        // If a sweep was killed just after it started, even the first line of its ledger may be incomplete. In that
+        // case, the ledger is recreated.
         if !path.exists() || to_line(head).starts_with(&load::text(path)?) {
             return Ok((Ledger::create(path, head)?, Vec::new()));
         }
@@ -130,7 +130,7 @@ impl Ledger {
         Ok((open().map_err(|error| load::complain(path, &error))?, lines))
     }
 
-    /// Appends a run in a single write, so that only the last line can be incomplete if the process is killed.
+    /// Appends a run's result in a single write, so that only the last line can be incomplete if the process is killed.
     pub fn append(&mut self, line: &Line) -> Result<(), String> {
         self.file.write_all(to_line(line).as_bytes()).map_err(|error| load::complain(&self.path, &error))
     }

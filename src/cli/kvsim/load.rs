@@ -15,8 +15,8 @@ use crate::sim::report::Setting;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::scenario::{Regression, Scenario, swarm};
 
-/// The built-in scenario file, whose cluster, clients and faults are generated from the seed. On the command line,
-/// `swarm` refers to this scenario unless a file with that name exists.
+/// The built-in scenario, whose cluster, clients and faults are generated from the seed. On the command line, `swarm`
+/// refers to this scenario unless a file with that name exists.
 const SWARM: &str = include_str!("../../../scenarios/swarm.toml");
 
 /// The directories searched when a scenario is given by name.
@@ -59,7 +59,7 @@ fn named(name: &Path) -> Option<PathBuf> {
     files.into_iter().find(|file| is_name && file.exists())
 }
 
-/// Returns the scenario name closest to the mistyped name `path`, if any is close enough.
+/// Returns a scenario name that closely matches the mistyped name `path`, if there is one.
 fn similar(path: &Path) -> Option<String> {
     let typed = path.file_stem()?.to_string_lossy().to_string();
     let files = fs::read_dir(FOLDERS[0]).ok()?.filter_map(|file| Some(file.ok()?.path()));
@@ -124,7 +124,7 @@ pub(super) fn replay_line(path: &Path, ended: &Ended) -> String {
     format!("kvsim run {} --seed {}{twin}", quoted(path), ended.seed)
 }
 
-/// Formats a path for a command line, quoting it if it contains characters special to the shell.
+/// Formats a path for a command line, quoting it if it contains shell metacharacters.
 pub(super) fn quoted(path: &Path) -> String {
     address::quoted(&path.display().to_string())
 }

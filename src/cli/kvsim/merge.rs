@@ -21,14 +21,14 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
         let first = first.get_or_insert_with(|| head.clone());
         if let Some(what) = ledger::difference(&head, first) {
             return Err(format!(
-                "kvsim: {}: cannot be merged with {}: {what}",
+                "kvsim: {} cannot be merged with {}: {what}",
                 path.display(),
                 typed.files[0].display()
             ));
         }
         if head.build != first.build {
             eprintln!(
-                "kvsim: {}: written by a different build than {}",
+                "kvsim: {} and {} were written by different builds",
                 path.display(),
                 typed.files[0].display()
             );
@@ -51,7 +51,7 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
     }
     let code = summary.exit_code();
     if missing > 0 {
-        eprintln!("kvsim: missing runs: {missing} of {planned}; a shard is missing or did not finish");
+        eprintln!("kvsim: no results for {missing} of {planned} runs; a shard is missing or did not finish");
     }
     // If some runs failed and others are missing, the failures determine the exit code.
     Ok(if missing > 0 && code == 0 { BAD_INPUT } else { code })

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::vec::Vec;
 use std::{panic, thread};
 
-/// Returns the number of threads to use: the given number, or one per core by default.
+/// Returns the number of threads to use. The default is one per core.
 pub(super) fn jobs(given: Option<u16>) -> usize {
     given.map_or_else(|| thread::available_parallelism().map_or(1, NonZeroUsize::get), usize::from)
 }

@@ -28,7 +28,7 @@ pub(super) fn replay(typed: &Replay) -> Result<u8, String> {
     if paths.is_empty() {
         return Err("kvsim: no regressions found in these directories".into());
     }
-    // All files are read before the first run, so that an invalid file is reported immediately.
+    // Read all files before the first run, so that an invalid file is reported immediately.
     let mut regressions = Vec::new();
     for path in paths {
         let mut loaded = load::scenario(&path)?;
@@ -162,7 +162,7 @@ fn changes(now: &Record, regression: &Regression) -> Vec<String> {
     changes
 }
 
-/// Adds the file at `path` to `into`. If `path` is a directory, adds all scenario files under it recursively, sorted by
+/// Adds the file at `path` to `into`. If `path` is a directory, recursively adds all scenario files under it, sorted by
 /// name.
 pub(super) fn collect(path: &Path, into: &mut Vec<PathBuf>) -> Result<(), String> {
     if !path.is_dir() {

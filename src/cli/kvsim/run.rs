@@ -44,7 +44,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         fs::write(path, page).map_err(|error| load::complain(path, &error))?;
     }
     let shrinks = typed.shrink && matches!(ended.verdict, Verdict::Safety | Verdict::Liveness);
-    // Errors that occur after the run are only printed, because the exit code must reflect the verdict.
+    // Errors after the run are printed but do not affect the exit code, which must reflect the verdict.
     let complain = |complaint: String| eprintln!("{complaint}");
     if typed.json {
         let search = || shrink::search(&loaded, &ended, &Effort::default()).map_err(complain).ok();
@@ -77,8 +77,8 @@ fn new_seed() -> u64 {
 struct Lines<'a> {
     path: &'a Path,
     file: BufWriter<fs::File>,
-    /// The result of the last write to the file. After an error, nothing more is written, and the error is printed
-    /// after the report.
+    /// The result of the last write to the file. After the first error, nothing more is written, and the error is
+    /// printed after the report.
     result: io::Result<()>,
 }
 
@@ -101,7 +101,7 @@ impl Lines<'_> {
     }
 }
 
-/// Returns a progress bar on standard error, hidden if that is not a terminal.
+/// Returns a progress bar that is drawn only if standard error is a terminal.
 fn progress_bar(scenario: &Scenario) -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -14,14 +14,14 @@ use super::record::Record;
 
 const FOLDER: &str = "sim-results/regressions";
 
-/// Writes the regression file and returns its path. Fails if the file already exists, since someone may have edited its
-/// description.
+/// Writes the regression file and returns its path. Fails if the file already exists, because someone may have edited
+/// its description.
 pub(super) fn save(loaded: &Loaded, record: &Record) -> Result<PathBuf, String> {
     let path = path(&format!("{}-seed{}-{}", loaded.scenario.name, record.seed, record.verdict));
     if loaded.regression.is_some() {
         let path = loaded.path.display();
         return Err(format!(
-            "kvsim: {path}: not saved: it is already a regression; edit its [regression] table instead"
+            "kvsim: not saved: {path} is already a regression; edit its [regression] table instead"
         ));
     }
     let create = || {
@@ -42,14 +42,14 @@ fn path(name: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{name}.toml").replace(['/', '\\'], "-"))
 }
 
-/// Returns the path for a new regression file, appending a number to the name if it is already taken.
+/// Returns the path for a new regression file, appending a number if the name is already taken.
 pub(super) fn free_path(name: &str) -> PathBuf {
     let mut paths = [path(name)].into_iter().chain((2..).map(|number| path(&format!("{name}-{number}"))));
     paths.find(|path| !path.exists()).expect("some number should be unused")
 }
 
-/// Checks up front that [`write()`] can write to `path`, because shrinking can take minutes. Only regression files may
-/// be overwritten.
+/// Checks that [`write()`] can write to `path`. Shrinking can take minutes, so this check runs first. Only regression
+/// files may be overwritten.
 pub(super) fn check_place(path: &Path) -> Result<(), String> {
     if path.exists() && !load::text(path)?.contains("\n[regression]\n") {
         return Err(format!(

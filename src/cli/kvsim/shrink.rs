@@ -58,8 +58,8 @@ pub(super) struct Shrunk {
     operations: [usize; 2],
     faults: [usize; 2],
     events: [u64; 2],
-    /// The number of frames, syncs, requests and responses in the smallest run that are not calm, or `None` if its
-    /// timing is drawn from the seed.
+    /// The number of non-calm frames, syncs, requests and responses in the smallest run, or `None` if the run's timing
+    /// is drawn from the seed.
     choices: Option<usize>,
     /// The number of runs performed during the search.
     runs: u64,
@@ -198,7 +198,7 @@ fn text(shrunk: &Shrunk) -> String {
     text.push_str(&format!("  {}\n", certificate(*minimal)));
     for (other, count) in met {
         let times = if *count == 1 { String::from("once") } else { format!("{count} times") };
-        text.push_str(&format!("  another failure occurred {times} during the search: {other}\n"));
+        text.push_str(&format!("  a different failure occurred {times} during the search: {other}\n"));
     }
     let saved = load::quoted(saved);
     let commands = [
@@ -211,7 +211,7 @@ fn text(shrunk: &Shrunk) -> String {
 
 /// Runs up to `count` attempts on `jobs` threads. Returns their results in order, up to and including the first
 /// success. Later attempts are ignored, so the results do not depend on the number of threads. Returns `None` if
-/// `is_late` stopped the search before all those results were available.
+/// `is_late` stopped the search before the results were complete.
 fn first_success(
     count: usize,
     attempt: &(dyn Fn(usize) -> Tried + Sync),
@@ -241,7 +241,7 @@ fn first_success(
     (results.len() == end).then_some(results)
 }
 
-/// Returns a spinner on standard error, hidden if that is not a terminal.
+/// Returns a spinner that is drawn only if standard error is a terminal.
 fn progress_bar() -> ProgressBar {
     if !io::stderr().is_terminal() {
         return ProgressBar::hidden();

@@ -16,7 +16,7 @@ use crate::base::time::Duration;
 use crate::sim::report::json;
 use crate::sim::scenario::verdict::Verdict;
 
-/// How many of the slowest runs the text summary lists.
+/// The number of slowest runs listed in the text summary.
 const SLOWEST: usize = 3;
 /// The maximum number of failures listed in the text summary. The JSON output includes them all.
 const TOLD: usize = 20;
@@ -129,7 +129,7 @@ impl Summary {
         }
     }
 
-    /// Returns the summary as a single JSON object, which is independent of the machine and the thread count.
+    /// Returns the summary as a single JSON object. The output does not depend on the machine or the thread count.
     pub fn json(&self) -> String {
         serde_json::to_string_pretty(&self.object()).expect("all keys are strings")
     }
@@ -216,7 +216,7 @@ fn table(object: &Object) -> String {
     format!("{}\n\ntraces {}", table.trim_fmt(), object.trace_hash)
 }
 
-/// Joins the names and line-wraps the result.
+/// Joins the names and word-wraps the result.
 fn wrapped(names: &[&str]) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for name in names {

@@ -99,8 +99,8 @@ impl Plan {
         Some((record.seed - self.first) / self.shards * self.scenarios + scenario)
     }
 
-    /// Drops all runs after the first failure in plan order. Otherwise, the result would depend on how many of them had
-    /// finished, which varies with thread scheduling.
+    /// Drops all runs after the first failure in plan order. The number of such runs depends on thread scheduling,
+    /// which must not affect the result.
     fn cut(&self, lines: &mut Vec<Line>, head: &Head) {
         let place = |line: &Line| self.place(head, &line.record);
         if let Some(first) = lines.iter().filter(|line| !line.record.passed()).map(place).min() {
@@ -114,7 +114,7 @@ struct Shared {
     ledger: Ledger,
     lines: Vec<Line>,
     failures: u64,
-    /// The error that aborted the sweep: the ledger could not be written, or no scenario could be generated for a seed.
+    /// The error that aborted the sweep: a failure to write the ledger or to generate a scenario for a seed.
     broken: Option<String>,
 }
 
@@ -182,7 +182,7 @@ fn run_one(loaded: &Loaded, seed: u64, twin: bool) -> Result<Line, String> {
     Ok(Line { record: Record::new(&loaded, &ended), wall_ns })
 }
 
-/// Returns a progress bar on standard error, hidden if that is not a terminal.
+/// Returns a progress bar that is drawn only if standard error is a terminal.
 fn progress_bar(runs: u64, done: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{wide_bar} {pos}/{len} runs, {per_sec}, {msg}, {eta} left");
     let style = style.unwrap_or_else(|_| ProgressStyle::default_bar());

@@ -13,8 +13,8 @@ use crate::sim::scenario::guarantee::Guarantee;
 
 /// Simulates a whole cluster in virtual time, injects faults, and checks all of the store's guarantees.
 ///
-/// Exit codes: 0 pass, 1 a guarantee was violated or the cluster did not recover, 2 usage error or invalid file, 3 two
-/// runs with the same seed diverged, 4 the run proved nothing, 5 too many events.
+/// Exit codes: 0 = pass; 1 = a guarantee was violated or the cluster did not recover; 2 = usage error or invalid file;
+/// 3 = two runs with the same seed diverged; 4 = the run proved nothing; 5 = too many events.
 #[derive(Debug, Parser)]
 #[command(name = "kvsim", version, arg_required_else_help = true)]
 pub struct Typed {
@@ -28,7 +28,7 @@ pub enum Command {
     Run(Run),
     /// Run scenarios with many seeds.
     Sweep(Sweep),
-    /// Simulate a new world for each seed. Its cluster, limits, clients and faults are all generated from the seed.
+    /// Simulate a new world for each seed. The seed determines the cluster, limits, clients and faults.
     Swarm(Seeds),
     /// Combine the results of a sweep's shards.
     Merge(Merge),
@@ -42,7 +42,7 @@ pub enum Command {
     Replay(Replay),
     /// Check a history (JSON Lines) and print which guarantees it satisfies.
     Check(Check),
-    /// Create an annotated scenario to use as a starting point.
+    /// Create an annotated scenario as a starting point.
     New(New),
     /// List scenarios and what each one proves.
     List(List),
@@ -183,7 +183,7 @@ pub struct Seeds {
     /// Run each scenario twice in lockstep and report the first event that differs.
     #[arg(long)]
     pub check_determinism: bool,
-    /// Run only shard I of N, which contains every Nth seed.
+    /// Run only shard I of N. Each shard contains every Nth seed.
     #[arg(long, value_name = "I/N", value_parser = shard, default_value = "1/1")]
     pub shard: (u64, u64),
     /// Where to write the results of all runs [default: a sweep-specific file in sim-results/runs].
@@ -192,11 +192,10 @@ pub struct Seeds {
     /// Resume an interrupted sweep from its results file.
     #[arg(long)]
     pub resume: bool,
-    /// Write a regression file to sim-results/regressions for the first failure with each combination of scenario and
-    /// verdict.
+    /// For each scenario and verdict, save the first failure as a regression file in sim-results/regressions.
     #[arg(long)]
     pub save: bool,
-    /// Compare coverage with the baseline in this file, and fail if previously common events no longer occur. The file
+    /// Compare coverage with the baseline in this file, and fail if previously common facts no longer occur. The file
     /// is created if it does not exist.
     #[arg(long, value_name = "FILE")]
     pub coverage: Option<PathBuf>,
@@ -234,7 +233,7 @@ pub struct Replay {
 #[derive(Debug, Args)]
 pub struct Check {
     /// The history file, with one operation per line. If its directory also contains the `scenario.toml` written by
-    /// `kvsim run --out`, the same guarantees are checked as during the run.
+    /// `kvsim run --out`, the command checks the same guarantees as that run.
     pub history: PathBuf,
     /// The name of the cluster that produced the history. Context tokens are valid only in a cluster with this name.
     #[arg(long, value_name = "NAME", default_value = crate::sim::scenario::CLUSTER)]
@@ -242,7 +241,7 @@ pub struct Check {
     /// Allow reads that miss earlier writes, which can happen when R + W <= N.
     #[arg(long)]
     pub eventual: bool,
-    /// Require this guarantee, and exit with code 1 if it does not hold. Can be repeated.
+    /// Require this guarantee and exit with code 1 if it does not hold. Can be repeated.
     #[arg(long, value_name = "GUARANTEE", value_parser = guarantee)]
     pub holds: Vec<Guarantee>,
     /// Print a single JSON object instead of a report.

@@ -24,7 +24,7 @@ pub struct Proposer {
     proposal: Option<(LayoutId, Proposal<Layout>)>,
     /// The highest ballot round this node has seen.
     round: u64,
-    /// The number of gossip rounds until the next attempt.
+    /// The number of gossip rounds remaining until the next attempt.
     pause: u64,
     /// The number of attempts since the last decision. The backoff grows with this number, because replies may take
     /// several gossip rounds to arrive.
@@ -33,7 +33,7 @@ pub struct Proposer {
 
 impl Proposer {
     /// Starts an attempt to make `next` the successor of the `current` layout, unless this proposer is backing off.
-    /// Must be called in every gossip round until a decision is reached.
+    /// Call this method in every gossip round until a decision is reached.
     pub fn propose(&mut self, me: NodeId, current: &Layout, next: Layout) -> Messages {
         if self.pause > 0 {
             self.pause -= 1;
@@ -47,8 +47,7 @@ impl Proposer {
         ask(current, id, ballot, &Ask::Promise)
     }
 
-    /// Handles a voter's reply. Returns the messages to send and, if this reply completes the decision, the next
-    /// layout.
+    /// Handles a voter's reply. Returns the messages to send and, if consensus has now been reached, the next layout.
     pub fn on_reply(
         &mut self,
         from: NodeId,

@@ -1,11 +1,11 @@
 //! Forces a new layout after at least half of the members have been lost.
 //!
 //! Without a majority, the remaining members cannot decide on a layout. An operator can instead declare that the
-//! missing nodes are gone for good. One member then creates the next layout unilaterally, and data is rebalanced as it
-//! would be after losing any member. Writes held only by the missing nodes are lost.
+//! missing nodes are gone for good. One member then creates the next layout unilaterally, and data is rebalanced just
+//! as it is after the loss of any member. Writes held only by the missing nodes are lost.
 //!
-//! The missing nodes may have decided on later layouts, and may even return. The version of a forced layout therefore
-//! skips far ahead ([`History::forced`]), so that these nodes adopt that layout and learn that they have been removed.
+//! The missing nodes may have decided on later layouts and may even come back. The version of a forced layout therefore
+//! skips far ahead ([`History::forced`]), so that returning nodes adopt it and learn that they have been removed.
 
 use alloc::vec::Vec;
 
@@ -30,7 +30,7 @@ pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId>
     history.nodes().into_iter().filter(|&node| !is_up(node) && !layout.is_lost(node)).collect()
 }
 
-/// Returns the layouts with the `gone` nodes removed, or `None` if they are not exactly the [`missing`] nodes.
+/// Returns the layouts with the `gone` nodes removed, or `None` unless `gone` matches the [`missing`] nodes exactly.
 pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &ClusterView) -> Option<History> {
     let history = placement.history();
     if gone.is_empty() || history.newest().member(me).is_none() || gone != missing(me, history, view) {

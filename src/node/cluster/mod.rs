@@ -1,16 +1,14 @@
 //! This node's view of the cluster: the members (learned through gossip), the layouts in force, and the seeds.
 //!
-//! The founder creates the first layout. Later, nodes can join without an order from an operator ([`plan`]), and each
-//! new layout is decided by a majority of the members ([`decide`]). Gossip spreads the ID of the newest layout. A node
+//! The founder creates the first layout. Other nodes can then join without an order from an operator ([`plan`]), and a
+//! majority of the members decides on each new layout ([`decide`]). Gossip spreads the ID of the newest layout. A node
 //! that does not have that layout requests it from a peer.
 //!
 //! During a layout change, several layouts are in force, and every operation needs a quorum under each of them. Nodes
-//! that gain slots fetch the data for those slots, and each announces when it has all its data on disk
-//! ([`Standing::whole`]). A member stops using the older layouts once it learns that all of these nodes have finished.
-//! It need not wait for the other members to do the same, because a quorum under all layouts intersects every quorum
-//! under the newest one.
+//! that gain slots fetch the corresponding data and report when it is all on disk ([`Standing::whole`]). A member stops
+//! using the older layouts once it learns that all of these nodes have finished. It need not wait for the other members
+//! to drop those layouts, because a quorum under all layouts intersects every quorum under the newest one.
 
-pub mod acquaintances;
 pub mod decide;
 pub mod decision;
 pub mod force;
@@ -40,8 +38,9 @@ use crate::node::identity::Identity;
 use crate::node::input::Env;
 use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Send, Target};
-use crate::node::repair::surplus::Surplus;
+use crate::node::replica::acquaintances;
 use crate::node::replica::store::Store;
+use crate::node::replica::surplus::Surplus;
 use crate::node::wire::Sender;
 use crate::quorum::ballot::{Ask, Ballot};
 use crate::ring::history::History;
@@ -50,8 +49,8 @@ use crate::ring::placement::Placement;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
-/// The number of watchers (members that watch this node) that receive its heartbeat per gossip round. In a small
-/// cluster, all members watch each other, so the random contacts suffice.
+/// The number of watchers (members that watch this node) to which this node sends its heartbeat per gossip round. In a
+/// small cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
 /// The number of gossip rounds a node waits for its first seed to found the cluster.
 const PATIENCE: u32 = 5;
@@ -82,12 +81,12 @@ pub struct Cluster {
 pub enum Adopted {
     Nothing,
     News,
-    /// This node's cluster yielded to another cluster, whose layouts the node has adopted.
+    /// This node's cluster has yielded to another cluster, and the node has adopted that cluster's layouts.
     OtherCluster,
 }
 
 impl Cluster {
-    /// Loads the layouts persisted by a previous run. If they are corrupt, the node has to request them from other
+    /// Loads the layouts persisted by a previous run. If they are corrupt, the node has to fetch them from other
     /// members.
     pub fn open(config: &Config, identity: &Identity, store: &mut Store, env: &mut Env) -> Cluster {
         let notes = Notes::open(env.disk);
@@ -179,8 +178,8 @@ impl Cluster {
     }
 
     /// Gossips with random members, with some of the members that watch this node, and with each seed whose address
-    /// does not match a known member. The node never stops contacting such seeds. This lets a cluster form, and lets
-    /// two halves of a cluster that have forgotten each other reconnect.
+    /// does not match a known member. The node never stops contacting such seeds, so a cluster can form, and two halves
+    /// that have forgotten each other can reconnect.
     pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
         for node in self.view.targets(rng, FANOUT) {
             self.gossip_to(node, Audience::Anybody, rng, out);
@@ -222,7 +221,7 @@ impl Cluster {
         }
     }
 
-    /// Requests the layouts in force from `from` if its newest layout, `layout`, is newer than any reported so far.
+    /// Asks `from` for the layouts in force if the `layout` that it reports is newer than any reported so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
         if layout.is_newer_than(self.layout_heard) && layout != self.ignored {
             self.layout_heard = layout;
@@ -321,10 +320,10 @@ impl Cluster {
         Some(History::from(layout))
     }
 
-    /// Returns whether this node should found the cluster even though it is not its own first seed. This is needed when
-    /// no node is its own first seed, for example because each node lists only the others. The node with the lowest ID
-    /// then founds the cluster, but only after several gossip rounds, and only if it has discovered a node at every
-    /// seed address.
+    /// Returns whether this node should found the cluster even though it is not its own first seed. This fallback
+    /// applies when no node is its own first seed, for example because each node lists only the others. The node with
+    /// the lowest ID then founds the cluster, but only after several gossip rounds and only if it has discovered a node
+    /// at every seed address.
     fn is_elected(&self, me: NodeId) -> bool {
         let mut up = self.view.members().into_iter().filter(|(_, up)| *up).map(|(card, _)| card.node);
         self.forming >= PATIENCE
@@ -332,9 +331,9 @@ impl Cluster {
             && up.next() == Some(me)
     }
 
-    /// Returns whether this node must ignore `news`, because it describes a cluster that consisted only of this node on
-    /// a disk that has since been lost. That cluster may have grown, and this node would decide its layouts a second
-    /// time. The node founds a new cluster instead, which yields to any survivors.
+    /// Returns whether this node must ignore `news` because it describes a cluster whose only member was this node,
+    /// before the node lost its disk. That cluster may have grown, in which case this node would decide on the same
+    /// layout versions a second time. Instead, the node founds a new cluster, which yields to any survivors.
     pub fn ignores(&mut self, news: &History, identity: &Identity) -> bool {
         let is_lost = |founder: &Member| founder.node == identity.node && founder.birth != identity.birth;
         let is_ignored = news.lone_founder().is_some_and(is_lost) && news.id() != self.layout();
@@ -347,13 +346,13 @@ impl Cluster {
         is_ignored
     }
 
-    /// Returns whether `news` comes from another cluster, to which this node's cluster yields.
+    /// Returns whether `news` comes from another cluster that this node's cluster must yield to.
     pub fn yields_to(&self, news: &History) -> bool {
         let own = self.notes.history.as_ref();
         own.is_some_and(|own| own.newest().founding != news.newest().founding && own.yields_to(news))
     }
 
-    /// Adopts the layouts in `news` that are new to this node. They take effect only once they are on disk.
+    /// Adopts the layouts in `news` that are new to this node. A layout takes effect only once it is on disk.
     pub fn adopt(
         &mut self,
         news: &History,
@@ -378,7 +377,7 @@ impl Cluster {
         }
         match notes.save(env.disk) {
             Ok(()) => {}
-            // The node keeps the old layouts, and requests the new ones again when gossip next mentions them.
+            // The node keeps the old layouts and requests the new ones again when gossip next mentions them.
             Err(DiskError::Full) => return Ok(Adopted::Nothing),
             Err(error) => return Err(error),
         }
@@ -394,8 +393,8 @@ impl Cluster {
         }
         self.view.expect(placement.history().nodes().into_iter());
         self.orders.forget_done(&placement);
-        // This node usually discovers a joining node before that node becomes a member, so its description has not been
-        // persisted yet.
+        // A joining node is usually discovered before it becomes a member, so its description has not yet been
+        // persisted.
         let is_new = |node| self.placement.as_ref().is_some_and(|before| before.member(node).is_none());
         let cards = self.view.members().into_iter().map(|(card, _)| card);
         self.met.extend(cards.filter(|card| card.node != identity.node && is_new(card.node)).cloned());
@@ -408,7 +407,7 @@ impl Cluster {
     }
 
     /// Returns a history containing only the newest layout, if every node that had to fetch slots has finished doing
-    /// so. Returns `None` if the older layouts are still needed, or if there are none.
+    /// so. Returns `None` if the older layouts are still needed or if there are none.
     pub fn settled(&self) -> Option<History> {
         let placement = self.placement.as_ref().filter(|placement| placement.history().is_changing())?;
         let is_done = |node: NodeId| {
@@ -418,9 +417,9 @@ impl Cluster {
         placement.fetchers().all(is_done).then(|| placement.history().settled())
     }
 
-    /// Returns whether this node's data for slots it does not replicate is known to be held by other nodes. Returns
-    /// `None` until the node has the newest layout, under which it may be a replica of those slots and may already have
-    /// acknowledged writes to them.
+    /// Returns whether other nodes are known to hold the data that this node stores for slots it does not replicate.
+    /// Returns `None` until the node has the newest layout, under which the node may replicate those slots and may
+    /// already have acknowledged writes to them.
     pub fn surplus(&self) -> Option<Surplus> {
         (!self.layout_heard.is_newer_than(self.layout())).then_some(self.notes.surplus)
     }
@@ -444,10 +443,10 @@ impl Cluster {
     }
 
     /// Accepts an operator's orders. This node keeps trying to carry them out until the layout has changed accordingly.
-    /// If this node shuts down first, the orders are lost.
+    /// If the node shuts down first, the orders are lost.
     pub fn order(&mut self, orders: Orders) {
         self.orders.add(orders);
-        // An order for the current N must not linger, because it would undo a later change.
+        // An order that sets N to its current value must not linger, because it would undo a later change.
         let current = self.placement.as_ref().map(|placement| placement.layout().n);
         self.orders.n.take_if(|n| Some(*n) == current);
     }
@@ -520,8 +519,8 @@ impl Cluster {
         is_known && !self.notes.has_lost_vote
     }
 
-    /// Handles a consensus message about the next layout. Returns the messages to send and, if this message completes
-    /// the decision, the layouts that are now in force.
+    /// Handles a consensus message about the next layout. Returns the messages to send and, if consensus has now been
+    /// reached, the layouts in force.
     pub fn on_decision(
         &mut self,
         from: NodeId,
@@ -642,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_for_the_current_n_is_not_kept() {
+    fn an_order_that_leaves_n_unchanged_is_discarded() {
         let mut bench = Bench::new(3);
         let mut cluster = founder(&mut bench, 1);
         let history = bench.placement.history().clone();
@@ -664,8 +663,8 @@ mod tests {
         assert_eq!(founder(&mut bench, 1).layout(), history.id());
     }
 
-    /// Has this node, the cluster's only member, decide on the next layout. Returns the layouts in force afterwards, or
-    /// `None` if there was nothing to decide.
+    /// Makes this node, the cluster's only member, decide on the next layout. Returns the layouts in force afterwards,
+    /// or `None` if there was nothing to decide.
     fn decide(cluster: &mut Cluster, bench: &mut Bench) -> Option<History> {
         let mut messages = cluster.propose(&bench.shared.identity, &bench.shared.config, &|_, _| false);
         while let Some((to, message)) = messages.pop() {
@@ -710,8 +709,8 @@ mod tests {
         assert_eq!(cluster.settled(), Some(changing.settled()));
     }
 
-    /// The ongoing layout change is waiting for the member that lost its disk, so replacing that member must not block
-    /// on the change.
+    /// The ongoing layout change is waiting for the member that lost its disk, so replacing that member must not depend
+    /// on the change completing.
     #[test]
     fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
         let mut bench = Bench::new(1);

@@ -6,7 +6,7 @@ use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileKind, FileName};
-use crate::node::repair::surplus::Surplus;
+use crate::node::replica::surplus::Surplus;
 use crate::node::whole_file::{FileError, WholeFile};
 use crate::quorum::ballot::Vote;
 use crate::ring::history::History;
@@ -25,8 +25,8 @@ pub struct Notes {
     pub history: Option<History>,
     /// This node's vote on the successor to the newest layout.
     pub vote: Vote<Layout>,
-    /// Whether an earlier vote may have been lost with the rest of the file. If so, the node warns proposers that its
-    /// voting record is incomplete.
+    /// Whether an earlier vote may have been lost along with the rest of the file. If so, the node warns proposers that
+    /// its voting record is incomplete.
     pub has_lost_vote: bool,
     /// Whether the node has been removed from the cluster. A removed node rejoins only on an operator's order.
     pub has_left: bool,

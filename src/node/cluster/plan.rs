@@ -1,8 +1,8 @@
 //! Plans the next layout: which nodes join, which members leave, and which member descriptions change.
 //!
-//! A live node that wants to join becomes a member. If it is running at an existing member's address, it replaces that
-//! member, which has evidently lost its disk. If a member's configuration changes, its description in the layout is
-//! updated to match. With `join = "manual"`, the layout changes only on an operator's orders.
+//! A live node that wants to join becomes a member. A node running at an existing member's address replaces that
+//! member, which must have lost its disk. If a member's configuration changes, its description in the layout is updated
+//! to match. With `join = "manual"`, the layout changes only on an operator's orders.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -21,11 +21,11 @@ pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Order {
     Join,
-    /// The member leaves, and its data moves to other members. If the member is down and other members may lack some of
-    /// its data, the order is deferred until the member comes back up.
+    /// The member leaves, and its data moves to other members. If the member is down and the others may lack some of
+    /// its data, the order is deferred until the member is back up.
     Leave,
-    /// The member leaves. If it is down, or stops before the others have fetched its data, any writes held only by this
-    /// member are lost. This order also applies to a node that has left but whose data is still needed.
+    /// The member leaves. If it is down, or if it stops before the others have fetched its data, any writes not stored
+    /// elsewhere are lost. This order also applies to a node that has left but whose data is still needed.
     ForceLeave,
 }
 
@@ -42,7 +42,7 @@ pub struct Orders {
     pub nodes: BTreeMap<NodeId, Order>,
     /// The new number of replicas per key.
     pub n: Option<u8>,
-    /// The nodes to remove [without a majority](super::force), sorted. The order is cancelled if one of them comes
+    /// The nodes to remove [without a majority](super::force), sorted. The order is cancelled if any of them comes
     /// back.
     pub gone: Vec<NodeId>,
     /// Whether these orders cancel all earlier pending orders.
@@ -57,7 +57,7 @@ impl Orders {
     /// Returns the orders that restore the membership and replica count of the oldest layout in force.
     pub fn abort(history: &History, usable: impl Fn(NodeId) -> bool) -> Orders {
         let (oldest, newest) = (&history.layouts()[0], history.newest());
-        // A joining node's data can safely be abandoned, because every write also needs the old replicas.
+        // A joining node's data can safely be abandoned, because every write also needs a quorum of the old replicas.
         let leave = |node| (node, if usable(node) { Order::Leave } else { Order::ForceLeave });
         let joined = newest.nodes().filter(|&node| oldest.member(node).is_none()).map(leave);
         let left =
@@ -88,7 +88,7 @@ impl Orders {
     }
 }
 
-/// Returns whether `node` has left the cluster, but may still have data that the new replicas need.
+/// Returns whether `node` has left the cluster but may still have data that the new replicas need.
 pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     let layout = placement.layout();
     let is_in_force = placement.history().nodes().binary_search(&node).is_ok();
@@ -117,9 +117,9 @@ pub fn next(
         (n, orders, lost) = (current.n, BTreeMap::new(), Vec::new());
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
-    // The first live member in the layout proposes automatic changes. Most of these wait for any ongoing layout change
-    // to complete. Replacing a member that has lost its disk does not, because the ongoing change may itself be waiting
-    // for that member. Operators' orders do not wait either.
+    // The first live member in the layout proposes automatic changes. Such changes wait for any ongoing layout change
+    // to complete, unless they replace a member that has lost its disk: the ongoing change may itself be waiting for
+    // that member. Changes ordered by an operator do not wait either.
     let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
     let is_ordered = !orders.is_empty() || n != current.n;
     let only_replaces = history.is_changing() && !is_ordered;
@@ -195,12 +195,12 @@ fn given_up(
     is_silent: IsSilent,
 ) -> Vec<NodeId> {
     let is_given_up = |&node: &NodeId| {
-        // It takes several seconds for a dead node to be declared down. If an operator forces such a node to leave, a
-        // recent failure to respond is enough.
+        // It takes several seconds for a dead node to be declared down. If an operator forces a node to leave, a recent
+        // failure to respond is evidence enough.
         let is_gone = match orders.get(&node) {
             Some(Order::Leave) => !view.usable(node),
-            // A node that has already left is abandoned only if several observers agree that it is down. Otherwise, a
-            // brief pause would be enough to trigger this.
+            // The data of a node that has already left is abandoned only if several observers agree that the node is
+            // down. Otherwise, even a brief pause would cause its data to be abandoned.
             Some(Order::ForceLeave) if is_awaited(node, placement) => view.is_down(node),
             Some(Order::ForceLeave) => !view.usable(node) || is_silent(node, view.generation(node)),
             Some(Order::Join) | None => false,
@@ -234,8 +234,7 @@ fn ready(
     ready
 }
 
-/// Returns a new member with a seat not held by any of the `members`. A node that is still leaving gets its old seat
-/// back.
+/// Returns a new member with a seat that none of `members` holds. A node that is still leaving gets its old seat back.
 fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
     let seat = placement.member(card.node).map_or(card.node, |former| former.seat);
     let is_taken = members.iter().any(|member| member.seat == seat);

@@ -1,7 +1,7 @@
 //! [`Scaling`]: adjusts the number of members to match the [load](crate::member::load).
 //!
-//! The store does not provision machines. Every node reports the target number of members for an autoscaler to act on.
-//! In addition, running nodes with `join = "spare"` join and leave automatically.
+//! The store does not provision machines. Every node reports the target number of members so that an autoscaler can act
+//! on it. In addition, running nodes with `join = "spare"` join and leave automatically.
 
 use alloc::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ use crate::ring::placement::Placement;
 pub struct Scaling {
     meter: LoadMeter,
     trend: Trend,
-    /// The layout as of the last round, and the target number of members for the next layout.
+    /// The layout as of the last round and the target number of members for the next layout.
     wanted: (LayoutId, usize),
 }
 
 impl Scaling {
-    /// Publishes the load on node `me` and evaluates the cluster-wide load. Must be called in every gossip round.
+    /// Publishes the load on node `me` and evaluates the cluster-wide load. Call this method in every gossip round.
     pub fn round(
         &mut self,
         me: NodeId,
@@ -52,8 +52,7 @@ impl Scaling {
         if wanted < members.len() {
             let in_zone =
                 |member: &Member| members.iter().filter(|other| other.site.zone == member.site.zone).count();
-            // Members that share a host count as one replica, so the number of members alone does not guarantee N
-            // replicas.
+            // Members that share a host count as one replica, so having N members does not guarantee N replicas.
             let has_room = placement.layout().hosts() > placement.layout().n.into();
             let spares = members.iter().filter(|member| has_room && is_spare(member.node));
             let leaver =

@@ -1,11 +1,11 @@
 //! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if a local disk
 //! problem prevents it from coordinating.
 //!
-//! Each write is forwarded to only one replica. If no reply arrives, the node resends the message (the *forward*), but
-//! only to the same replica. If it also sent the write to a second replica, the first might still coordinate its own
-//! copy later, resurrecting a value that had since been overwritten. Consequently, if the chosen replica does not reply
-//! in time, the write's outcome is unknown. A replica remembers the forwards it has received so that it can resend its
-//! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forward therefore
+//! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
+//! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
+//! value that had since been overwritten. Consequently, if the chosen replica does not reply in time, the write's
+//! outcome is unknown. A replica remembers the forwarded writes it has received so that it can resend its replies
+//! ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write therefore
 //! also carries the target replica's generation, so that a restarted replica does not coordinate the write again.
 
 use alloc::boxed::Box;
@@ -31,13 +31,13 @@ struct Forward {
     asker: Asker,
     started: Instant,
     deadline: Instant,
-    /// The time at which to resend the forward if no reply has arrived.
+    /// The time at which to resend the write if no reply has arrived.
     late: Instant,
     /// The replica to which the write was forwarded. Replies from other nodes are ignored.
     to: NodeId,
     life: Generation,
-    /// This node's generation when it first forwarded the write. If a later generation resent the forward, the
-    /// recipient would treat it as a different write.
+    /// This node's generation when it first forwarded the write. If a later generation resent the write, the recipient
+    /// would treat it as a new write.
     own_life: Generation,
     hops: u8,
     zone: Zone,
@@ -82,7 +82,7 @@ impl Forwards {
         let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
         let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
-        // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. That
+        // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. A
         // reply is more informative than a local error.
         request.options = Options::from(consistency);
         request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
@@ -108,8 +108,8 @@ impl Forwards {
         Ok(())
     }
 
-    /// Resends a forward if the replica has not replied, because frames may be lost. If the replica is not responding
-    /// to other requests either, later writes go to other replicas.
+    /// Resends a forwarded write if the replica has not replied, in case a frame was lost. If the replica is not
+    /// responding to other requests either, later writes go to other replicas.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
         ctx.note_absent(forward.to, forward.started);
@@ -121,8 +121,8 @@ impl Forwards {
         forward.late = ctx.wait(op, ctx.now.mono.since(forward.started));
     }
 
-    /// Handles the outcome reported by the replica. The outcome is `None` if the forward was addressed to an earlier
-    /// life of the replica, in which case the replica cannot tell whether that life coordinated the
+    /// Handles the outcome reported by the replica. The outcome is `None` if the write was addressed to an earlier
+    /// incarnation of the replica, because the current incarnation cannot tell whether the earlier one coordinated the
     /// write.
     pub fn on_forwarded(&mut self, op: OpId, node: NodeId, outcome: Option<Outcome>, ctx: &mut Context) {
         if self.open.get(&op).is_none_or(|forward| forward.to != node) {
@@ -143,7 +143,7 @@ impl Forwards {
         answer(forward.asker, forward.unknown(), ctx);
     }
 
-    /// Abandons all forwarded writes on shutdown, and returns an outcome for each waiting client.
+    /// Abandons all forwarded writes on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter();
         open.map(|(op, forward)| (op, forward.asker, forward.unknown()))
@@ -158,8 +158,8 @@ impl Forwards {
     }
 }
 
-/// Returns the first replica in preference order that is not in doubt. If all are in doubt, falls back to the first
-/// responsive replica or, failing that, the first usable one. Lagging replicas are ranked last.
+/// Returns the first replica, in preference order, that has not gone silent. If all have gone silent, falls back to the
+/// first replica that is due for a retry or, failing that, the first usable one. Lagging replicas are ranked last.
 fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejection> {
     let order = preference::order(route.placement, route.slot, ctx.me(), route.zone, |node| ctx.usable(node));
     // Usable replicas that have only just been assigned the slot are ranked last, because they would only forward the
@@ -179,9 +179,9 @@ fn choose(route: &Route, key: &Bytes, ctx: &mut Context) -> Result<NodeId, Rejec
     Ok(chosen)
 }
 
-/// Returns the first usable node that is not in doubt. A node that has gone silent is in doubt until it responds again.
-/// Most requests can probe such a node, because they also go to other nodes. A forward goes to only one node, so the
-/// node is probed with a `Fetch` instead, and the reply is ignored.
+/// Returns the first usable node, skipping any that went silent and have not responded since. Most requests can safely
+/// double as probes, because they also go to other nodes. A forwarded write has only one recipient, so a silent node is
+/// instead probed with a `Fetch`, whose reply is ignored.
 pub fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> Option<NodeId> {
     for &node in nodes {
         if ctx.usable(node) && !ctx.is_in_doubt(node) {
@@ -205,7 +205,7 @@ mod tests {
     use crate::ring::token::slot_of;
 
     #[test]
-    fn a_forward_is_resent_only_by_the_generation_that_first_sent_it() {
+    fn a_forwarded_write_is_resent_only_by_the_generation_that_first_sent_it() {
         let (mut bench, mut forwards) = (Bench::new(5), Forwards::default());
         let key = bench.key(false);
         bench.act(|_, ctx| {
@@ -231,9 +231,9 @@ mod tests {
         assert_eq!(bench.sent(), []);
     }
 
-    /// Without this rule, a write would be lost if it were the first request to a node that had just died.
+    /// Without this rule, a write would be lost whenever it was the first request sent to a node that had just died.
     #[test]
-    fn a_forward_is_never_the_first_request_to_a_node_that_was_silent() {
+    fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
         let mut bench = Bench::new(5);
         let key = bench.key(false);
         let choose = |bench: &mut Bench| {

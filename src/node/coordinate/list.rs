@@ -1,4 +1,4 @@
-//! Coordinates key listings: asks the replicas of a range of slots for the keys in those slots, and merges the returned
+//! Coordinates key listings: asks the replicas of a range of slots for the keys in those slots and merges the returned
 //! pages.
 
 use alloc::boxed::Box;
@@ -22,8 +22,8 @@ use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
-/// The maximum number of nodes queried for one page, which bounds the number of slots a page covers. Without this
-/// limit, every page of a listing could involve all the nodes in a large cluster.
+/// The maximum number of nodes queried for one page. This limit bounds the number of slots that a page covers. Without
+/// it, every page of a listing could involve all the nodes in a large cluster.
 const NODES_MAX: usize = 16;
 /// The maximum number of concurrent listings per node. Each listing holds up to [`NODES_MAX`] pages in memory.
 const OPEN_MAX: usize = 64;
@@ -90,8 +90,8 @@ impl Listings {
         }
     }
 
-    /// Completes a listing without waiting for late nodes if a majority of each slot's replicas have replied.
-    /// Otherwise, resends the request to the late nodes, because frames may be lost.
+    /// If a majority of each slot's replicas have replied, completes the listing without waiting for late nodes.
+    /// Otherwise, resends the request to the late nodes, in case a frame was lost.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(listing) = self.open.get_mut(&op) else { return };
         if listing.check(ctx).is_ok() {
@@ -150,7 +150,7 @@ impl OpenListing {
         })
     }
 
-    /// Merges the pages up to the furthest position that they all cover.
+    /// Merges the pages up to the last position that all of them cover.
     fn merged(self) -> Listed {
         let end = (self.range.to, Bytes::default());
         let reached = self.pages.values().filter_map(|page| page.next.clone()).min().unwrap_or(end);
@@ -168,7 +168,7 @@ impl OpenListing {
 }
 
 /// Returns some of the nodes that keep hints for replicas of these slots. The hints may contain acknowledged writes
-/// that no replica has yet.
+/// that have not yet reached any replica.
 fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<NodeId> {
     let known = ctx.view.keepers();
     if known.is_empty() {
@@ -180,7 +180,7 @@ fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<No
     keepers.take(ctx.config.limits.keepers_asked).collect()
 }
 
-/// Returns the first slot of each run of slots with the same replicas, from `from` up to, but not including, `to`.
+/// Splits `from..to` into runs of slots with the same replicas and returns the first slot of each run.
 fn runs(placement: &Placement, from: Slot, to: Slot) -> impl Iterator<Item = Slot> {
     let within = placement.runs().filter(move |run| run.end > from.0 && run.start < to.0);
     within.map(move |run| Slot(run.start).max(from))

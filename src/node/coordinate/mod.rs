@@ -44,8 +44,8 @@ use crate::ring::token::slot_of;
 /// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
 /// forward a request in a loop forever.
 const HOPS_MAX: u8 = 2;
-/// How many of the oldest reads, and of the oldest writes, a coordinator at capacity scans for an operation to time out
-/// early. The limit keeps rejections cheap.
+/// A coordinator at capacity scans its operations, oldest first, for one that it can time out early. It scans at most
+/// this many reads and this many writes, so that rejections stay cheap.
 const ROOM_SEARCH: usize = 256;
 
 /// The requests that this node coordinates or has forwarded.
@@ -59,8 +59,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Starts coordinating a request whose client contacted a node in `zone`. The request receives exactly one outcome,
-    /// now or later.
+    /// Starts coordinating a request from a client that contacted a node in `zone`. The request receives exactly one
+    /// outcome, either immediately or later.
     pub fn begin(
         &mut self,
         asker: Asker,
@@ -125,8 +125,8 @@ impl Coordinator {
         self.forwards.begin(asker, hops, route, request, consistency, None, ctx)
     }
 
-    /// Handles a register request. Changes are forwarded to the register's home unless they have already been forwarded
-    /// by another node.
+    /// Handles a register request. Changes are forwarded to the register's home unless another node has already
+    /// forwarded them.
     #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
     fn route_to_register(
         &mut self,
@@ -155,11 +155,11 @@ impl Coordinator {
         }
     }
 
-    /// If the coordinator is at capacity, evicts an already answered operation by timing it out early.
+    /// If the coordinator is at capacity, frees up room by expiring an operation whose client already has its reply.
     ///
-    /// Such an operation is only waiting for its remaining replicas. If one of them is dead but has not yet been
-    /// declared down, these operations pile up as fast as clients are served and would otherwise crowd out requests
-    /// that can succeed. Reads are timed out first, because a write that times out early leaves hints behind.
+    /// Such an operation is only waiting for its remaining replicas. If one of those replicas is dead but has not yet
+    /// been declared down, these operations pile up as fast as clients are served and would otherwise crowd out
+    /// requests that can succeed. Reads are evicted first, because evicting a write leaves hints behind.
     fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
         if self.len() >= ctx.config.limits.ops_max
             && let Some((op, deadline)) =
@@ -170,7 +170,7 @@ impl Coordinator {
         }
     }
 
-    /// Rejects a request that is invalid, or that this node is too busy to coordinate.
+    /// Rejects a request that is invalid or that this node is too busy to coordinate.
     fn admit(
         &self,
         request: &Request,
@@ -193,7 +193,7 @@ impl Coordinator {
             let why = Impossible::Timeout { max_ms: TIMEOUT_MAX.as_millis() };
             return Err(Rejection::Impossible { knob: Knob::Timeout, why });
         }
-        // Rejecting early lets the client try another node immediately, instead of waiting for a timeout.
+        // Rejecting early lets the client try another node immediately instead of waiting for a timeout.
         let is_full = self.len() >= ctx.config.limits.ops_max;
         ctx.out.facts.extend(is_full.then_some(Fact::OperationsFull));
         if is_full { Err(Rejection::Overloaded) } else { Ok(()) }
@@ -261,8 +261,8 @@ impl Coordinator {
         self.registers.relocate(ctx);
     }
 
-    /// Handles an operation that has waited longer than usual for other nodes: resends the request to those nodes, or
-    /// proceeds without them.
+    /// Handles an operation that has waited longer than usual for other nodes: either resends the request to those
+    /// nodes or proceeds without them.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.reads.hurry(op, replica, ctx);
         self.writes.hurry(op, replica, ctx);
@@ -281,7 +281,7 @@ impl Coordinator {
         self.listings.end(op, ctx);
     }
 
-    /// Completes every outstanding request on shutdown, using the outcome known so far.
+    /// On shutdown, completes every outstanding request with the outcome known so far.
     pub fn abandon(&mut self, ctx: &mut Context) {
         let mut open: Vec<_> = self.reads.abandon().collect();
         open.extend(self.writes.abandon());
@@ -388,7 +388,7 @@ mod tests {
     /// If the coordinator crashed before the sync, it would have no record of a write that it had sent, and its next
     /// write to the key would need another spare actor.
     #[test]
-    fn a_write_with_a_spare_actor_leaves_the_node_only_after_a_local_sync() {
+    fn a_write_with_a_spare_actor_is_sent_only_after_a_local_sync() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
         bench.shared.identity.generation = Generation::nth(2);
         let key = bench.key(true);

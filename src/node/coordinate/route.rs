@@ -1,6 +1,5 @@
-//! The replicas of a request's key, and the requirements that its consistency settings place on them. If no set of
-//! replies could meet these requirements, or too few usable nodes remain, the request is rejected before anything is
-//! sent.
+//! The replicas of a key and the requirements that a request's consistency settings place on them. If no set of replies
+//! could meet these requirements, or if too few usable nodes remain, the request is rejected before anything is sent.
 
 use crate::base::id::{Slot, Zone};
 use crate::base::limits::PerReplica;
@@ -14,7 +13,7 @@ use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
 
-/// The slot of a request's key, and the information that determines which replicas count towards its quorum.
+/// The slot of a request's key and the information that determines which replicas count towards its quorum.
 #[derive(Clone, Copy)]
 pub struct Route<'a> {
     pub placement: &'a Placement,
@@ -47,7 +46,7 @@ pub fn counting(consistency: &Consistency) -> Counting {
     Counting { least, sloppy: consistency.sloppy }
 }
 
-/// Returns an empty tally with a read's quorum requirements, or an error if the usable nodes cannot meet them.
+/// Returns an empty tally for a read, or an error if the usable nodes cannot meet the read's quorum requirements.
 pub fn read_tally(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<ReadTally, Rejection> {
     let replicas = route.replicas();
     let demands = demands([
@@ -110,7 +109,7 @@ fn refuse_hopeless(
     }
 }
 
-/// Returns the applicable quorum requirements, or an error for the first one that no set of replicas could meet.
+/// Returns the applicable quorum requirements, or an error that names the first unsatisfiable one.
 fn demands<const K: usize>(
     needs: [(Knob, Result<Option<Need>, Impossible>); K],
 ) -> Result<Demands, Rejection> {

@@ -1,5 +1,5 @@
-//! The nodes other than a key's replicas that take part in a request: stand-ins for unresponsive replicas, and nodes
-//! that keep hints for replicas.
+//! The non-replica nodes that take part in a request: stand-ins for unresponsive replicas, and nodes that keep hints
+//! for replicas.
 
 use alloc::vec::Vec;
 
@@ -18,10 +18,9 @@ pub struct StandIns {
 }
 
 impl StandIns {
-    /// Makes this node (`me`), which coordinates the write, one of the stand-ins. If every absent replica already has a
-    /// stand-in, this node replaces the last one. A host fills only one seat: if this node shares its host with a
-    /// stand-in, it replaces that stand-in, and if it shares its host with a replica, it can stand in only for that
-    /// replica.
+    /// Adds this node (`me`), the write's coordinator, to the stand-ins. If every absent replica already has a
+    /// stand-in, this node replaces the last one. A host fills only one seat. If this node shares a host with a
+    /// stand-in, it replaces that stand-in. If it shares a host with a replica, it can stand in only for that replica.
     pub fn include(&mut self, me: NodeId, placement: &Placement, slot: Slot) {
         let is_near = |&node: &NodeId| placement.shares_host(me, node);
         if let Some(pair) = self.pairs.iter_mut().find(|(node, target)| is_near(node) || is_near(target)) {
@@ -48,7 +47,7 @@ pub fn stand_ins(placement: &Placement, slot: Slot, absent: PerReplica<NodeId>, 
 }
 
 /// Returns the nodes that keep hints for replicas of `slot`, in ring order. Stand-ins are chosen in the same order, so
-/// the first nodes are the most likely to keep hints for keys in this slot.
+/// the nodes listed first are the most likely to keep hints for keys in this slot.
 pub fn keepers(placement: &Placement, slot: Slot, ctx: &Context) -> Vec<NodeId> {
     let known = ctx.view.keepers();
     if known.is_empty() {

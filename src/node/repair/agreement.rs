@@ -16,7 +16,7 @@ use crate::ring::placement::Placement;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Agreement {
     layout: LayoutId,
-    /// For each replica, the start time of the current pass, and a bitmask of the groups that have not matched yet.
+    /// For each replica, the start time of the current pass and a bitmask of the groups that have not matched yet.
     open: BTreeMap<NodeId, (Instant, u128)>,
     /// For each replica, the start time of the last complete pass.
     ended: BTreeMap<NodeId, Instant>,
@@ -41,8 +41,8 @@ impl Agreement {
         }
     }
 
-    /// Returns a time up to which the node `me` has every write held by any other replica, or `None` if some replica
-    /// under the newest layout has not yet completed a pass with it.
+    /// Returns a time up to which node `me` is current: it has every write that any other replica held then. Returns
+    /// `None` if `me` has not yet completed a pass with every replica under the newest layout.
     pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
         let ended = |peer| self.ended.get(&peer).filter(|_| self.layout == placement.id());
         placement.partners(me).try_fold(now, |oldest, peer| Some(oldest.min(*ended(peer)?)))

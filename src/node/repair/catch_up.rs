@@ -1,8 +1,9 @@
 //! [`CatchUp`]: continues a Merkle comparison in which more slots differ than one message can list.
 //!
-//! The node that started the comparison sends the leaves of one batch of slots at a time. If the peer finds many
-//! differences in a batch, it invites the next one. Without an invitation, the remaining slots wait for the next round.
-//! Writes in flight therefore cause no extra traffic, even though they briefly make many slots differ.
+//! The initiator of the comparison sends the leaves of one batch of slots at a time. If the peer finds many differences
+//! in a batch, it invites the initiator to send the next batch. Without an invitation, the remaining slots wait for the
+//! next round. In-flight writes therefore generate no extra traffic, even though they briefly cause many slots to
+//! differ.
 
 use alloc::vec::Vec;
 
@@ -82,7 +83,7 @@ impl CatchUp {
     }
 }
 
-/// Invites the peer to send another batch if the one ending with slot `last` had many `differing` leaves.
+/// Invites the peer to send another batch if the batch ending with slot `last` had many `differing` leaves.
 pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx: &mut Context) {
     if 2 * differing >= ctx.config.limits.exchange_slots && may_hurry(replica, ctx) {
         let is_strained = ctx.clients.note_transfer() || is_behind(replica);
@@ -91,7 +92,7 @@ pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx
 }
 
 /// Returns whether this node would benefit from an expedited repair. A full disk would reject the same values
-/// repeatedly, and a transfer delivers the missing values anyway.
+/// repeatedly, and a transfer in progress would deliver the missing values anyway.
 fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
     !replica.store.engine.is_full() && replica.is_whole(ctx)
 }

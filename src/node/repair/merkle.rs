@@ -21,15 +21,15 @@ use crate::ring::placement::Placement;
 #[derive(Clone, Debug, Hash)]
 pub struct MerkleRepair {
     /// The replicas with which this node has compared its trees since recovery truncated the damaged log tail. `None`
-    /// if the log was intact, or once all replicas have been compared.
+    /// if the log was intact or the node has since compared its trees with every replica.
     ///
     /// The writes in the damaged tail were almost certainly never acknowledged. However, the node cannot rule out
     /// damage to acknowledged writes. It therefore compares its trees with all replicas as soon as possible, rather
     /// than with one random replica per round. In the meantime, the node keeps serving reads. If nodes had to wait for
     /// all replicas first, losing one node in a power cut would keep the others out of service too.
     tail_compared: Option<BTreeSet<NodeId>>,
-    /// The replicas with which this node started a comparison in earlier rounds; `None` once it has started a
-    /// comparison with every usable replica.
+    /// The replicas with which this node started a comparison in earlier rounds; `None` once it has done so with every
+    /// usable replica.
     compared: Option<BTreeSet<NodeId>>,
 }
 
@@ -102,8 +102,8 @@ pub fn list(to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
     }
 }
 
-/// Compares a peer's keys with the local ones. Sends the versions that the peer is missing, and requests those missing
-/// locally.
+/// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this node
+/// lacks.
 pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
     if let Some(mine) = read(&page.span, replica, ctx) {
         let Difference { send: wanted, messages } = compare::compare(page, mine);
@@ -112,7 +112,7 @@ pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Contex
     }
 }
 
-/// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops once it has sent [`BATCH_BYTES`],
+/// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops after sending [`BATCH_BYTES`],
 /// leaving the remaining keys for the next round.
 pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Context) {
     let mut bytes = 0;
@@ -130,7 +130,7 @@ pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Cont
     }
 }
 
-/// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list, so that the peer does
+/// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list so that the peer does
 /// not treat the leaf's keys as missing.
 fn read(span: &Span, replica: &mut Replica, ctx: &mut Context) -> Option<Listing> {
     let listed = pages::list(&mut replica.store, span, ctx.config.limits.exchange_keys, ctx.disk);
@@ -163,7 +163,7 @@ mod tests {
         assert_eq!(compared(&mut bench, &mut repair).len(), 1);
     }
 
-    /// Without the limit, a leaf with a thousand large values would be loaded into memory in its entirety.
+    /// Without the limit, a leaf with a thousand large values would be loaded into memory all at once.
     #[test]
     fn values_beyond_the_delivery_limit_are_deferred_to_the_next_round() {
         let mut bench = Bench::new(3);

@@ -1,24 +1,22 @@
-//! Repair: the mechanisms that restore missing data on this node. Data is missing if the node has missed writes, or if
-//! its disk has been damaged or lost.
+//! Repair: the mechanisms that restore missing data on this node. Data can be absent because the node has missed writes
+//! or because its disk has been damaged or lost.
 //!
 //! | what happened | detected by | mechanism |
 //! |---|---|---|
 //! | a replica missed a write | a periodic Merkle tree comparison | [`merkle`], and [`catch_up`] if it missed many |
 //! | a table is damaged | a checksum | [`table`]: refetches the damaged ranges and rewrites the table |
 //! | the damage has cleared | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
-//! | the disk was lost, or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
+//! | the disk was lost or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
 //! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
-//! | the node joins another cluster | the layout | [`dissolve`]: prepares the data for that cluster |
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
-//! Table repair and the [`transfer`] of a rebuild both use the pages defined in [`crate::repair::refetch`]. Read repair
-//! is not part of this module: the coordinator of each read performs it.
+//! Both table repair and the [`transfer`] in a rebuild use the pages defined in [`crate::repair::refetch`]. Read repair
+//! is not part of this module: it is performed by the coordinator of each read.
 
 pub mod agreement;
 pub mod catch_up;
-pub mod dissolve;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
@@ -58,8 +56,9 @@ pub struct Repair {
     catch_up: CatchUp,
     /// The end of the log as of the previous round.
     logged: Position,
-    /// Whether a sync has taken a whole round, because the disk is slow or inputs are piling up. If so, no comparison
-    /// is started: it would find the same differences again, and could keep the node overloaded indefinitely.
+    /// Whether a sync has taken a whole round, a sign that the disk is slow or inputs are piling up. If so, the node
+    /// starts no comparisons: they would find the same differences again and could keep the node overloaded
+    /// indefinitely.
     is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
@@ -87,7 +86,7 @@ impl Repair {
         }
     }
 
-    /// Discards the progress that is meaningful only in this node's current cluster.
+    /// Discards any progress that applies only to this node's current cluster.
     pub fn leave_cluster(&mut self, now: Instant) {
         (self.table, self.surplus) = Default::default();
         self.sweep = Sweep::new(0, now);
@@ -97,7 +96,7 @@ impl Repair {
     /// worse than stale data. Returns the ranges whose damage has cleared since the last round.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         self.catch_up.throttle.adapt(ctx);
-        // A node with a full disk cannot sync, but may still have data that other replicas lack.
+        // A node with a full disk cannot sync but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();
         let ended = self.recount.round(replica, ctx);
@@ -114,7 +113,7 @@ impl Repair {
         self.catch_up.ask(replica, ctx);
     }
 
-    /// Returns whether this node is currently taking part in Merkle comparisons. During a large copy, nearly all leaves
+    /// Returns whether this node is currently taking part in Merkle comparisons. During a bulk copy, nearly all leaves
     /// differ, and listing their keys would only delay clients.
     fn compares_trees(&self, replica: &Replica) -> bool {
         !replica.store.is_counting() && !self.rebuild.is_copying()
@@ -204,7 +203,7 @@ impl Repair {
         Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })
     }
 
-    /// Returns a page of the data in a range. The page contains the local data for the `shared` slots, and lists the
+    /// Returns a page of the data in a range. The page contains the local data for the `shared` slots and lists the
     /// ranges that are damaged locally. While this node is rebuilding a lost disk, the page also lists the incomplete
     /// slots.
     fn gather(
@@ -214,8 +213,8 @@ impl Repair {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Option<Content> {
-        // Previously detected damage may have been transient. The node rereads the damaged ranges before replying,
-        // because the requesting node treats damaged ranges as lost data.
+        // The requester treats damaged ranges as lost data, but the damage may have been transient. This node therefore
+        // rereads those ranges before replying.
         if replica.store.engine.is_damaged() {
             self.table.check_again(replica, ctx);
         }
@@ -264,7 +263,7 @@ mod tests {
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 
-    /// A node that is rebuilding its disk has received a slot, and then loses the only table holding that slot's data.
+    /// While rebuilding its disk, a node receives a slot and then loses the only table that holds the slot's data.
     #[test]
     fn a_rebuilding_node_reports_damage_as_well_as_missing_slots() {
         let mut bench = Bench::new(3);

@@ -2,32 +2,31 @@
 //! change, it fetches the data for the slots that it gains.
 //!
 //! **A lost disk.** A new, empty disk can make an acknowledged write disappear. For example, suppose that n1 and n2
-//! acknowledge a write, and then n1's disk is replaced. The coordinator of a later read queries n1, which has no data,
+//! acknowledge a write and n1's disk is then replaced. The coordinator of a later read queries n1, which has no data,
 //! and n3, which never received the write. Both replicas reply that the key does not exist, even though R + W > N. For
 //! this reason, if a node may have lost acknowledged writes, it neither serves reads nor coordinates writes for a slot
-//! until every other replica of the slot has sent all its data ([`super::transfer`]). The node still stores and
-//! acknowledges the writes that it receives, because they are on its new disk.
+//! until every other replica of the slot has sent all its data ([`super::transfer`]). The node still acknowledges
+//! incoming writes, because it stores them on its new disk.
 //!
 //! The node detects the loss as follows. A disk gets a random *birth* number when it is first used, and the layout
 //! records the birth number of each member's disk. If a member reports a different birth number, it no longer has the
-//! disk on which it stored its earlier writes. If a node learns of another life of its own ([`View::other_life`]), it
+//! disk on which it stored its earlier writes. If a node learns that it has had another life ([`View::other_life`]), it
 //! is running on an old copy of its disk. Once all the data has arrived and is durable, the node records in its
 //! identity file that the rebuild is complete.
 //!
-//! Waiting for every other replica has a cost: while one of these replicas is down, this node cannot complete the slots
-//! that the two nodes share. Two replicas are then unavailable for reads of these slots, instead of one. However, if
-//! this node did not wait for the other node's data, reads could miss a write that only these two nodes had
-//! acknowledged.
+//! Waiting for every other replica has a cost: while one of them is down, this node cannot complete the slots that the
+//! two nodes share. Two replicas are then unavailable for reads of those slots, rather than one. However, if this node
+//! did not wait for the other node's data, reads could miss a write that only these two nodes had acknowledged.
 //!
 //! **A gained slot** needs data from fewer replicas. Data from a majority of the replicas under each older layout is
 //! enough, because any two majorities have a replica in common. Every write that a majority acknowledged is therefore
-//! included. The node also queries every other reachable replica. It always waits for a replica that is leaving,
-//! because with W = 1 that replica may have the only copy of a write. The only exception is a replica that was declared
-//! lost. A replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes
-//! that do not have this layout, so no write can reach only the old replicas and miss the transfer.
+//! included. The node also queries every other reachable replica. It always waits for a departing replica that has not
+//! been declared lost, because with W = 1 that replica may have the only copy of a write. A replica sends data only
+//! after it has adopted the new layout. From then on, it rejects requests from nodes that do not have this layout, so
+//! no write can reach only the old replicas and miss the transfer.
 //!
-//! Limitations: the node cannot detect an old copy of its disk that was taken during its latest generation. Reads may
-//! miss the writes absent from such a copy until repair restores them. Nor does the node wait for data that other
+//! Limitations: the node cannot detect an old copy of its disk that was taken during its latest generation. Until
+//! repair restores the writes that such a copy lacks, reads may miss them. Nor does the node wait for data that other
 //! replicas cannot send because their own disks are damaged or lost.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
@@ -55,22 +54,22 @@ pub struct Rebuild {
     task: Option<RebuildTask>,
     /// The throughput of the latest large transfer, in bytes per second; zero if there was none.
     pub pace: u64,
-    /// Whether this node started with an empty disk, and has not completed a rebuild since.
+    /// Whether this node started with an empty disk and has not yet completed a rebuild.
     pub is_new_disk: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct RebuildTask {
-    /// The ID of the newest layout in force, and the version of the oldest. Together, they determine the replicas.
+    /// The ID of the newest layout in force and the version of the oldest. Together, they determine the replicas.
     layouts: (LayoutId, u32),
     why: Why,
-    /// Whether this node has no pre-existing data, and can therefore adopt the floor of its sources.
+    /// Whether this node has no pre-existing data and can therefore adopt the floor of its sources.
     is_fresh: bool,
     transfer: Transfer,
-    /// The replicas that were unusable when all slots were last checked. Together with the received data, they
-    /// determine which slots are complete.
+    /// The replicas that were unusable when all slots were last checked. This list and the received data determine
+    /// which slots are complete.
     checked: Option<Vec<NodeId>>,
-    /// The log position that has to become durable before the rebuild completes; `None` until all data has arrived.
+    /// The log position that must be durable before the rebuild can complete; `None` until all data has arrived.
     received: Option<Position>,
 }
 
@@ -185,9 +184,9 @@ impl Rebuild {
     }
 }
 
-/// Lets a new member or an empty disk adopt the floor of its sources. Without a floor, its replies would not cover the
-/// writes to keys whose tombstones have been removed. Other members must not do so: the transfer proves nothing about
-/// the data that they already had.
+/// Adopts the sources' floor if this node is a new member or started with an empty disk. Without a floor, the node's
+/// replies would not cover the writes to keys whose tombstones have been removed. Other members must not adopt the
+/// floor: the transfer proves nothing about the data that they already had.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
     if series > replica.store.floor.series() {
         let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
@@ -198,8 +197,8 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
 }
 
 impl RebuildTask {
-    /// Returns whether completing any more slots requires a new transfer. A source that was unable to send a slot may
-    /// now be able to, and the node must ask it again even if another source stays down.
+    /// Returns whether completing any more slots requires a new transfer. A source that previously could not send a
+    /// slot may now be able to send it, so the node must query that source again even if another source stays down.
     fn is_exhausted(&self, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
         self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))

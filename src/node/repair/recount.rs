@@ -3,8 +3,8 @@
 //! damage is gone: when a repair or a compaction has replaced the damaged table, or when the disk has become readable
 //! again.
 //!
-//! After a crash, the node has no [saved trees](crate::node::replica::saved_trees), and computes all of them in small
-//! steps. Reads and writes do not need the trees, but comparisons, sweeps and transfers to this node wait for them.
+//! After a crash, the node has no [saved trees](crate::node::replica::saved_trees) and computes all its trees in small
+//! steps. Reads and writes do not need the trees, but comparisons, sweeps and incoming transfers must wait for them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use crate::node::replica::keyspace;
 use crate::node::timer::Timer;
 use crate::storage::{KeyRange, Suspect};
 
-/// The interval between computation steps, during which the node serves requests.
+/// The pause between computation steps, during which the node can serve requests.
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug, Default, Hash)]

@@ -1,32 +1,25 @@
 //! Removes the data for slots that have moved to other nodes. Removal starts only after the layout change has
-//! completed, when the new replicas have the data.
+//! completed, by which time the new replicas have the data.
 //!
-//! If this node's cluster has yielded to another cluster with the same name, that cluster's nodes do not have this
+//! If this node's cluster has yielded to another cluster with the same name, the other cluster does not have this
 //! node's data. The node therefore first converts each key's siblings into a hint for one of the key's replicas. These
 //! hints are handed off as usual.
 
-use crate::base::codec::{Decode, Encode};
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
-use crate::node::hints::Hints;
 use crate::node::replica::store::StoreError;
+use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, pages, promises};
-use crate::repair::hint::LASTING;
 use crate::ring::placement::Placement;
 
-/// Whether the other replicas are known to have the data that this node stores.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
-pub enum Surplus {
-    #[default]
-    Known,
-    Unknown,
-    /// The cluster has removed this node without fetching its data.
-    GivenUp,
-}
+/// A function that stores a key's siblings as a hint for the given node, and returns whether it succeeded.
+pub type HandOver<'a> = dyn FnMut(NodeId, &Bytes, &Siblings, &mut Replica, &mut Context) -> bool + 'a;
 
-/// The progress of surplus removal through the slots. After a restart, removal starts over from the first slot.
+/// Tracks the progress of surplus removal. After a restart, removal starts over from the first slot.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SurplusRemoval {
     next: Slot,
@@ -37,7 +30,7 @@ impl SurplusRemoval {
     pub fn round(
         &mut self,
         surplus: Surplus,
-        hints: &mut Hints,
+        hand_over: &mut HandOver,
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> bool {
@@ -60,7 +53,7 @@ impl SurplusRemoval {
                 self.next = Slot(0);
                 return true;
             };
-            match handle(slot, (surplus, left), placement, hints, replica, ctx) {
+            match handle(slot, (surplus, left), placement, hand_over, replica, ctx) {
                 Ok(handled) if handled < left => (self.next, left) = (Slot(slot.0 + 1), left - handled),
                 // The slot may have more entries, so the next round resumes here.
                 Ok(_) if !placement.owns(ctx.me(), slot) => (self.next, left) = (slot, 0),
@@ -73,13 +66,13 @@ impl SurplusRemoval {
     }
 }
 
-/// Processes up to `max` entries of a slot, converting them to hints, removing them, or both. Returns the number of
-/// entries processed. If this node is a replica of the slot, it processes all entries in one call.
+/// Processes up to `max` entries of a slot: converts them to hints, removes them, or both. Returns the number of
+/// entries processed. If this node is a replica of the slot, a single call processes all entries.
 fn handle(
     slot: Slot,
     (surplus, max): (Surplus, usize),
     placement: &Placement,
-    hints: &mut Hints,
+    hand_over: &mut HandOver,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<usize, StoreError> {
@@ -91,7 +84,7 @@ fn handle(
     for key in &keys {
         if let Some(target) = target.filter(|_| surplus == Surplus::Unknown) {
             let siblings = replica.store.load(key, ctx.disk)?;
-            hints.keep(target, key, &siblings, LASTING, replica, ctx).ok_or(StoreError::Full)?;
+            hand_over(target, key, &siblings, replica, ctx).then_some(()).ok_or(StoreError::Full)?;
         }
         if !is_own {
             if ctx.is_strong(key) {
@@ -110,43 +103,49 @@ fn handle(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::message::Message;
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
-
-    fn hints(bench: &mut Bench) -> Hints {
-        Hints::open(&mut bench.replica.store, &mut bench.disk).expect("the disk is healthy")
-    }
+    use alloc::vec::Vec;
 
     #[test]
     fn data_owned_by_other_nodes_is_removed_and_the_rest_is_kept() {
         let mut bench = Bench::new(9);
         let (own, foreign) = (bench.key(true), bench.key(false));
-        let mut hints = hints(&mut bench);
         bench.act(|replica, ctx| {
             for key in [&own, &foreign] {
                 assert!(replica.merge(key, &written("value"), ctx).is_ok());
             }
-            assert!(SurplusRemoval::default().round(Surplus::Known, &mut hints, replica, ctx));
+            assert!(SurplusRemoval::default().round(
+                Surplus::Known,
+                &mut |_, _, _, _, _| false,
+                replica,
+                ctx
+            ));
             assert!(!replica.store.load(&own, ctx.disk).expect("readable").is_empty());
             assert!(replica.store.load(&foreign, ctx.disk).expect("readable").is_empty());
             assert!(replica.store.forest.slots().eq([slot_of(&own)]));
         });
-        assert!(hints.is_empty());
     }
 
     #[test]
     fn data_that_no_replica_has_becomes_a_hint() {
         let mut bench = Bench::new(9);
-        let foreign = bench.key(false);
-        let mut hints = hints(&mut bench);
+        let (foreign, mut handed) = (bench.key(false), Vec::new());
         bench.act(|replica, ctx| {
             assert!(replica.merge(&foreign, &written("value"), ctx).is_ok());
-            assert!(SurplusRemoval::default().round(Surplus::Unknown, &mut hints, replica, ctx));
-            hints.round(replica, ctx);
+            for has_room in [false, true] {
+                let mut hand_over =
+                    |to, key: &Bytes, siblings: &Siblings, _: &mut Replica, _: &mut Context| {
+                        handed.extend(has_room.then(|| (to, key.clone(), siblings.clone())));
+                        has_room
+                    };
+                assert_eq!(
+                    SurplusRemoval::default().round(Surplus::Unknown, &mut hand_over, replica, ctx),
+                    has_room
+                );
+                assert_eq!(replica.store.load(&foreign, ctx.disk).expect("readable").is_empty(), has_room);
+            }
         });
-        let sent = bench.sent();
-        assert!(matches!(&*sent, [(to, Message::Store { key, .. })]
-            if *key == foreign && *to == bench.placement.replicas(slot_of(key))[0]));
+        assert_eq!(handed, [(bench.placement.replicas(slot_of(&foreign))[0], foreign, written("value"))]);
     }
 }

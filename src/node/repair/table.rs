@@ -1,33 +1,33 @@
 //! Repair of a damaged table: the node refetches the damaged ranges from the other replicas, and the engine rewrites
 //! the table with the refetched data.
 //!
-//! For example, suppose a bit flips in one block of a table. The node then refuses to read or merge the keys in this
-//! block, because their stored versions are unknown. It requests the damaged range from every other replica of the
-//! affected slots ([`crate::repair::refetch`]). Once each of these replicas has sent all its data in this range, the
-//! engine rewrites the table. The node resumes serving the keys in the damaged block only once the new table is
+//! For example, suppose a bit flips in one block of a table. The node can no longer tell which versions the block
+//! holds, so it refuses to read or merge the block's keys. It requests the damaged range from every other replica of
+//! the affected slots ([`crate::repair::refetch`]). Once each of these replicas has sent all its data in this range,
+//! the engine rewrites the table. The node does not serve the keys in the damaged block again until the new table is
 //! durable.
 //!
 //! - **No damaged key is reported as "not found" during the repair.** A single manifest edit adds the new table and
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
-//!   possibly the only copies of them. Replicas therefore also send the older versions that they can read, and the new
-//!   table includes them. The older versions are harmless, because they are merged with the newer ones.
+//!   and these may be the only copies. Replicas therefore also send the older versions that they can read, and the new
+//!   table includes them. The older versions are harmless because they are merged with the newer ones.
 //! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
-//!   that no other replica has yet. Such a write may have been acknowledged, with its other copy in a hint. Querying
-//!   the replicas would not reveal it, so the node switches to new actors.
+//!   that no other replica has yet. Such a write may have been acknowledged if its other copy is in a hint. Querying
+//!   the replicas would not reveal the write, so the node switches to new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
-//!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members,
-//!   and refetches slots if it loses its record of them.
+//!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members
+//!   and refetches any slots whose record it has lost.
 //! - **A transient read error does not destroy data.** The node rereads the damaged ranges before rewriting the table.
 //!   Without this check, a bad cable could make the node replace good data with empty ranges from replicas that have
 //!   new disks.
-//! - **Two replicas with damage in the same range** do not wait for each other if a third replica has that range
-//!   intact. Writes held only by the two damaged replicas are then lost, and the `damage_shared` fact reports the loss.
-//! - **If all replicas are damaged in the same range**, they wait as long as any of them gets read errors there,
-//!   because such errors may be transient. If every replica can read its bytes but finds a checksum mismatch, the data
-//!   is lost, and the keys can be written again. (The part of a range that is damaged on every replica almost never
-//!   contains a key. However, if a disk driver temporarily returned garbage on every node, the nodes would discard
-//!   intact data.)
+//! - **Two replicas with damage in the same range** do not wait for each other if a third has an intact copy. Writes
+//!   held only by the two damaged replicas are then lost, and the `damage_shared` fact reports the loss.
+//! - **If all replicas are damaged in the same range**, they keep waiting as long as any replica reports read errors
+//!   there, because such errors may be transient. If every replica can read the range but finds a checksum mismatch,
+//!   the data is lost, and the keys can be written again. (The part of a range that is damaged on every replica almost
+//!   never contains a key. However, if a disk driver temporarily returned garbage on every node, the nodes would
+//!   discard intact data.)
 //!
 //! Limitations: the node repairs one table at a time. While another replica of the affected slots is down, this node
 //! cannot serve the damaged keys.
@@ -59,7 +59,7 @@ struct TableRepairTask {
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
     refetch: Refetch,
-    /// The log position of the [`fence`], once it has been raised for this repair.
+    /// The log position of the [`fence`] once it has been raised for this repair.
     fenced: Option<Position>,
 }
 
@@ -123,8 +123,9 @@ impl TableRepair {
         }
     }
 
-    /// Has the engine rewrite the damaged table once every page has arrived and no compaction is running. Completes the
-    /// repair once the new table is durable. Called in every step, before new jobs are passed to the driver.
+    /// Tells the engine to rewrite the damaged table once every page has arrived and no compaction is running.
+    /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
+    /// driver.
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.0 else { return };
         if !replica.store.engine.is_suspect(job.suspect.table) {
@@ -204,7 +205,7 @@ impl TableRepairTask {
     }
 
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
-    /// replica has sent its data for that position, or has reported the data as permanently lost.
+    /// replica has sent its data for that position or reported the data as permanently lost.
     fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
         let slots = self.refetch.unknown_slots().into_iter().filter(|&slot| placement.owns(me, slot));
         slots.into_iter().all(|slot| {
@@ -213,9 +214,9 @@ impl TableRepairTask {
         })
     }
 
-    /// Reads a page of older versions of the damaged keys from this node's other tables, and adds them to the refetched
+    /// Reads a page of older versions of the damaged keys from this node's other tables and adds it to the refetched
     /// data. The new table will shadow the older versions, and the other replicas may never have received them. Returns
-    /// whether all pages have been added. Each step adds only one page, so that a large range does not stall clients.
+    /// whether all pages have been added. Each step adds only one page so that a large range does not stall clients.
     fn add_own(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let Some(part) = self.unread.last().cloned() else { return true };
         let to = part.to.clone();

@@ -9,14 +9,14 @@ const REST_MAX: u64 = 15;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Throttle {
-    /// The delay after a page, as a multiple of the page's transfer time.
+    /// The current delay after a page, as a multiple of the page's transfer time.
     rest: u64,
-    /// Whether clients have slowed down in this round, locally or on a peer.
+    /// Whether client requests have slowed down in this round, on this node or on a peer.
     is_strained: bool,
 }
 
 impl Throttle {
-    /// Adjusts the delays based on the last round: they grow quickly and shrink slowly.
+    /// Adjusts the delays based on the previous round. Delays grow quickly and shrink slowly.
     pub fn adapt(&mut self, ctx: &mut Context) {
         if core::mem::take(&mut self.is_strained) {
             self.rest = (2 * self.rest + 3).min(REST_MAX);

@@ -1,24 +1,24 @@
 //! The sweep: a cluster-wide procedure that removes the tombstones of deleted keys.
 //!
 //! A delete leaves a tombstone, because a replica that missed the delete would otherwise resurrect the value. The
-//! tombstone can be removed once every replica has the delete, and no older write to the key is still in flight or held
-//! in a hint. Waiting alone cannot guarantee this, because a node may keep a hint for weeks. Instead, the nodes go
-//! through four stages together. For each stage, a node gossips the newest *series* of writes for which it has
+//! tombstone can be removed once every replica has applied the delete and no older write to the key is still in flight
+//! or held in a hint. Waiting alone cannot guarantee this, because a node may keep a hint for weeks. Instead, the nodes
+//! go through four stages together. For each stage, a node gossips the newest *series* of writes for which it has
 //! completed the stage ([`Dot::series`](crate::causal::dot::Dot::series)). A node completes a stage for a series only
-//! after it has learned that every node has completed the previous stage.
+//! after learning that every node has completed the previous stage.
 //!
 //! | stage | what is true of a node that has completed the stage |
 //! |---|---|
 //! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
 //! | `delivered` | It had no hints left after the `numbered` stage, so each older write is on a replica or lost. |
-//! | `compared` | Its data matched that of every other replica of its slots, and it has synced this data. |
+//! | `compared` | Its data has matched that of every other replica of its slots and has been synced. |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
-//! Once all nodes have completed the last stage, each node removes the tombstones in the older series. No node leads
+//! Once all nodes have completed the last stage, each node removes the tombstones from the older series. No node leads
 //! the sweep. A restarted node starts over from the first stage, and a lost message only delays the sweep.
 //!
-//! While a member is down, the sweep has to wait, because that member may have the only copy of a write, or may still
-//! have an old value. The tombstones stay until the member returns or has been removed from the cluster.
+//! While a member is down, the sweep has to wait, because that member may still hold an old value or the only copy of a
+//! write. The tombstones stay until the member returns or has been removed from the cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -49,7 +49,7 @@ pub struct Sweep {
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
-    /// The engine key at which the removal resumes; `None` if no removal is in progress.
+    /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
 }
 
@@ -60,15 +60,15 @@ struct Comparison {
     layout: u64,
     /// For each replica, the groups of slots whose data may still differ (one bit per group).
     left: BTreeMap<NodeId, u128>,
-    /// The time at which this node last requested a comparison from the remaining replicas.
+    /// The time at which this node last asked the remaining replicas for a comparison.
     asked: Instant,
     /// The log position that covers the compared data.
     position: Position,
 }
 
 impl Sweep {
-    /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero. It
-    /// is raised to at least 1, because there are no writes below series 1.
+    /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero.
+    /// The floor is raised to at least 1, because there are no writes below series 1.
     pub fn new(floor: u32, now: Instant) -> Sweep {
         let floor = floor.max(1);
         Sweep {
@@ -88,8 +88,8 @@ impl Sweep {
     }
 
     /// Returns the series that this node should start now, if any. `newest` is the newest series that any node has
-    /// started. If this node has already started that series, it starts the next one only if its index of deleted keys
-    /// is not empty and the last sweep has completed.
+    /// started. A node that is already on that series starts the next one only if its deleted-key index is not empty
+    /// and the last sweep has completed.
     pub fn next_series(&self, newest: u32, replica: &mut Replica, ctx: &mut Context) -> Option<u32> {
         let series = ctx.identity.series;
         replica.numbering.look_around(ctx);
@@ -110,12 +110,12 @@ impl Sweep {
         (has_ended && !deleted(None, 1, replica, ctx).is_empty()).then_some(series + 1)
     }
 
-    /// Records that a new series has started. `first_op` is the number of the next operation.
+    /// Records that a new series has started. `first_op` is the ID of the next operation.
     pub fn begin_series(&mut self, first_op: OpId, now: Instant) {
         (self.first_op, self.began) = (Some(first_op), now);
     }
 
-    /// Completes any stages that are ready, and removes tombstones.
+    /// Completes any stages that are ready and removes tombstones.
     pub fn round(&mut self, has_hints: bool, replica: &mut Replica, ctx: &mut Context) {
         if replica.numbering.is_current()
             && self.first_op.is_none_or(|first| !ctx.timers.has_op_before(first))
@@ -151,7 +151,7 @@ impl Sweep {
         self.recorded = None;
     }
 
-    /// Returns the minimum progress across all nodes that may hold or send older writes: the members, and all other
+    /// Returns the minimum progress across all nodes that may hold or send older writes: the members and any other
     /// nodes that are up.
     fn least(&self, placement: &Placement, ctx: &Context) -> SweepProgress {
         let others = ctx.view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
@@ -251,8 +251,8 @@ impl Sweep {
     }
 }
 
-/// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be
-/// stale, and would be reused if the node regained those slots. (A former member keeps its data, but never reuses it.)
+/// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be stale
+/// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.)
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
     let has_surplus = || replica.store.forest.slots().any(|slot| !placement.owns(ctx.me(), slot));
@@ -271,8 +271,8 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
     keys
 }
 
-/// Removes the tombstone of a key and its index entry, if every replica has all writes to the key and none of them is
-/// recent. If the key has a value again, or has moved to other nodes, removes only the index entry.
+/// Removes a key's tombstone and index entry if every replica has all writes to the key and none of those writes is
+/// recent. If the key has a value again or has moved to other nodes, only the index entry is removed.
 fn remove_tombstone(
     key: &Bytes,
     series: u32,

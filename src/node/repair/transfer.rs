@@ -11,7 +11,7 @@
 //! match ([`Wanted`]). The comparison therefore usually moves almost no data, and the same is true of a transfer that
 //! restarts after a crash.
 //!
-//! Each source has one outstanding request. If clients slow down, the node waits between pages.
+//! The node keeps one request outstanding per source. If client requests slow down, the node pauses between pages.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -34,11 +34,11 @@ use crate::repair::wanted::Wanted;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 
-/// The percentage of the reported progress attributed to the copy pass.
+/// The copy pass's share of the reported progress, as a percentage.
 const COPY_PERCENT: u64 = 95;
 /// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
-/// How long a transfer can go without receiving a page before its remaining time becomes unknown.
+/// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Hash)]
@@ -48,8 +48,8 @@ pub struct Transfer {
     /// The copy pass, or `None` once it has completed.
     copy: Option<Pass>,
     comparison: Pass,
-    /// Whether the node is fetching slots that it already has, because they will have fewer replicas. If so, it sends
-    /// no roots: merging every key exposes any damage on its disk before the other copies are deleted.
+    /// Whether the node is refetching slots it already holds because their replica count is about to drop. If so, it
+    /// sends no roots: merging every key exposes any damage on its disk before the other copies are deleted.
     rereads: bool,
     pub throttle: Throttle,
     began: Instant,
@@ -60,7 +60,7 @@ pub struct Transfer {
 
 #[derive(Clone, Debug, Hash)]
 struct Pass {
-    /// Distinguishes this pass's pages from late pages of other passes, which omit different slots.
+    /// Distinguishes this pass's pages from delayed pages of other passes, which omit different slots.
     id: OpId,
     sources: BTreeMap<NodeId, TransferSource>,
     refetch: Refetch,
@@ -72,7 +72,7 @@ struct TransferSource {
     asked: Instant,
     /// How long the last page took to arrive.
     took: Duration,
-    /// The earliest time for the next request, which is a retry if no page has arrived by then.
+    /// The earliest time for the next request. If no page has arrived by then, the request is a retry.
     due: Instant,
 }
 
@@ -96,7 +96,7 @@ impl Pass {
 }
 
 impl Transfer {
-    /// Prepares to transfer this node's slots for which `is_wanted` returns true.
+    /// Prepares to transfer each of this node's slots for which `is_wanted` returns true.
     pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
         let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
         let me = ctx.me();
@@ -162,8 +162,8 @@ impl Transfer {
         }
     }
 
-    /// Accepts a page and returns its entries, or `None` if the page is not the response to its sender's outstanding
-    /// request.
+    /// Accepts a page and returns its entries, or `None` if the page does not answer the outstanding request to its
+    /// sender.
     pub fn take(
         &mut self,
         from: NodeId,

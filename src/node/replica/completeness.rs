@@ -1,12 +1,12 @@
 //! Tracks which slots have complete data on this node.
 //!
-//! Usually, every slot is complete. After the node loses its disk, all slots are incomplete. During a layout change,
+//! Normally, every slot is complete. After the node loses its disk, all slots are incomplete. During a layout change,
 //! the slots that this node gains are incomplete. A slot becomes complete once the other replicas have sent its data
 //! ([`crate::node::repair::rebuild`]).
 //!
 //! The node does not coordinate writes to an incomplete slot. After losing its disk, it does not serve reads of an
-//! incomplete slot either, because a "not found" reply could be wrong. A node that has gained a slot does serve reads
-//! of it, because each such read also needs a quorum of the slot's previous replicas.
+//! incomplete slot either, because a "not found" reply could be wrong. It does serve reads of a newly gained slot,
+//! because each such read also needs a quorum of the slot's previous replicas.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
@@ -21,7 +21,7 @@ use crate::ring::slots::SlotSet;
 use crate::storage::Position;
 
 /// The slots whose data other replicas have sent since the last data loss or layout change. The list is written to the
-/// log after the data, so a crash can never preserve the list but lose the data.
+/// log after the data, so it cannot survive a crash unless the data does.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
@@ -31,9 +31,10 @@ pub struct Completeness {
 
 #[derive(Clone, Debug, Encode, Decode)]
 struct Note {
-    /// The data loss that caused this node to fetch the slots, if any. A stored note about a different loss is ignored.
+    /// The data loss, if any, that caused this node to fetch the slots. A stored note about a different loss is
+    /// ignored.
     loss: Option<Loss>,
-    /// The ID of the newest layout when the data was sent. A stored note about a different layout is ignored.
+    /// The ID of the newest layout at the time the data was sent. A stored note about a different layout is ignored.
     layout: LayoutId,
     received: SlotSet,
 }
@@ -67,7 +68,7 @@ impl Completeness {
         self.is_readable(slot, ctx.identity) && (!is_gained || self.received.contains(slot))
     }
 
-    /// Returns the slots that this node replicates and whose data is complete on this node.
+    /// Returns the slots that this node replicates and whose data is complete.
     pub fn complete_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
         let runs = ctx
             .placement
@@ -89,8 +90,8 @@ impl Completeness {
         self.recorded <= durable
     }
 
-    /// Records that the other replicas have sent the data for `slots`. Returns whether any of these slots are newly
-    /// recorded.
+    /// Records that the other replicas have sent the data for `slots`. Returns whether any of these slots are new to
+    /// the record.
     pub fn add(&mut self, slots: impl Iterator<Item = Slot>, store: &mut Store, ctx: &mut Context) -> bool {
         let before = self.received.clone();
         slots.for_each(|slot| self.received.insert(slot));
@@ -110,8 +111,8 @@ impl Completeness {
         }
     }
 
-    /// Forgets the slots that this node does not own under the new layout, and those whose replicas differ from
-    /// `before`, the previous placement.
+    /// Forgets the slots that this node does not own under the new layout, and those whose replicas have changed since
+    /// the previous placement, `before`.
     pub fn relocate(&mut self, before: &Placement, store: &mut Store, ctx: &mut Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.received.is_empty()) else { return };
         let me = ctx.me();
@@ -119,7 +120,7 @@ impl Completeness {
         self.record(store, ctx);
     }
 
-    /// Deletes the record of the slots whose data was sent. The node does this once every slot is complete, and when it
+    /// Deletes the record of the slots whose data was sent. Called once every slot is complete and whenever the node
     /// learns of another data loss.
     pub fn clear(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         if !self.received.is_empty() {

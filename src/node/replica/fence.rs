@@ -1,13 +1,14 @@
 //! The fence: a ballot that takes the place of the promises lost in a damaged table.
 //!
-//! A table repair restores the states of registers from the other replicas, but not this replica's promises, nor its
+//! A table repair restores register states from the other replicas but cannot restore this replica's promises or its
 //! record of which states it voted for. Before the repair, the replica therefore promises the fence for all registers
-//! at once. It then rejects every lower ballot, and treats every state with a lower ballot as a copy.
+//! at once. It then rejects every lower ballot and treats every state with a lower ballot as a copy.
 //!
-//! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To exceed
-//! the earlier ones, the fence's round is at least the wall-clock time in nanoseconds: other rounds grow by only one
-//! per change, starting from zero or from an earlier fence. Weakness: a promise can exceed the fence if it followed
-//! another replica's fence, this node has restarted since, and its clock has not yet reached that fence's time.
+//! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To cover
+//! earlier promises, it sets the fence's round to at least the wall-clock time in nanoseconds. Ordinary rounds grow by
+//! only one per change, starting from zero or from an earlier fence. Limitation: a promise made after another replica
+//! raised its fence can exceed this node's new fence if this node has since restarted and its clock is still behind the
+//! time in the other fence.
 
 use crate::causal::ballot::RegisterBallot;
 use crate::disk::Disk;
@@ -16,7 +17,7 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
 use crate::storage::Position;
 
-/// Returns the fence. The log contains it by the time this function succeeds.
+/// Returns the fence. On success, the fence has been recorded in the log.
 pub fn load(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, StoreError> {
     let ballot = match store.fence.ballot {
         Some(ballot) => ballot,
@@ -30,9 +31,9 @@ pub fn load(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, St
     Ok(ballot)
 }
 
-/// Raises the fence above all promises so far, and returns the log position that must be durable before a repair
-/// discards any of them. If the log rejects writes, perhaps because the damage holds up compaction, the repair has to
-/// proceed anyway; the replica then votes only after it has recorded the fence.
+/// Raises the fence above all existing promises and returns the log position that must be durable before a repair
+/// discards any of them. The repair must proceed even if the log rejects writes (perhaps because the damage is blocking
+/// compaction); the replica then votes only after it has recorded the fence.
 pub fn raise(store: &mut Store, ctx: &mut Context) -> Position {
     let (newest, oldest) = ctx.placement.map(|placement| placement.history().versions()).unwrap_or_default();
     let now = RegisterBallot { newest, oldest, round: ctx.now.wall.0, ..RegisterBallot::default() };

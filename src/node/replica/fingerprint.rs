@@ -8,7 +8,7 @@ use crate::causal::siblings::{SiblingsOf, Value};
 /// for a register, its ballots. Returns `None` if the set is empty.
 ///
 /// The hash does not cover the values themselves. Each dot identifies a single write, so equal dots imply equal values.
-/// If a value is damaged on disk, the storage engine's checksums detect it.
+/// If a value is damaged on disk, the storage engine's checksums detect the damage.
 pub fn fingerprint<V: Value>(siblings: &SiblingsOf<V>) -> Option<u128> {
     if siblings.is_empty() {
         return None;

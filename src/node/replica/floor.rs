@@ -1,10 +1,10 @@
 //! [`Floor`]: the series below which every replica is known to have every write. A
 //! [sweep](crate::node::repair::tombstones) determines the floor.
 //!
-//! If a replica stores nothing for a key, every write to that key below the floor has been deleted, so the replica
-//! needs no tombstone to distinguish a deleted key from one it has never received. If a node comes back with a stale
-//! value, for example from an old copy of its disk, the replica can tell from the write's series that the value has
-//! been deleted.
+//! If a replica stores nothing for a key, every write to that key below the floor has been deleted. The replica
+//! therefore needs no tombstone to distinguish a deleted key from one it has never received. If a node comes back with
+//! a stale value, for example from an old copy of its disk, the replica can tell from the write's series that the value
+//! has been deleted.
 
 use alloc::vec::Vec;
 
@@ -19,12 +19,12 @@ use crate::storage::{Engine, Position, WriteError};
 #[derive(Clone, Debug, Default, Hash, Encode, Decode)]
 pub struct Floor {
     series: u32,
-    /// The slots that this node replicates and has complete data for. The floor does not apply to other slots.
+    /// The slots that this node replicates and whose data is complete. The floor does not apply to other slots.
     slots: SlotSet,
 }
 
 impl Floor {
-    /// Loads the floor that an earlier run of this node recorded.
+    /// Loads the floor recorded by a previous run.
     pub fn load(engine: &mut Engine, disk: &mut dyn Disk) -> Floor {
         let note = engine.get(keyspace::FLOOR, disk).unwrap_or(None);
         note.and_then(|bytes| keyspace::decode_value(&bytes).ok()).unwrap_or_default()

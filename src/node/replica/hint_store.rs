@@ -1,4 +1,4 @@
-//! On-disk hints, which the storage engine stores alongside this node's own data. A hint's engine key consists of the
+//! On-disk hints, which the storage engine keeps alongside this node's own data. A hint's engine key consists of the
 //! target node and the hinted key.
 
 use alloc::sync::Arc;

@@ -42,7 +42,7 @@ pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 /// The engine key of the note holding the highest ballot of any deleted register whose tombstone has been removed.
 pub const SWEPT_BALLOT: &[u8] = &[NOTE, b'b', b'a', b'l', b'l', b'o', b't'];
 
-/// The engine key of the note holding the highest floor of any replica that has sent slots to this node.
+/// The engine key of the note holding the highest floor among the replicas that have sent slots to this node.
 pub const SWEPT_SERIES: &[u8] = &[NOTE, b's', b'w', b'e', b'p', b't'];
 
 /// The engine key of the note holding the [fence](crate::node::replica::fence).
@@ -92,8 +92,7 @@ pub fn parse_data_key(engine_key: &[u8]) -> Option<(Slot, &[u8])> {
     }
 }
 
-/// Returns the data range between the engine keys `first` and `last` inclusive, or `None` if no data can lie between
-/// them.
+/// Returns the data range from engine key `first` to `last` inclusive, or `None` if that range cannot contain any data.
 pub fn part(first: &[u8], last: &[u8]) -> Option<Part> {
     let end = (Slot(SLOTS), Bytes::default());
     let from = match parse_data_key(first) {
@@ -226,7 +225,7 @@ mod tests {
         assert_eq!(of(&[], &key(9, "b")), Some((at(0, ""), at(9, "b\0"))));
         assert_eq!(of(&key(3, "a"), SENT), Some((at(3, "a"), at(SLOTS, ""))));
         assert_eq!(of(&hint_range().0, SENT), None);
-        // The data range contains every slot, and nothing beyond the last slot.
+        // The data range contains every slot and nothing else.
         let all = part(&data_range().0, &data_range().1).expect("the range contains data");
         assert!(all.is_well_formed() && all.slots().count() == usize::from(SLOTS));
         assert_eq!(

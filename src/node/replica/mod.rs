@@ -1,9 +1,9 @@
-//! The replica stores this node's data on disk, serves read and write requests for it, and assigns identifiers to new
-//! writes.
+//! The replica stores this node's data on disk, serves reads and writes, and assigns identifiers to new writes.
 //!
 //! Every part of the node stores its data through this module. A single log sync covers a group of writes. A reply that
 //! depends on unsynced bytes waits in the [`queue`].
 
+pub mod acquaintances;
 pub mod completeness;
 pub mod fence;
 pub mod fingerprint;
@@ -18,6 +18,7 @@ pub mod promises;
 pub mod queue;
 pub mod saved_trees;
 pub mod store;
+pub mod surplus;
 pub mod votes;
 
 use alloc::sync::Arc;
@@ -42,8 +43,7 @@ use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
 
-/// The interval between attempts to restore the reserved space on a full disk, and the interval between chunks within
-/// an attempt.
+/// The interval between attempts to restore the reserved space on a full disk, and between chunks within an attempt.
 const SPACE_AGAIN: Duration = Duration::from_secs(3);
 const NEXT_PIECE: Duration = Duration::from_millis(1);
 
@@ -67,8 +67,8 @@ impl Replica {
         Replica { store, numbering, completeness, queue, jobs, was_full: false, are_notes_logged: false }
     }
 
-    /// Merges a sibling set from a peer and replies once it is on disk. If `early` is set, the node also replies as
-    /// soon as the set is in memory.
+    /// Merges a sibling set from a peer and replies once the set is on disk. If `early` is set, the node also replies
+    /// as soon as the set is in memory.
     pub fn on_store(
         &mut self,
         from: NodeId,
@@ -132,9 +132,9 @@ impl Replica {
         }
     }
 
-    /// Returns `held` if the key's latest state is on disk, so that the caller can send it to the recipient (`to`)
-    /// immediately. Otherwise, queues a reply containing `held` and returns `None`. If the recipient has reached its
-    /// limit of queued replies, queues nothing and returns a refusal.
+    /// If the key's latest state is on disk, returns `held` for the caller to send to the recipient (`to`) immediately.
+    /// Otherwise, queues a reply containing `held` and returns `None`. If the recipient has reached its limit of queued
+    /// replies, queues nothing and returns a refusal.
     pub fn tell_when_durable(
         &mut self,
         key: &Bytes,
@@ -153,7 +153,7 @@ impl Replica {
         }
     }
 
-    /// Applies `read` to a slot's data, unless this node may have lost acknowledged writes to that slot. Returns `None`
+    /// Applies `read` to a slot's data unless this node may have lost acknowledged writes to that slot. Returns `None`
     /// if the read is refused or fails. A coordinator never treats `None` as "not found".
     pub fn read<T>(
         &mut self,
@@ -170,7 +170,7 @@ impl Replica {
         found
     }
 
-    /// Returns whether the disk holds the complete data of every slot that this node owns under the newest layout.
+    /// Returns whether the disk holds complete data for every slot that this node owns under the newest layout.
     pub fn is_whole(&self, ctx: &Context) -> bool {
         let (Some(placement), None) = (ctx.placement, ctx.identity.loss()) else { return false };
         let (needed, sent) = (placement.slots_to_fetch(ctx.me()), self.completeness.received());
@@ -244,7 +244,7 @@ impl Replica {
     }
 
     /// Records and returns the log's durable position. [`Replica::next_durable`] then yields the replies that were
-    /// waiting for it.
+    /// waiting for that position.
     pub fn note_durable(&mut self) -> Position {
         let durable = self.store.engine.durable();
         self.store.note_durable(durable);
@@ -264,8 +264,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Copies the notes that no other replica can restore to each new log. If they were only in a table, damage could
-    /// destroy them permanently, whereas a damaged log makes the node refetch all its data.
+    /// Copies the irreplaceable notes (those that no other replica can restore) into each new log. If the notes were
+    /// stored only in a table, damage could destroy them permanently. A damaged log, by contrast, makes the node
+    /// refetch all its data.
     pub fn carry_notes(&mut self, disk: &mut dyn Disk) {
         let engine = &mut self.store.engine;
         if !self.are_notes_logged && !engine.is_full() {
@@ -286,8 +287,8 @@ impl Replica {
         assert!(engine.appended() >= engine.durable(), "only appended data can be durable");
     }
 
-    /// Checks whether a full disk has space again. Without these checks, a node would stay full until it had rejected
-    /// one write for each piece of its reserve.
+    /// Checks whether a full disk has space again. Without these checks, the disk would be treated as full until the
+    /// node had rejected one write for each chunk of its reserve.
     pub fn restore_reserve(&mut self, ctx: &mut Context) {
         let pause = if self.store.engine.restore_reserve(ctx.disk) { NEXT_PIECE } else { SPACE_AGAIN };
         if self.store.engine.is_full() {
@@ -313,7 +314,7 @@ impl Replica {
         ctx.out.facts.extend(events.into_iter().filter_map(|(is_true, fact)| is_true.then_some(fact)));
     }
 
-    /// Returns an error if a disk write has failed, after which it is unknown which data is durable.
+    /// Returns an error if a disk write has failed, in which case the node cannot tell which data is durable.
     pub fn check(&self) -> Result<(), DiskError> {
         self.store.engine.poisoned().map_or(Ok(()), |poisoned| Err(poisoned.why))
     }
@@ -327,7 +328,7 @@ impl Replica {
         self.store.engine.close(disk).map_err(|poisoned| poisoned.why)
     }
 
-    /// Drops all queued replies, because after a failed sync it is unknown which data is durable.
+    /// Drops all queued replies, because after a failed sync the node cannot tell which data is durable.
     pub fn halt(&mut self) {
         self.queue.clear();
     }

@@ -14,7 +14,7 @@ use crate::storage::Engine;
 /// full.
 pub const READ_MAX: usize = 1 << 20;
 
-/// Reads a page of key names from disk. Returns `None` if data in `range` is damaged, or if the disk may be missing
+/// Reads a page of key names from disk. Returns `None` if data in `range` is damaged or if the disk may be missing
 /// writes.
 pub fn read(range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Option<KeyPage> {
     let placement = ctx.placement.filter(|_| ctx.identity.loss().is_none())?;

@@ -1,16 +1,16 @@
 //! Write identifiers. This module chooses the actor and stamp for each write that this node coordinates. A write's dot
-//! consists of the actor and a counter, which increases each time that actor writes to the key.
+//! consists of the actor and a counter that increases each time that actor writes to the key.
 //!
-//! A dot must identify a single write forever, and a key's clock must stay short no matter how often the node restarts.
-//! The node therefore keeps its actor for a key for as long as it keeps its disk. After each restart, it assigns higher
-//! counters than any it has used before ([`base_of_series`]). The key's clock also covers the counters skipped at each
-//! restart, which amounts to a claim that the node knows of all its own earlier writes to the key. That claim holds
-//! after a clean shutdown. After a crash, the node first queries the other replicas ([`Certainty`]), and uses a spare
-//! actor until all of them have responded.
+//! A dot must never be reused for another write, and a key's clock must stay short no matter how often the node
+//! restarts. The node therefore keeps its actor for a key for as long as it keeps its disk. After each restart, it
+//! assigns higher counters than any it has used before ([`base_of_series`]). The key's clock also covers the counters
+//! skipped at each restart, which amounts to a claim that the node knows of all its own earlier writes to the key. That
+//! claim holds after a clean shutdown. After a crash, the node first queries the other replicas ([`Certainty`]) and
+//! uses a spare actor until all of them have responded.
 //!
 //! The disk may also be an old copy, and the cluster may have swept the series to which the node would assign its new
-//! writes. The other nodes would then treat these writes as deleted. Until they confirm that they know of no later run,
-//! the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
+//! writes. The other nodes would then treat these writes as deleted. Until its peers confirm that they know of no later
+//! run, the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 
-/// The number of gossip rounds that a cluster's founder waits to hear from any nodes of an older cluster.
+/// The number of gossip rounds for which a cluster's founder waits to hear from an older cluster.
 const FOUNDING_ROUNDS: u64 = 32;
 
 #[derive(Clone, Debug, Hash)]
@@ -35,15 +35,15 @@ pub struct Numbering {
     life: Actor,
     /// A lower bound on the counters of new writes.
     base: u64,
-    /// A lower bound on the counters of all writes since this node started, or since the last call to
+    /// A lower bound on the counters of all writes since this node started or since the last call to
     /// [`Numbering::doubt`].
     run_base: u64,
-    /// The counter above which the node is guaranteed not to have lost any of its own writes.
+    /// The counter above which the node is guaranteed to have all its own writes.
     sure_above: u64,
     /// The node is guaranteed to have all its own writes from this series onwards.
     sure_since: u32,
-    /// The nodes that know of no later run of this node, and of no other run with the same count. If this set contains
-    /// all other replicas of a key, this node's disk is not an old copy that is missing writes to the key.
+    /// The nodes that know of no later run of this node and of no other run with the same count. If this set contains
+    /// all other replicas of a key, this node's disk cannot be an old copy that lacks writes to the key.
     confirmed_by: BTreeSet<NodeId>,
     /// The nodes in `confirmed_by` that have also sent gossip.
     heard_from: BTreeSet<NodeId>,
@@ -51,8 +51,8 @@ pub struct Numbering {
     is_current: bool,
     /// The lower bound on the counters of new writes while `is_current` is false.
     interim_base: u64,
-    /// Whether this node has, since startup, dropped data for slots that moved to other nodes. If the node regains such
-    /// a slot, it may not know of all its own earlier writes to the slot.
+    /// Whether, during this run, this node has dropped the data of slots that moved to other nodes. If the node regains
+    /// such a slot, it may not know of all its own earlier writes to the slot.
     has_dropped: bool,
     /// Whether the node's first writes to some keys may have been lost in a crash. Unless the node queries the other
     /// replicas before its next write to such a key, the key gets a second actor, which is safe but lengthens its
@@ -75,7 +75,7 @@ pub enum OwnLoss {
     Certain,
 }
 
-/// The extent to which a node knows its own earlier writes to a key.
+/// How much a node knows about its own earlier writes to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Certainty {
     /// The node knows only of the writes on its own disk.
@@ -126,21 +126,20 @@ impl Numbering {
         self.confirmed_by.insert(node);
     }
 
-    /// Like [`Numbering::confirm`], but for the sender of a gossip message, which also carries the sender's current
-    /// series.
+    /// Like [`Numbering::confirm`], but for a confirmation by gossip, which also carries the sender's current series.
     pub fn confirm_by_gossip(&mut self, node: NodeId) {
         self.confirm(node);
         self.heard_from.insert(node);
     }
 
-    /// Determines whether this node can be sure that its series has not been swept. A sweep requires every member, so
-    /// it is enough to know the series of a majority of the members, or of one member that is itself certain of its
-    /// series. A member needs no confirmation during its first run, because no earlier copy of its disk exists. A node
-    /// that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
+    /// Determines whether this node can be sure that its series has not been swept. Every member must take part in a
+    /// sweep, so it is enough to know the series of a majority of the members, or of one member that is itself certain
+    /// of its series. A member needs no confirmation during its first run, because no earlier copy of its disk exists.
+    /// A node that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
     /// running on an old copy of its disk.
     ///
-    /// A founder that has lost its disk may found a second cluster, which gives way to the first once their nodes meet.
-    /// The only node in a new cluster therefore waits a while before trusting its series.
+    /// A founder that has lost its disk may found a second cluster, which yields to the first once their nodes meet.
+    /// The sole node of a new cluster therefore waits a while before trusting its series.
     pub fn look_around(&mut self, ctx: &Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.is_current) else { return };
         let members = placement.layout().members();
@@ -163,15 +162,14 @@ impl Numbering {
     }
 
     /// Returns whether all other `replicas` of a key have confirmed that they know of no later run of this node. Every
-    /// replica must confirm, because a later run of this node could have acknowledged a write together with any one of
-    /// them.
+    /// replica must confirm, because any one of them could have formed a write quorum with a later run of this node.
     fn is_confirmed(&self, replicas: &[NodeId]) -> bool {
         replicas.iter().all(|node| *node == self.life.node || self.confirmed_by.contains(node))
     }
 
-    /// Decides whether the current life must end. `missing` is the dot of a write, if any, that this node coordinated
-    /// in its current life but no longer has on disk. The last crash can explain a missing write that predates it. If a
-    /// later write is missing, the life must end.
+    /// Decides whether the current life must end. `missing`, if present, is the dot of a write that this node
+    /// coordinated in its current life but no longer has on disk. If the write predates the last crash, the crash may
+    /// explain its loss. Otherwise, the life must end.
     pub fn note_missing(&mut self, missing: Option<Dot>) {
         if missing.is_some_and(|dot| dot.counter > self.sure_above) {
             self.loss = Some(OwnLoss::Certain);
@@ -227,7 +225,7 @@ impl Numbering {
         self.loss
     }
 
-    /// Returns the series from which onwards the node is guaranteed to have all its own writes.
+    /// Returns a series such that the node is guaranteed to have all its own writes in that and all later series.
     pub fn sure_since(&self) -> u32 {
         self.sure_since
     }
@@ -237,7 +235,7 @@ impl Numbering {
         self.loss = None;
     }
 
-    /// Switches to a newly started life.
+    /// Switches to the node's new life.
     pub fn renew(&mut self, identity: &Identity) {
         self.life = identity.actor();
         self.begin_series(identity);
@@ -287,7 +285,7 @@ impl Numbering {
         self.lacks_keys = false;
     }
 
-    /// Returns whether this node is guaranteed not to have lost any write by `actor` to a key. `known` is the key's
+    /// Returns whether this node is guaranteed to have every write that `actor` made to a key. `known` is the key's
     /// clock on this node.
     fn is_sure(&self, known: &Clock, actor: Actor, is_confirmed: bool) -> bool {
         let last = Dot { actor, counter: known.highest(actor) };
@@ -299,9 +297,9 @@ impl Numbering {
     ///
     /// The node deletes a hint after handing it off, and the client's context may predate the handed-off write, so
     /// `known` may be missing dots that have already been used. The node reuses its last actor only if it still holds a
-    /// hint for the key and `known` both covers the last dot and includes its actor. Otherwise, the write gets a new
-    /// actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both were chosen
-    /// during the same run.)
+    /// hint for the key and `known` both covers the last dot and includes that dot's actor. Otherwise, the write gets a
+    /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both were
+    /// chosen during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
         match self.as_stand_in.get(key) {
             Some(&last) if known.covers(last) && known.names(last.actor) => last.actor,
@@ -314,29 +312,28 @@ impl Numbering {
         self.as_stand_in.insert(key.clone(), dot);
     }
 
-    /// Records that this node no longer keeps a hint for the key. The next write it coordinates for that key gets a new
-    /// actor, which is always safe.
+    /// Records that this node no longer keeps a hint for the key. The node's next write to that key gets a new actor,
+    /// which is always safe.
     pub fn hint_gone(&mut self, key: &Bytes) {
         self.as_stand_in.remove(key);
     }
 
     /// Returns a stamp that is higher than both `seen` and every stamp that this node has assigned. The stamp is the
-    /// wall-clock time if that is high enough, and otherwise the highest previous stamp plus one. (This is the hybrid
-    /// logical clock described by Kulkarni et al. in "Logical Physical Clocks", 2014, stored in a single 64-bit
-    /// number.)
+    /// wall-clock time or the highest previous stamp plus one, whichever is greater. (This is the hybrid logical clock
+    /// described by Kulkarni et al. in "Logical Physical Clocks", 2014, stored in a single 64-bit number.)
     ///
-    /// The only exception is a stamp more than `clock_skew_max` ahead of the wall clock, which is ignored. Otherwise,
-    /// one node with a fast clock would drag every node's stamps forward. As it is, only that node's writes have high
-    /// stamps, and they win every tie until the other nodes' wall clocks catch up. Stamps only break ties between
-    /// concurrent versions, however, so a write with a lower stamp still replaces the versions that its client has
+    /// As an exception, a stamp more than `clock_skew_max` ahead of the wall clock is ignored. Without this rule, one
+    /// node with a fast clock would drag every node's stamps forward. With the rule, only that node's writes have high
+    /// stamps, and those writes win every tie until the other nodes' wall clocks catch up. However, stamps merely break
+    /// ties between concurrent versions, so a write with a lower stamp still replaces the versions that its client has
     /// seen.
     pub fn stamp(&mut self, seen: WallTime, ctx: &mut Context) -> WallTime {
         let ceiling = WallTime(ctx.now.wall.0.saturating_add(ctx.config.clock_skew_max.0));
         if seen > ceiling {
             ctx.fact(Fact::StampRefused);
         }
-        // The same limit applies to this node's last stamp, because the wall clock may have been set back since it was
-        // assigned.
+        // The same limit applies to this node's last stamp, because the wall clock may have been set back in the
+        // meantime.
         ctx.out.facts.extend((self.last_stamp > ceiling).then_some(Fact::ClockSetBack));
         let adopted = [seen, self.last_stamp].into_iter().filter(|&stamp| stamp <= ceiling).max();
         let floor = adopted.map_or(0, |stamp| stamp.0.saturating_add(1));
@@ -363,8 +360,8 @@ mod tests {
 
     const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-    /// Returns the numbering of a node that has shut down cleanly and restarted with the given `series`. The series is
-    /// known not to have been swept.
+    /// Returns the numbering state of a node that has shut down cleanly and restarted with the given `series`. The
+    /// series is known not to have been swept.
     fn start(identity: &Identity, series: u32) -> Numbering {
         let numbering = Numbering::new(&Identity { series, ..identity.clone() }, u64::from(series));
         Numbering { is_current: true, ..numbering }
@@ -515,7 +512,7 @@ mod tests {
     }
 
     /// An earlier version of the code tracked only about 4,000 keys and evicted the smallest first. Each subsequent
-    /// write to an evicted key got a new actor, until the key's clock was full and no more writes were possible.
+    /// write to an evicted key got a new actor until the key's clock filled up and further writes failed.
     #[test]
     fn a_stand_in_for_many_keys_reuses_the_actor_of_each_key() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);

@@ -19,7 +19,7 @@ use crate::storage::{Engine, ReadError};
 
 /// The number of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
 const JUMP_AFTER: usize = 16;
-/// The maximum number of seeks per page. Each seek has to search every table level again.
+/// The maximum number of seeks per page. Each seek searches every table level again.
 const JUMPS_MAX: usize = 32;
 
 /// Lists up to `max` keys from a Merkle leaf in key order, each with the fingerprint of its siblings.

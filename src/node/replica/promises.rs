@@ -8,7 +8,7 @@ use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
 
-/// The cache of promise records grows with the engine's block cache: it keeps at least one record for this many bytes.
+/// The number of bytes of block cache per cached promise record, which makes the two caches scale together.
 const CACHE_BYTES_PER_RECORD: u64 = 2_048;
 
 /// Loads the promise for a register whose stored state is `held`.
@@ -37,8 +37,8 @@ fn recorded(
     }
 }
 
-/// Returns a register's promise record. Every vote needs it, but it rarely changes and would usually have to be looked
-/// up in a table, so it is cached.
+/// Returns a register's promise record. Records are cached because they are needed for every vote, rarely change, and
+/// would usually require a table lookup.
 fn record(key: &[u8], store: &mut Store, disk: &mut dyn Disk) -> Result<Option<Promise>, StoreError> {
     if let Some(&record) = store.promises.get(key) {
         return Ok(record);
@@ -75,7 +75,7 @@ pub fn note_copy(
     save(key, &Promise { copied, ..promise }, store, disk)
 }
 
-/// Removes the promise for a register that is about to be removed. A proposal from before the removal must not
+/// Deletes the promise for a register that is about to be removed. A proposal made before the removal must not
 /// resurrect the register, so the replica continues to ignore older ballots.
 pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     let held = store.load(key, disk)?;
@@ -94,13 +94,13 @@ fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, Store
     store.note(keyspace::SWEPT_BALLOT, disk)
 }
 
-/// Returns a series higher than that of any register removed by this replica or by the replicas it received its slots
-/// from. Revisions of a missing register resume from this series.
+/// Returns a series higher than that of any register removed by this replica or by the sources of its slots. Revisions
+/// of a missing register resume from this series.
 pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, StoreError> {
     Ok(store.floor.series().max(store.note(keyspace::SWEPT_SERIES, disk)?))
 }
 
-/// Discards what [`inherit_swept`] has recorded, because it is meaningless in another cluster.
+/// Discards the series recorded by [`inherit_swept`], because it is meaningless in another cluster.
 pub fn forget_swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
     store.engine.put(keyspace::SWEPT_SERIES, None, disk)?;
     Ok(())

@@ -44,8 +44,8 @@ impl DurableQueue {
         Some(pending)
     }
 
-    /// Returns the number of queued replies for `node`. Each node has its own limit, so one that floods its peers with
-    /// requests cannot crowd out the others.
+    /// Returns the number of queued replies for `node`. Each node has its own limit, so a peer that floods this node
+    /// with requests cannot crowd out the others.
     pub fn share(&self, node: NodeId) -> u32 {
         self.shares.get(&node).copied().unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! [`SavedTrees`]: Merkle trees saved during a clean shutdown, to avoid a full data scan on restart.
+//! [`SavedTrees`]: Merkle trees saved during a clean shutdown to avoid a full data scan on restart.
 //!
 //! The file is only a cache. Recovery removes it, and a node that cannot use the file recomputes its trees.
 
@@ -30,7 +30,7 @@ pub struct SavedTrees {
 }
 
 impl SavedTrees {
-    /// Saves the trees of a closed store, if they match its data and can be written to disk.
+    /// Saves the trees of a closed store if they match its data and can be written to disk.
     pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
         if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()) {
             let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);

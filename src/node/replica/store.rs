@@ -1,4 +1,4 @@
-//! The sibling sets in this node's storage engine, and the Merkle forest that summarises them.
+//! The sibling sets in this node's storage engine and the Merkle forest that summarises them.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -31,7 +31,8 @@ type Scan = fn(&mut Engine, &[u8], &[u8], usize, &mut dyn Disk) -> Result<Vec<(B
 /// The number of entries in the first batch of a scan, kept small because many callers stop after a few entries.
 const FIRST_BATCH: usize = 16;
 
-/// The number of value bytes that count as one extra entry during a recount, since the read cost is about the same.
+/// The number of value bytes that count as one extra entry during a recount. Reading them costs about as much as
+/// reading an entry.
 const RECOUNTED_AS_ONE: usize = 4 << 10;
 
 /// The sibling sets on this node's disk, by key.
@@ -45,7 +46,7 @@ pub struct Store {
     pub(in crate::node) awaits_recount: bool,
     pub(in crate::node) floor: Floor,
     pub(in crate::node) fence: FenceState,
-    /// The [promise records](crate::node::replica::promises) that were read most recently.
+    /// The most recently read [promise records](crate::node::replica::promises).
     pub(in crate::node) promises: Recent<Bytes, Option<Promise>>,
     /// The keys whose latest state is not yet durable, each with the log position of that state.
     unsynced: Map<Bytes, Position>,
@@ -54,7 +55,7 @@ pub struct Store {
     scratch: Scratch,
 }
 
-/// What the store keeps in memory about the [fence](crate::node::replica::fence).
+/// The store's in-memory state for the [fence](crate::node::replica::fence).
 #[derive(Clone, Debug, Default, Hash)]
 pub struct FenceState {
     /// The fence, or `None` if it has not been read since startup.
@@ -65,8 +66,8 @@ pub struct FenceState {
     pub promised: RegisterBallot,
 }
 
-/// Buffers for encoding keys and values, and for reading a value that is about to change. Their contents are
-/// meaningless between calls, so hashes and clones ignore them.
+/// Buffers for encoding keys and values and for reading a value that is about to change. The contents are meaningless
+/// between calls, so hashes and clones ignore them.
 #[derive(Debug, Default)]
 struct Scratch {
     value: Vec<u8>,
@@ -134,13 +135,13 @@ pub struct Merged {
     /// The siblings that were stored before the merge, without their values, or `None` if the received data covers
     /// them.
     pub beside: Option<Box<Siblings>>,
-    /// An empty set of siblings with this node's floor, if the received data belongs to a deleted key whose tombstone
-    /// has been removed. Merging this set makes the sender remove the data as well.
+    /// An empty sibling set with this node's floor, present if the received data belongs to a deleted key whose
+    /// tombstone has been removed. Merging this set removes the data from the sender as well.
     pub swept: Option<Siblings>,
 }
 
 impl Store {
-    /// Creates a store for a newly opened engine. Without a `saved` Merkle forest, the store computes the trees of its
+    /// Creates a store for a newly opened engine. Without a `saved` Merkle forest, the store computes the trees for its
     /// first `max` entries, and [`Store::count`] has to compute the rest.
     pub fn new(
         engine: Engine,
@@ -158,7 +159,7 @@ impl Store {
     }
 
     /// Computes the next batch of missing trees, covering about `max` entries. The trees omit damaged keys, so the
-    /// other replicas treat these keys as missing and send their own copies.
+    /// other replicas treat those keys as missing and send their own copies.
     pub fn count(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
         if let Some(first) = self.uncounted {
             self.uncounted = self.recount((first, Slot(SLOTS - 1)), max, disk)?;
@@ -167,8 +168,7 @@ impl Store {
         Ok(())
     }
 
-    /// Returns whether any trees have yet to be computed. Until all of them are ready, the forest does not reflect the
-    /// data.
+    /// Returns whether any trees have yet to be computed. Until all are ready, the forest does not reflect the data.
     pub fn is_counting(&self) -> bool {
         self.uncounted.is_some()
     }
@@ -215,7 +215,7 @@ impl Store {
         self.floor.of(slot_of(key))
     }
 
-    /// Returns the floor's series, regardless of which slots it applies to.
+    /// Returns the floor's series, regardless of which slots the floor applies to.
     pub fn floor_series(&self) -> u32 {
         self.floor.series()
     }
@@ -311,7 +311,7 @@ impl Store {
         disk: &mut dyn Disk,
     ) -> Result<Position, StoreError> {
         let slot = slot_of(key);
-        // The index entry is written first, so that a crash cannot leave an expiring key unindexed.
+        // The index entry is written first so that a crash cannot leave an expiring key unindexed.
         if let Some(until) = after.until() {
             self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
         }
@@ -401,7 +401,7 @@ impl Store {
         Ok(left)
     }
 
-    /// Reads one of the node's own notes. A missing note has its default value.
+    /// Reads one of the node's own notes. Returns the default value if the note is missing.
     pub(in crate::node) fn note<T: Default + for<'a> BorrowDecode<'a, ()>>(
         &mut self,
         engine_key: &[u8],

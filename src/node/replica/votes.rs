@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn only_keys_with_a_strong_prefix_from_the_layout_are_registers() {
+    fn a_key_is_a_register_only_if_the_layout_lists_its_prefix_as_strong() {
         let mut bench = Bench::new(3);
         let mut layout = bench.placement.layout().clone();
         layout.strong = StrongPrefixes::new(["lock:".into()]);
@@ -139,7 +139,7 @@ mod tests {
         }
     }
 
-    /// The node may have accepted a state on its old disk, and may have promised to ignore other ballots.
+    /// Before it lost its disk, the node may have accepted a state or promised to ignore other ballots.
     #[test]
     fn a_replica_with_a_new_disk_does_not_vote_until_it_has_received_the_slot() {
         let mut bench = Bench::new(3);

@@ -1,6 +1,6 @@
-//! Random schedules for one register while its replica set changes. Messages may be delayed, lost or duplicated, and
-//! proposers may give up at any time. Each change appends its own number to the value, so every state shows which
-//! changes it contains.
+//! Runs random schedules against one register while its replica set changes. Messages may be delayed, lost or
+//! duplicated, and proposers may give up at any time. Each change appends its own number to the value, so every state
+//! shows which changes it contains.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -41,7 +41,7 @@ struct Replica {
 enum Phase {
     Look,
     Promise,
-    /// The state to accept: either the proposer's own, or an existing state that is re-proposed for a read.
+    /// The state to accept: either the proposer's own or an existing state that is re-proposed for a read.
     Accept(Arc<Siblings>),
 }
 
@@ -63,7 +63,8 @@ struct Proposer {
     layouts: u32,
     round: u64,
     open: Option<Open>,
-    /// This proposer's most recently chosen state. The replicas that accepted it have also promised the next ballot.
+    /// This proposer's most recently chosen state. The replicas that accepted it have also made a promise for the next
+    /// ballot.
     hand: Option<Arc<Siblings>>,
 }
 
@@ -370,7 +371,7 @@ fn a_state_that_predates_a_sweep_is_refused() {
 }
 
 #[test]
-fn a_state_from_a_later_layout_is_newer_whatever_its_round() {
+fn a_state_from_a_later_layout_is_newer_regardless_of_its_round() {
     let state = |layout, round| {
         let mut state = Siblings::default();
         state.accept(Accepted::new(

@@ -1,8 +1,8 @@
 //! The HTTP server.
 //!
-//! The health and readiness checks are open to anyone. The node serves other requests only if it would also accept
-//! commands from a Redis client on the same connection ([`Entrance`]). If users are configured, those requests must
-//! also include a username and password.
+//! The health and readiness checks are open to anyone. The node serves other requests only on connections that would
+//! also be allowed to send Redis commands ([`Entrance`]). If users are configured, those requests must also include a
+//! username and password.
 
 use std::io;
 use std::path::PathBuf;
@@ -42,8 +42,8 @@ impl Serve for Admin {
         CONNECTIONS_MAX
     }
 
-    /// Serves one request. The connection always remains a stranger (see `Strangers`), so it can be closed at any time
-    /// to make room for a new one.
+    /// Serves one request. The connection is always treated as a stranger (see `Strangers`), so it can be closed at any
+    /// time to make room for a new one.
     async fn serve(self, stream: Stream, _proof: Proof, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             _ = tokio::time::timeout(PATIENCE, self.converse(stream)) => {}

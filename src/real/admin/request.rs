@@ -1,4 +1,4 @@
-//! Parses HTTP/1.1 requests and formats responses. Only `GET` is supported, with one request per connection.
+//! Parses HTTP/1.1 requests and formats responses. Only `GET` is supported, and each connection carries one request.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -45,7 +45,8 @@ impl Response {
         let login =
             if status.starts_with("401") { "WWW-Authenticate: Basic realm=\"kvnode\"\r\n" } else { "" };
         let length = body.len();
-        // The status page's styles and script are inline. The policy blocks all content from other origins.
+        // The status page's styles and script are inline. The content security policy blocks all content from other
+        // origins.
         format!(
             "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {length}\r\n{login}Connection: close\r\n\
              Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\nX-Frame-Options: DENY\r\n\

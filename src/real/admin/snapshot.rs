@@ -1,4 +1,4 @@
-//! [`Snapshot`]: what the HTTP port shows about a node and its process.
+//! [`Snapshot`]: the information that the HTTP port serves about a node and its process.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use crate::real::host::inbox::{Answer, Event, Ticket};
 use crate::real::host::report::Report;
 use crate::real::redis::server::Server;
 
-/// The timeout for obtaining the node's report, and again for measuring the total size of its files.
+/// The timeout for each of two steps: obtaining the node's report and measuring the total size of its files.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a snapshot is cached, so that even a flood of requests creates little work for the node.
+/// How long a snapshot is cached. Caching ensures that even a flood of requests creates little work for the node.
 const FRESH: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]

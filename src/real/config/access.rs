@@ -21,7 +21,7 @@ use crate::real::hex;
 use crate::real::peers::secret::{Secret, Secrets};
 use crate::real::redis::users::{DEFAULT, Right, User, Users, hash};
 
-/// Reads this node's secret and the second secret, which the node also accepts during rotation.
+/// Reads this node's primary secret and the secondary secret that it accepts during rotation.
 pub fn secrets(first: &Option<Field>, second: &Option<Field>) -> Result<Secrets, Problem> {
     if let (None, Some(second)) = (first, second) {
         return Err(Problem::at(
@@ -101,8 +101,7 @@ fn prefixes(entry: &Entry, right: Right) -> Result<Vec<String>, Problem> {
     list.get_ref().iter().map(field::name).collect()
 }
 
-/// Returns the hash of the password in `field`. Alternatively, the field may contain the hash itself, prefixed with
-/// `sha256:`.
+/// Returns the hash of the password in `field`. The field may instead contain the hash itself, prefixed with `sha256:`.
 fn password_hash(name: &str, field: &Field) -> Result<[u8; 32], Problem> {
     let text = confidential(field)?;
     match text.strip_prefix("sha256:") {
@@ -112,8 +111,8 @@ fn password_hash(name: &str, field: &Field) -> Result<[u8; 32], Problem> {
     }
 }
 
-/// Returns an error if other machines can reach `address` and the port is unprotected. `guard` is the name of the
-/// setting that would protect it.
+/// Returns an error if other machines can reach `address` and the port is unprotected. `guard` names the setting that
+/// would protect the port.
 pub fn guard(
     guard: &str,
     is_guarded: bool,
@@ -148,8 +147,8 @@ fn confidential(field: &Field) -> Result<String, Problem> {
     }
 }
 
-/// Returns the error for an invalid confidential value. It omits the position, because the report would otherwise quote
-/// the line containing the value, and reports often end up in logs.
+/// Returns the error for an invalid confidential value. The error omits the position, because the report would
+/// otherwise quote the line containing the value, and reports often end up in logs.
 fn wrong(name: &str, allowed: &str) -> Problem {
     Problem {
         span: None,
@@ -218,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_exposed_to_other_machines_needs_protection() {
+    fn a_port_exposed_to_other_machines_must_be_protected() {
         let peer = MINIMAL.replace("127.0.0.1:2", "10.0.0.5:2");
         let client = MINIMAL.replace("127.0.0.1:1", "0.0.0.0:1").replace("127.0.0.1:2", "[::1]:2");
         let secret = Secret::random().expect("random numbers are available").text();

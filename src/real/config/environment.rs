@@ -1,6 +1,6 @@
-//! Reads a node's configuration from environment variables, so that all containers in a cluster can share one manifest.
-//! A variable's name is `KVNODE_` followed by the setting's name in upper case, with `_` instead of `.`:
-//! `KVNODE_LIMITS_VALUE_MAX` sets `limits.value_max`.
+//! Reads a node's configuration from environment variables so that all containers in a cluster can share one manifest.
+//! A variable's name is `KVNODE_` followed by the setting's name in upper case, with each `.` replaced by `_`. For
+//! example, `KVNODE_LIMITS_VALUE_MAX` sets `limits.value_max`.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_set_numbers_lists_strings_and_confidential_values() {
+    fn a_variable_can_hold_a_number_list_string_or_confidential_value() {
         let found = of(&[
             ("LIMITS_VALUE_MAX", "77"),
             ("SEEDS", "a:1, b:2"),

@@ -150,7 +150,7 @@ mod tests {
     fn every_setting_in_the_example_is_listed() {
         let settings = explain(&example(), &Overrides::default()).expect("the example is valid");
         let table: Table = file::read(&example()).expect("the example is valid");
-        // `consistency` is not listed itself, because it is only shorthand for r, w and sloppy.
+        // `consistency` itself is not listed, because it is only shorthand for r, w and sloppy.
         for name in names(&table, "").into_iter().filter(|name| name != "replication.consistency") {
             let setting = settings.iter().find(|setting| setting.name == name);
             assert_eq!(setting.unwrap_or_else(|| panic!("{name} is missing")).source, "file");

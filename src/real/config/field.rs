@@ -1,4 +1,4 @@
-//! Readers for the fields of `node.toml`. Each reader checks a value's type and range, and lists the allowed values if
+//! Readers for the fields of `node.toml`. Each reader checks a value's type and range and lists the allowed values if
 //! the check fails.
 
 use std::borrow::ToOwned;
@@ -14,8 +14,8 @@ use crate::base::limits::NAME_MAX;
 use crate::base::time::{Duration, SPANS};
 use crate::file::Problem;
 
-/// A value of any type, with its position in the file. The readers below check the type themselves, so that a type
-/// mismatch produces the same kind of error message as an invalid value.
+/// A value of any type, with its position in the file. The readers below check the type themselves so that a wrong type
+/// produces the same kind of error message as an invalid value.
 pub type Field = Spanned<Value>;
 
 /// Returns the error for an invalid `field`, listing the `allowed` values.
@@ -64,7 +64,7 @@ pub fn socket(field: &Field) -> Result<SocketAddr, Problem> {
 }
 
 /// Parses an IP address and port to listen on. Port 0 is rejected, because clients would not know which port the system
-/// assigned.
+/// had assigned.
 pub fn listen_address(text: &str) -> Option<SocketAddr> {
     text.parse().ok().filter(|address: &SocketAddr| address.port() > 0)
 }

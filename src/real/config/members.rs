@@ -13,7 +13,7 @@ use crate::node::config::Config;
 const MEMBERS_MAX: i64 = 64;
 
 /// Returns the number of members and sets the host of `node`. The first member listens on `peer` and `http`, and the
-/// others on the ports that follow.
+/// others listen on the ports that follow.
 pub fn read(
     members: &Option<Field>,
     host: &Option<Field>,
@@ -41,7 +41,7 @@ pub fn read(
         return Err(Problem::at(
             field.span(),
             message,
-            format!("{count} free ports from `peer` and from `http` on"),
+            format!("{count} free ports starting at both `peer` and `http`"),
         ));
     }
     node.site.host.get_or_insert_with(|| node.address.0.clone());

@@ -45,7 +45,7 @@ pub fn certificates(table: &PeerTable) -> Result<Certificates, Problem> {
     load(&table.certificate, &table.key, Some(&table.ca), |files| Certificates::new(files, marker.into()))
 }
 
-/// Calls `read` with the paths from the fields. On failure, the error points to the field that names the offending
+/// Calls `read` with the paths given in the fields. On failure, the error points to the field that names the offending
 /// file.
 fn load<T>(
     certificate: &Field,

@@ -30,8 +30,8 @@ impl Clock {
     }
 }
 
-/// Returns the wall-clock time, or the Unix epoch if the clock is set earlier than that. Timestamps only break ties
-/// between concurrent writes, so an incorrect clock does not cause lost writes.
+/// Returns the wall-clock time, or the Unix epoch if the clock is set to an earlier date. Timestamps serve only to
+/// break ties between concurrent writes, so an incorrect clock does not cause writes to be lost.
 pub fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))

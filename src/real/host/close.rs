@@ -2,15 +2,15 @@
 //!
 //! When the last descriptor for a deleted file is closed, the file system frees the file's blocks. On ext4, that can
 //! take up to 14 ms for an 8 MiB log or table, and a compaction can delete a dozen such files in one go while writes
-//! wait. The caller therefore only unlinks the file, which takes a tenth of a millisecond, and leaves the separate
-//! thread to close the descriptor. A crash between the two steps is harmless, because the file system frees unlinked
-//! files during recovery.
+//! wait. The caller therefore only unlinks the file, which takes a tenth of a millisecond, and lets a background thread
+//! close the descriptor. A crash between the two steps is harmless, because the file system frees unlinked files during
+//! recovery.
 
 use std::io;
 use std::sync::mpsc::{self, Sender, SyncSender};
 use std::thread;
 
-/// The maximum number of files waiting to be closed. Beyond that, the caller blocks. Each file ties up a descriptor,
+/// The maximum number of files waiting to be closed. At this limit, the caller blocks. Each file ties up a descriptor,
 /// and many systems limit a process to about a thousand.
 const WAITING_MAX: usize = 128;
 
@@ -38,7 +38,7 @@ impl<T: Send + 'static> Closer<T> {
         Ok(Closer(sender))
     }
 
-    /// Hands `file` to the thread to be closed.
+    /// Passes `file` to the thread, which closes it.
     pub fn close(&self, file: T) {
         let _closed = self.0.send(Task::Close(file));
     }

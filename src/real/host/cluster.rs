@@ -1,5 +1,5 @@
-//! Replies to `KV.CLUSTER`, showing the members and layout, or what an operator's order would change. They are JSON so
-//! that `kvnode cluster` and other tools can parse them.
+//! The replies to `KV.CLUSTER`. They show either the members and layout or what an operator's order would change, and
+//! they use JSON so that `kvnode cluster` and other tools can parse them.
 
 use std::collections::BTreeSet;
 use std::string::{String, ToString};
@@ -17,7 +17,7 @@ use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
 
-/// A query or change request that an operator sends to a cluster through one of its nodes.
+/// A query or change request that an operator sends to the cluster through any node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     Status,
@@ -26,7 +26,7 @@ pub enum Ask {
     Order(Vec<Change>),
 }
 
-/// Returns the answer to `ask`. For an order, also returns the input that makes the node execute it.
+/// Returns the answer to `ask`. For an order, also returns the input that makes the node execute the order.
 pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Input>), String> {
     let status = look.status();
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {

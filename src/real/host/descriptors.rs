@@ -6,9 +6,8 @@ use tracing::warn;
 /// The number of file descriptors that a member may need for its files and peer connections.
 const PER_MEMBER: u64 = 1024;
 
-/// Raises the limit to accommodate the given numbers of clients and members. Many systems default to 1,024, which is
-/// low enough for clients to exhaust the descriptors that a node needs for its next log. Returns how many clients the
-/// limit allows.
+/// Raises the limit to accommodate the given numbers of clients and members. Many systems default to 1,024, so clients
+/// could use up all the descriptors and leave none for the node's next log. Returns how many clients the limit allows.
 pub fn reserve(clients: usize, members: u16) -> usize {
     let own = PER_MEMBER * u64::from(members);
     let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));

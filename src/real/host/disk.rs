@@ -1,6 +1,6 @@
 //! The real disk implementation, backed by the files in a single directory.
 //!
-//! All handles to a directory share one table of open files, so that a sync uses the same descriptor as the preceding
+//! All handles to a directory share one table of open files so that a sync uses the same descriptor as the preceding
 //! writes. The kernel reports a failed write-back only to descriptors that were open when the failure occurred, and
 //! only once per descriptor. A sync through a descriptor opened later could miss the failure and report success. For
 //! the same reason, a file with unsynced writes stays open.
@@ -18,15 +18,15 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::close::Closer;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 
-/// Once this many files are open, opening another one closes an idle file. Most systems allow a process at least twice
-/// this many.
+/// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many per
+/// process.
 const OPEN_MAX: usize = 512;
 
 /// The name of the file that is locked while a process has the directory open.
 pub const LOCK: &str = "lock";
 
-/// State shared by all handles to a directory. The table of open files is locked only while a file is looked up,
-/// opened, renamed or removed, or while space is freed on a full disk. Reads, writes and syncs do not hold the lock.
+/// State shared by all handles to a directory. The table of open files is locked only to look up, open, rename or
+/// remove a file, or to free space on a full disk. Reads, writes and syncs do not hold the lock.
 #[derive(Debug)]
 struct Folder {
     path: PathBuf,
@@ -63,7 +63,7 @@ impl RealDisk {
     }
 
     /// Returns a handle whose syncs merely hand the data to the operating system. The data then survives a process
-    /// crash, but not a machine crash.
+    /// crash but not a machine crash.
     pub fn without_syncs(self) -> RealDisk {
         RealDisk { syncs: false, ..self }
     }
@@ -99,8 +99,8 @@ impl RealDisk {
         Ok(open)
     }
 
-    /// Frees the space still held by deleted files, and the unused space at the end of any log that is not being
-    /// written to.
+    /// Frees the space still held by deleted files and the unused space at the end of any log that is not being written
+    /// to.
     fn make_space(&self) {
         self.folder.closer.wait();
         for open in lock(&self.folder.open).values() {
@@ -177,7 +177,7 @@ mod tests {
 
     const LOG: FileName = FileName::new(FileKind::Wal, 1);
 
-    /// Creates an empty directory and returns a handle to it and the path to its log.
+    /// Creates an empty directory. Returns a handle to it and the path to its log.
     fn disk(name: &str) -> (RealDisk, PathBuf) {
         let path = std::env::temp_dir().join(std::format!("kvsim-disk-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
@@ -188,7 +188,7 @@ mod tests {
         disk.sync(SyncTarget::File(LOG)).expect("the disk works");
     }
 
-    /// A crash leaves the zero padding behind, so the padding must appear only after the content.
+    /// A crash leaves the zero padding behind, so padding must never precede any content.
     #[test]
     fn a_log_is_padded_with_zeros_until_it_is_closed() {
         let (mut disk, log) = disk("zeros");

@@ -1,4 +1,4 @@
-//! [`ServeError`]: why `kvnode serve` has failed.
+//! [`ServeError`]: the ways in which `kvnode serve` can fail.
 
 use std::fmt;
 use std::io;
@@ -11,7 +11,7 @@ use crate::real::host::owner::Ended;
 use crate::real::host::socket::ListenError;
 use crate::storage;
 
-/// The reason a node failed to start or exited.
+/// The reason a node exited or failed to start.
 #[derive(Debug)]
 pub enum ServeError {
     Listen(ListenError),
@@ -37,7 +37,7 @@ impl fmt::Display for ServeError {
                 match (error, node) {
                     (OpenError::Storage(storage::OpenError::Corrupt { .. }), Some(node)) => write!(
                         f,
-                        ".\nBefore starting with an empty directory, set node = \"{node}\" in the configuration: \
+                        ".\nBefore starting with an empty directory, set node = \"{node}\" in the configuration; \
                          otherwise the node joins as a new member, and its data is not rebuilt"
                     ),
                     (OpenError::OtherCluster { .. }, _) => f.write_str(

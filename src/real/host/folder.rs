@@ -16,10 +16,10 @@ use crate::real::host::disk::{LOCK, RealDisk};
 /// directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
 const ALSO_OURS: [&str; 2] = [LOCK, "lost+found"];
 
-/// The name prefix for the subdirectories of the process's additional members.
+/// The prefix of each additional member's subdirectory name.
 const MEMBER: &str = "member-";
 
-/// Returns the directory for a member of this process. Member 0 uses the data directory itself, so that members can be
+/// Returns the directory for a member of this process. Member 0 uses the data directory itself so that members can be
 /// added later.
 pub fn of_member(data: &Path, index: usize) -> PathBuf {
     if index == 0 { data.to_path_buf() } else { data.join(format!("{MEMBER}{}", index + 1)) }
@@ -68,8 +68,8 @@ impl fmt::Display for FolderError {
     }
 }
 
-/// Opens `path` for exclusive use by this process, creating the directory if necessary. The node later checks whose
-/// data the directory contains.
+/// Opens `path` for exclusive use by this process, creating the directory if necessary. The node later checks that the
+/// data in the directory is its own.
 pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
     let failed = |error| FolderError::Io { path: path.to_path_buf(), error };
     create(path).map_err(failed)?;

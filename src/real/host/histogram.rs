@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_duration_is_counted_in_the_first_bucket_whose_bound_covers_it() {
+    fn a_duration_is_counted_in_the_lowest_bucket_that_can_hold_it() {
         for (bucket, bound) in bounds().enumerate() {
             let mut histogram = Histogram::default();
             histogram.add(bound);

@@ -1,7 +1,7 @@
 //! [`Inbox`]: the bounded queue of all inputs to the node.
 //!
 //! Both the number of queued events and their total size are bounded. Clients can fill only half of the queue. If they
-//! could fill all of it, responses from peers would be dropped, in-flight requests would time out, and an overload
+//! could fill it completely, responses from peers would be dropped, in-flight requests would time out, and an overload
 //! would turn into an outage.
 
 use std::boxed::Box;
@@ -36,11 +36,11 @@ const EVENTS_MAX: usize = 8192;
 const BYTES_MAX: usize = 64 << 20;
 /// The divisor applied to the two limits above to get the client limits.
 const CLIENT_SHARE: usize = 2;
-/// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait, and must leave
-/// room for clients.
+/// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
+/// out clients.
 const REPAIR_MAX: usize = BYTES_MAX / 4;
-/// Once this many client requests are in flight across all connections, each connection is limited to one. Each request
-/// triggers responses from two or three peers, which also need room in the inbox.
+/// Once this many client requests are in flight across all connections, each connection is limited to one request.
+/// Every request triggers responses from two or three peers, which also need room in the inbox.
 const OPEN_MANY: usize = EVENTS_MAX / CLIENT_SHARE / 4;
 /// The fixed-point representation of 100%.
 const WHOLE: usize = 1024;
@@ -58,7 +58,7 @@ pub enum Event {
         from: Sender,
         message: Message,
     },
-    /// A peer has opened its connection to this node.
+    /// A peer has connected to this node.
     PeerConnected(NodeId),
     /// A peer's connection to this node has closed.
     PeerClosed(NodeId),
@@ -98,12 +98,12 @@ pub enum Event {
     Topology {
         ticket: Ticket,
     },
-    /// An operator's query about the cluster, or a request to change it.
+    /// An operator's request to query or change the cluster.
     Cluster {
         ask: Ask,
         ticket: Ticket,
     },
-    /// A request for a description of the node's files, so that they can be copied.
+    /// A request to describe the node's files so that they can be copied.
     Backup {
         ticket: Ticket,
     },
@@ -254,9 +254,9 @@ impl Inbox {
         assert!(before >= requests, "only a request in progress can finish");
     }
 
-    /// Returns the maximum number of in-flight requests per connection. The limit is `max` until the load reaches half
-    /// its bound, and then shrinks as the load grows, down to a minimum of one. Concurrent pipelines therefore slow
-    /// each other down rather than being rejected, and an idle connection can always start a request.
+    /// Returns the maximum number of in-flight requests per connection. The limit stays at `max` until the load reaches
+    /// 50%, then falls to one as the load grows. Concurrent pipelines therefore slow down instead of being rejected,
+    /// and an idle connection can always start a request.
     pub fn depth(&self, max: usize) -> usize {
         let share = |count: &AtomicUsize, most: usize| count.load(Ordering::Relaxed).min(most) * WHOLE / most;
         let open = share(&self.load.open, OPEN_MANY);
@@ -295,7 +295,7 @@ impl Inbox {
     }
 
     fn offer(&self, event: Event, bytes: usize, share: usize) -> Result<(), Full> {
-        // The event is counted before the check, so that two senders cannot both claim the last free position in the
+        // The event is counted before the check so that two senders cannot both claim the last free position in the
         // queue.
         let events = self.load.events.fetch_add(1, Ordering::Relaxed) + 1;
         let total = self.load.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;

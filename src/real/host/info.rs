@@ -12,7 +12,7 @@ use crate::node::request::Outcome;
 use crate::node::status::{Reachability, Status};
 use crate::real::host::histogram::Histogram;
 
-/// The kinds of request whose latency is tracked separately. Failed requests count as a kind of their own.
+/// The kinds of request whose latency is tracked separately. Failed requests form a separate kind.
 pub const KINDS: [&str; 4] = ["read", "write", "list", "failed"];
 
 /// The prefix of the `INFO` fields that hold a [`Histogram`]'s per-bucket request counts. The request kind follows the
@@ -34,7 +34,7 @@ pub struct Counters {
     pub misses: u64,
     /// The number of successful requests.
     pub ops_ok: u64,
-    /// The number of requests rejected without changing anything.
+    /// The number of requests that were rejected and had no effect.
     pub ops_rejected: u64,
     /// The number of writes with an unknown outcome.
     pub ops_unknown: u64,
@@ -45,7 +45,7 @@ pub struct Counters {
     /// The number of outgoing frames dropped because the peer's address was unknown or its queue was full.
     pub frames_dropped: u64,
     /// The number of client requests rejected with `OVERLOADED` because the inbox was full. No other counter includes
-    /// them.
+    /// these requests.
     pub ops_refused: u64,
     /// The number of incoming frames dropped because the inbox was full.
     pub frames_refused: u64,
@@ -251,7 +251,7 @@ mod tests {
             "queue_events:5",
             "durations_write:0,1,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0",
         ] {
-            assert!(text.split("\r\n").any(|found| found == line), "{line} is missing in:\n{text}");
+            assert!(text.split("\r\n").any(|found| found == line), "{line} is missing from:\n{text}");
         }
         assert_eq!(text.matches("\r\nfact_").count(), Fact::ALL.len());
     }

@@ -13,7 +13,7 @@ use crate::storage::{Job, JobId};
 /// The number of job threads. With two threads, a flush does not have to wait for a long compaction.
 const THREADS: usize = 2;
 /// The maximum number of bytes that a job reads or writes per slice. Jobs are sliced only so that the simulator can
-/// crash a node partway through one.
+/// crash a node partway through a job.
 const SLICE: u32 = 256 << 10;
 
 /// Starts the job threads, which exit when the returned sender is dropped.
@@ -33,7 +33,7 @@ pub fn spawn(disk: &RealDisk, inbox: &Inbox) -> io::Result<Sender<(JobId, Job)>>
     Ok(sender)
 }
 
-/// Waits for the next job. One thread holds the lock while waiting for a job, and the other blocks on the lock.
+/// Waits for the next job. One thread waits while holding the lock, and the other blocks on the lock.
 fn next(jobs: &Mutex<Receiver<(JobId, Job)>>) -> Option<(JobId, Job)> {
     jobs.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()
 }

@@ -23,7 +23,7 @@ pub fn log(facts: &[Fact], generation: u32) {
             }
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
-                info!("this node is a spare again, and will delete its data after handover");
+                info!("this node is a spare again and will delete its data after handing it over");
             }
             Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => info!(
                 generation,

@@ -10,8 +10,8 @@ use tracing::warn;
 use crate::real::host::socket::{Listener, Stream};
 use crate::real::host::strangers::{Proof, Strangers};
 
-/// The delay after failing to accept a connection, which usually means that the process has run out of file
-/// descriptors. Without a delay, the retries would spin on a CPU core until a connection closed.
+/// The delay after a failure to accept a connection. Such a failure usually means that the process has run out of file
+/// descriptors. Without a delay, the accept loop would spin until a connection closed.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A server for one kind of connection.
@@ -25,17 +25,17 @@ pub trait Serve: Clone + Send + 'static {
         proof: Proof,
         stop: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + Send;
-    /// Records a refused connection and returns the message to send before closing the connection.
+    /// Records a refused connection and returns the message to send before closing it.
     fn refusal(&self) -> &'static [u8];
 }
 
-/// Serves connections until `stop` is true, and returns once the last connection has closed.
+/// Serves connections until `stop` is true, then returns once the last connection has closed.
 pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Receiver<bool>) {
     let mut connections = JoinSet::new();
     let strangers = Strangers::default();
     loop {
         let accepted = tokio::select! {
-            // Closed connections are removed first, so that they do not count towards the limit.
+            // Closed connections are removed first so that they do not count towards the limit.
             biased;
             Some(_ended) = connections.join_next() => continue,
             _ = stop.wait_for(|&stop| stop) => break,

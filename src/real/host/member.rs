@@ -94,7 +94,7 @@ impl Member {
         })?;
         let sender = node.sender();
         info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");
-        if let Some(address) = node.look().duplicates.asking() {
+        if let Some(address) = node.look().duplicates().asking() {
             info!("this node last ran at {address}: checking that it is no longer running there");
         }
 

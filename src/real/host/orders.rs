@@ -1,4 +1,4 @@
-//! Turns operator-requested changes into orders for the node, or explains why they cannot be made.
+//! Turns an operator's requested changes into orders for the node, or explains why the changes cannot be made.
 
 use std::format;
 use std::string::{String, ToString};
@@ -72,7 +72,7 @@ fn confirmed(names: &[String], look: Look, status: &Status) -> Result<Vec<NodeId
     let missing = look.missing_majority();
     if missing.is_empty() {
         return Err(
-            "ERR a majority of the members is up, so there is no need to force: use `kvnode cluster remove` \
+            "ERR a majority of the members is up, so force is not needed: use `kvnode cluster remove` \
                     (a node that has just died counts as up for a few seconds)"
                 .into(),
         );
@@ -109,12 +109,12 @@ pub fn check_authority(
         return Ok(());
     }
     Err(format!(
-        "ERR a majority of the members has to agree on a change, but too few are up: start the missing nodes \
-         again or, if they are gone for good, run `kvnode cluster force {missing}`"
+        "ERR a majority of the members must agree on a change, but too few are up: restart the missing nodes \
+         or, if they are gone for good, run `kvnode cluster force {missing}`"
     ))
 }
 
-/// Returns the layout that the orders would produce, or an error if any of them cannot currently be executed.
+/// Returns the layout that the orders would produce, or an error if any order cannot currently be executed.
 pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, String> {
     let next = look.after_orders(orders).transpose().map_err(|error| format!("ERR {error}"))?;
     for (&node, &order) in &orders.nodes {
@@ -137,7 +137,7 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
             format!("ERR {node} has already left, and the other nodes are still fetching its data")
         }
         Order::Leave if !look.is_usable(node) => format!(
-            "ERR {node} is down, and may have data that no other node has: restart it, or abandon that data with \
+            "ERR {node} is down and may have data that no other node has: restart it, or abandon that data with \
              REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"
         ),
         Order::Join if !look.is_usable(node) => format!("ERR {node} is not up: start it first"),

@@ -35,11 +35,11 @@ use crate::storage::{Job, JobId, SyncRequest};
 
 /// The maximum number of inputs to process before sending the resulting frames and yielding to other tasks.
 const BATCH: usize = 256;
-/// A batch with at least this many inputs indicates load. The owner then polls the sockets once more before it finishes
-/// the batch, because each sync and each write to a peer costs about the same however many inputs it serves.
+/// The batch size at which the node counts as busy. The owner then polls the sockets once more before finishing the
+/// batch, because each sync and each write to a peer costs about the same regardless of how many inputs it serves.
 const BUSY: usize = 4;
 /// The multiplier that converts the storage engine's inter-write delay into a per-client delay. Clients write in
-/// parallel, so each must wait longer than the engine requests: up to 32 ms.
+/// parallel, so each must wait longer than the engine's delay (up to 32 ms).
 const REST: u32 = 32;
 
 /// A node, together with the resources needed to run it.
@@ -57,7 +57,7 @@ pub struct Owner {
     /// The reply ticket and arrival time of each in-flight request.
     pub waiting: Map<ClientTag, (Ticket, Instant)>,
     pub next_tag: u64,
-    /// The founding ID of the cluster that this node's settings were last checked against.
+    /// The founding ID of the cluster against which this node's settings were last checked.
     pub founding: Option<u32>,
     pub gauges: Gauges,
     /// The channel for the notification requested by [`Event::AwaitForwards`].
@@ -95,7 +95,7 @@ impl fmt::Display for Ended {
 }
 
 impl Owner {
-    /// Runs the node until it stops and returns the reason.
+    /// Runs the node until it stops, then returns the reason.
     pub async fn run(mut self) -> Ended {
         self.outlet.set_strong(self.node.look().config().strong.clone());
         self.follow_layout();
@@ -233,12 +233,12 @@ impl Owner {
         self.outlet.set_replicas(layout.map_or(0, |layout| layout.n));
     }
 
-    /// Executes a step's effects. If the step halted the node, only client replies are sent, so that clients do not
-    /// have to wait for their requests to time out.
+    /// Executes a step's effects. If the step halted the node, sends only the client replies, so that clients need not
+    /// wait for their requests to time out.
     fn drain(&mut self) -> Option<Ended> {
         self.drain_replies();
         if self.out.facts.contains(&Fact::DuplicateMet)
-            && let Some(address) = self.node.look().duplicates.met()
+            && let Some(address) = self.node.look().duplicates().met()
         {
             let node = self.node.sender().node;
             warn!(
@@ -251,7 +251,7 @@ impl Owner {
         for (node, address) in self.out.addresses.drain(..) {
             self.links.learn(node, &address);
         }
-        // The sender is read after the step, because the step may have incremented the node's generation.
+        // Read the sender details after the step, because the step may have incremented the node's generation.
         let sender = self.node.sender();
         for send in self.out.sends.drain(..) {
             match self.links.send(sender, &send.to, &send.message) {
@@ -277,15 +277,15 @@ impl Owner {
         None
     }
 
-    /// Publishes the details of a new layout that client connections need.
+    /// Publishes what client connections need to know about a new layout.
     fn follow_layout(&mut self) {
         let (me, placement) = (self.node.sender().node, self.node.look().placement());
         self.outlet.set_kept(|slot| placement.is_some_and(|placement| placement.keeps(me, slot)));
         self.compare_settings();
     }
 
-    /// Publishes the strong prefixes to client connections, and warns if any of this node's settings have no effect.
-    /// This happens once for each cluster that the node joins.
+    /// Publishes the strong prefixes to client connections and warns about any of this node's settings that have no
+    /// effect. Runs once for each cluster that the node joins.
     fn compare_settings(&mut self) {
         let Some(placement) = self.node.look().placement() else { return };
         let (config, layout) = (self.node.look().config(), placement.layout());

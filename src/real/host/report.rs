@@ -54,8 +54,8 @@ impl Report {
     }
 
     /// Returns whether this node should receive requests. If some slots lack a quorum because other nodes are down,
-    /// this node is as useful as any other, so it stays ready. It is not ready if it can serve fewer than half of the
-    /// slots, for example because it is on the minority side of a partition.
+    /// this node is as useful as any other, so it stays ready. The node is not ready if it can serve fewer than half of
+    /// the slots, for example because it is on the minority side of a partition.
     pub fn is_ready(&self) -> bool {
         self.slots_served >= u32::from(SLOTS) / 2
     }
@@ -63,7 +63,7 @@ impl Report {
 
 /// Returns the number of slots for which node `me` can serve requests.
 fn slots_served(look: Look, me: NodeId) -> u32 {
-    let Some(placement) = look.placement().filter(|_| look.duplicates.asking().is_none()) else { return 0 };
+    let Some(placement) = look.placement().filter(|_| !look.duplicates().is_asking()) else { return 0 };
     let write = look.config().consistency;
     // A read has the same requirements as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };
@@ -81,11 +81,11 @@ fn slots_served(look: Look, me: NodeId) -> u32 {
     served.map(|run| run.len() as u32).sum()
 }
 
-/// Returns whether a request can be served by the nodes that are up. `up` is the number of members that are up.
+/// Returns whether the live nodes can serve a request. `up` is the number of live members.
 fn is_served(look: Look, route: &Route, consistency: &Consistency, up: usize) -> bool {
     let replicas = route.replicas();
     let usable = replicas.mask(|node| look.is_usable(node));
-    // Each live member that is not a replica can stand in for one replica that is unavailable.
+    // Each live member that is not a replica can stand in for one unavailable replica.
     let spare = if consistency.sloppy { up.saturating_sub(usable.count_ones() as usize) } else { 0 };
     let absent = replicas.nodes().iter().copied().filter(|&node| !look.is_usable(node));
     let seats: PerReplica<_> = absent.take(spare).collect();

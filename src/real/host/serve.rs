@@ -1,6 +1,6 @@
 //! Runs the members of a process (usually just one): opens their ports and directories, starts their threads, and
 //! finally shuts everything down in the right order. Each member has one thread that runs its node and handles its
-//! sockets ([`owner`](crate::real::host::owner)). Other threads only sync files and do background work.
+//! sockets ([`owner`](crate::real::host::owner)). The other threads handle only syncs and background work.
 
 use std::io;
 use std::path::absolute;
@@ -26,7 +26,7 @@ use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
 use crate::real::redis::server::{Server, Settings};
 
-/// The grace period that a stopping node has to send its final replies, in addition to the request timeout.
+/// The time allowed, beyond the request timeout, for a stopping node to send its final replies.
 const GRACE: Duration = Duration::from_millis(500);
 /// How long peers are given to learn that this node is shutting down.
 const NOTICE: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 /// others stop too.
 ///
 /// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
-/// directory before opening any data file, and checks whose data the directory contains before writing.
+/// directory before opening any data file, and checks who owns the data before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
@@ -56,7 +56,7 @@ struct Process {
     _seats: Vec<Seat>,
     inboxes: Vec<Inbox>,
     owners: JoinSet<Ended>,
-    /// The task that finishes once the last client connection has closed.
+    /// The task that serves clients. It finishes once the last client connection has closed.
     serving: JoinHandle<()>,
     stop_clients: watch::Sender<bool>,
     stop_peers: watch::Sender<bool>,
@@ -168,8 +168,8 @@ fn server(config: &NodeConfig, members: &[Member], port: u16) -> Server {
     }
 }
 
-/// Asks peers to stop forwarding writes, and completes those they have already forwarded. A peer cannot retry such a
-/// write elsewhere, so its client would otherwise receive `UNKNOWN`.
+/// Asks peers to stop forwarding writes, then completes the writes already received. A peer cannot retry a forwarded
+/// write elsewhere, so abandoning it would give the client an `UNKNOWN` error.
 async fn finish_forwards(inbox: Inbox) {
     inbox.deliver(Event::Stopping);
     tokio::time::sleep(NOTICE).await;

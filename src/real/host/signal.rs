@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing::warn;
 
-/// Waits for SIGTERM or SIGINT or, if `until_eof` is true, for EOF on standard input.
+/// Waits for SIGTERM, SIGINT or, if `until_eof` is true, EOF on standard input.
 pub async fn stop(until_eof: bool) {
     let eof = end_of_input(until_eof);
     tokio::select! {
@@ -29,8 +29,8 @@ async fn of(kind: SignalKind) {
     }
 }
 
-/// Waits for EOF on standard input in a separate thread. A read from standard input cannot be cancelled, so it would
-/// delay process exit if it ran on a runtime thread.
+/// Uses a separate thread to wait for EOF on standard input. A read from standard input cannot be cancelled, so running
+/// it on a runtime thread would delay process exit.
 fn end_of_input(wanted: bool) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
     if wanted {

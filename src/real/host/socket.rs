@@ -1,4 +1,4 @@
-//! Accepts and opens the connections used by clients, peers and tools.
+//! Opens and accepts the connections used by clients, peers and tools.
 
 use std::fmt;
 use std::io;
@@ -11,8 +11,8 @@ use tokio::net::{TcpListener, TcpStream};
 /// How long an accepted connection may be idle before the operating system starts sending keepalive probes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
-/// How long an outgoing connection may go without a response from the other end before it fails. Without this limit,
-/// TCP could wait for minutes after a long partition heals before retransmitting any data.
+/// How long an outgoing connection waits for a response from the other end before failing. Without this limit, TCP
+/// could take minutes to retransmit data after a long partition heals.
 pub const SILENCE: Duration = Duration::from_secs(10);
 
 pub type Stream = TcpStream;
@@ -67,7 +67,7 @@ pub async fn connect(address: &str, patience: Duration) -> io::Result<Stream> {
     Ok(stream)
 }
 
-/// Disables Nagle's algorithm, which would only delay small requests and replies. Enables keepalive, so that a
+/// Disables Nagle's algorithm, which would only delay small requests and replies. Enables keepalive so that a
 /// connection is dropped if the other end vanishes without closing it.
 fn tune(stream: &TcpStream, keepalive: &TcpKeepalive) -> io::Result<()> {
     stream.set_nodelay(true)?;

@@ -2,7 +2,7 @@
 //!
 //! Such a connection (a *stranger*) is closed unless it authenticates within [`PATIENCE`]. When a port is at its
 //! connection limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A
-//! flood of connections from one network therefore displaces only connections from that network.
+//! flood from one network therefore displaces only that network's connections.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -97,7 +97,7 @@ impl List {
 }
 
 impl Stranger {
-    /// Waits until the connection must be closed. Never returns if the connection is authenticated in time.
+    /// Waits until the connection must be closed. Never completes if the connection is authenticated in time.
     pub async fn must_leave(mut self) {
         tokio::select! {
             biased;

@@ -74,7 +74,7 @@ impl Topology {
 }
 
 /// Keeps one of the `ends` per address, preferring a responsive one, because clients identify nodes by address. Returns
-/// those ends and, for each node, the index of the end that represents it.
+/// the retained ends and, for each node, the index of the end that represents it.
 fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
     let (mut kept, mut places) = (Vec::<ClientEnd>::new(), BTreeMap::new());
     for end in ends {

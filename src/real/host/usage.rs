@@ -20,7 +20,7 @@ pub struct Gauges {
 }
 
 impl Gauges {
-    /// Starts measuring. The file system is polled on a separate thread, because the call may hang.
+    /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
     pub fn spawn(folder: PathBuf) -> io::Result<Gauges> {
         let gauges = Gauges { runtime: Handle::current().metrics(), fill: Arc::default() };
         let shared = Arc::downgrade(&gauges.fill);

@@ -1,5 +1,5 @@
 //! The greeting at the start of a connection between two nodes. If the cluster has a secret, each node proves that it
-//! knows it, and the two agree on session keys. Until then, no input is parsed as a frame.
+//! knows the secret, and the two agree on session keys. No input is parsed as a frame until the greeting is complete.
 //!
 //! ```text
 //! from the node that connects    "kvp"  its version  1 if it has a secret, else 0  [the first Noise message]
@@ -22,14 +22,14 @@ use crate::real::peers::record::{EMPTY, Keys, TAG};
 use crate::real::peers::secret::{Secret, Secrets};
 
 const MAGIC: [u8; 3] = *b"kvp";
-/// The newest protocol version for the greeting and the records that follow it. Two nodes use the newest version that
+/// The newest version of the protocol for the greeting and subsequent records. Two nodes use the newest version that
 /// both support.
 const VERSION: u8 = 1;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// The length of the first Noise message, which consists of a public key and the tag of an empty plaintext.
 const FIRST: usize = 32 + TAG;
-/// The length of the second Noise message, which also contains the negotiated version, so that an attacker cannot force
-/// a downgrade.
+/// The length of the second Noise message. This message also contains the negotiated version so that an attacker cannot
+/// force a downgrade.
 const SECOND: usize = FIRST + 1;
 
 /// The reason two nodes cannot communicate. Both nodes report the same message.
@@ -50,7 +50,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The refusal reasons that can be sent to the peer, in order of their wire codes, which start at 1.
+    /// The refusal reasons that can be sent to the peer, ordered by wire code, starting at 1.
     const SENT: [Refusal; 5] =
         [Refusal::Version, Refusal::OneSecret, Refusal::Secrets, Refusal::OneCertificate, Refusal::Name];
 }
@@ -83,7 +83,7 @@ impl From<Refusal> for io::Error {
     }
 }
 
-/// Greets the node that accepted the connection, and returns the session keys.
+/// Greets the node that accepted the connection and returns the session keys.
 pub async fn greet(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     secret: Option<&Secret>,

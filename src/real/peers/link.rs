@@ -28,7 +28,8 @@ use crate::real::peers::record::Keys;
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
 
-/// Once the frames queued for one peer reach this multiple of the maximum frame length, further frames are dropped.
+/// The size limit for one peer's queue, as a multiple of the maximum frame length. Once the limit is reached, further
+/// frames are dropped.
 const QUEUED_MAX: usize = 4;
 /// The maximum size of the buffer that an idle link retains for reuse, in bytes.
 const SPARE_MAX: usize = 64 << 10;
@@ -38,7 +39,7 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// The number of consecutive failed connection attempts before a warning is logged.
+/// The number of consecutive connection failures after which a warning is logged.
 const FAILURES: usize = 4;
 
 /// The links to all peers.
@@ -51,7 +52,7 @@ pub struct Links {
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
-    /// The queues that have gone from empty to non-empty. The next flush wakes their links.
+    /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
 }
 
@@ -106,7 +107,7 @@ impl Links {
         Links { cluster, trust, queue_max, runtime, nodes, links, fresh: Vec::new() }
     }
 
-    /// Sets the address of `node`, and closes the link to its previous address unless another node uses that address.
+    /// Sets the address of `node`. Closes the link to its previous address unless another node uses that address.
     pub fn learn(&mut self, node: NodeId, address: &Address) {
         if self.nodes.len() >= MEMBERS_MAX && !self.nodes.contains_key(&node) {
             warn!("ignoring {node}: the cluster has more than {MEMBERS_MAX} members");
@@ -121,7 +122,7 @@ impl Links {
     }
 
     /// Cuts short the backoff before the next attempt to connect to `node`. The owner calls this when `node` connects
-    /// to this node, since that proves it is running.
+    /// to this node, since that proves `node` is running.
     pub fn retry(&self, node: NodeId) {
         if let Some(link) = self.nodes.get(&node).and_then(|address| self.links.get(address)) {
             link.queue.retry.notify_one();
@@ -174,10 +175,10 @@ impl Link {
     }
 }
 
-/// Connects to `address` once there are frames queued, and sends them.
+/// Waits until frames are queued, then connects to `address` and sends them.
 async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
-    // `refusals` determines which proof is tried next. `in_a_row` and `failures` count refusals and other failures,
-    // respectively, since the last success, and determine when a warning is logged.
+    // `refusals` determines which proof is tried next. Two counters, both reset on success, determine when a warning is
+    // logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     loop {
         let frames = queue.take(Vec::new()).await;
@@ -289,8 +290,7 @@ mod tests {
         panic!("no connection within ten seconds");
     }
 
-    /// Initially, the peer is not running. It then starts, closes the connection, and finally moves to a different
-    /// address.
+    /// The peer is initially down. It starts, closes the connection, and finally moves to a different address.
     #[tokio::test]
     async fn a_link_reconnects_and_follows_its_node_to_a_new_address() {
         let secrets = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());

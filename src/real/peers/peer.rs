@@ -1,7 +1,7 @@
 //! Receives frames from peers on incoming connections ([`link`](crate::real::peers::link) is the sending side).
 //!
 //! At the start of a connection, the other end proves that it belongs to the cluster ([`Trust`]). However, if the
-//! cluster requires no proof, anyone who can reach the port can send frames. A frame can only be validated once it is
+//! cluster requires no proof, anyone who can reach the port can send frames. A frame can be validated only once it is
 //! complete, so its declared length cannot be trusted until then. A connection therefore allocates memory only for
 //! bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Receiving more bytes of the same
 //! frame does not extend the deadline.
@@ -89,7 +89,7 @@ impl Serve for Peers {
 enum Refused {
     Wire(WireError),
     /// A frame from a node other than the one the connection is bound to. (A node may change its generation
-    /// mid-connection, when it learns that it has already used a higher one.)
+    /// mid-connection on learning that it has already used a higher one.)
     Sender {
         first: NodeId,
         then: NodeId,
@@ -117,15 +117,15 @@ impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refused::Wire(error) => error.fmt(f),
-            Refused::Sender { first, then } => write!(f, "a frame from {then} on a connection from {first}"),
+            Refused::Sender { first, then } => write!(f, "{then} sent a frame on {first}'s connection"),
         }
     }
 }
 
 impl Peers {
-    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers may have a
-    /// higher limit, so they may send longer frames. Without authentication, anyone could send such frames, so the
-    /// node's own limit applies.
+    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers are allowed to
+    /// send longer frames, because their limit may be higher. Without authentication, anyone could send such frames, so
+    /// the node's own limit applies.
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
         let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
         Peers { cluster, trust, frame_max, inbox }
@@ -140,7 +140,7 @@ impl Peers {
         pinned: &mut Option<NodeId>,
     ) -> io::Result<()> {
         let mut input = Vec::new();
-        // The timeout for the first frame starts before its first byte, so that a silent connection is closed.
+        // The timeout for the first frame starts before its first byte so that a silent connection is closed.
         let mut deadline = Some(Instant::now() + patience);
         loop {
             let read = stream.read(&mut input);
@@ -161,7 +161,7 @@ impl Peers {
         }
     }
 
-    /// Moves all complete frames from the front of `input` into the inbox, and returns whether there were any. All
+    /// Moves all complete frames from the front of `input` into the inbox and returns whether there were any. All
     /// frames must come from the `pinned` node, which is the sender of the first frame.
     fn take(&self, input: &mut Vec<u8>, pinned: &mut Option<NodeId>) -> Result<bool, Refused> {
         let mut used = 0;
@@ -185,7 +185,7 @@ impl Peers {
         assert!(used <= input.len());
         if used > 0 {
             input.drain(..used);
-            // Frees the memory used by a large frame.
+            // Free the memory used by a large frame.
             input.shrink_to(SPARE_MAX);
         }
         Ok(used > 0)
@@ -261,7 +261,7 @@ mod tests {
         frame
     }
 
-    /// A node may change its generation mid-connection, but may not send frames on behalf of another node.
+    /// A node may change its generation mid-connection but must not send frames on behalf of another node.
     #[tokio::test]
     async fn all_frames_on_a_connection_come_from_one_node() {
         let (peers, mut outlet) = peers();
@@ -275,7 +275,7 @@ mod tests {
         drop(peer);
         let ended =
             receiving.await.expect("the task does not panic").expect_err("the second sender is refused");
-        assert_eq!(ended.to_string(), "a frame from n2 on a connection from n1");
+        assert_eq!(ended.to_string(), "n2 sent a frame on n1's connection");
         let taken = std::iter::from_fn(|| outlet.take()).filter_map(|event| match event {
             Event::Peer { from, .. } => Some((from.node.0, from.generation.count)),
             Event::PeerConnected(NodeId(1)) => None,
@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(taken.collect::<Vec<_>>(), [(1, 2), (1, 3), (1, 2)]);
     }
 
-    /// If a node has no secret, anyone could otherwise force it to buffer frames that exceed its own limit.
+    /// If a node with no secret accepted frames over its own limit, anyone could force it to buffer oversized frames.
     #[test]
     fn frames_over_the_nodes_own_limit_are_accepted_only_with_a_secret() {
         let secret = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
@@ -312,10 +312,10 @@ mod tests {
         assert!(input.len() == 1 && input.capacity() <= SPARE_MAX, "{}", input.capacity());
     }
 
-    /// A frame trickles in byte by byte, each within the frame timeout. If every byte reset the timeout, a few thousand
-    /// such connections could tie up gigabytes of memory indefinitely.
+    /// A frame trickles in, with each byte arriving within the frame timeout. If every byte reset the timeout, a few
+    /// thousand such connections could tie up gigabytes of memory indefinitely.
     #[tokio::test]
-    async fn a_slow_frame_closes_the_connection_but_idle_time_does_not() {
+    async fn a_connection_is_closed_for_a_slow_frame_but_not_for_being_idle() {
         let patience = Duration::from_millis(300);
         let (peers, mut outlet) = peers();
         let (mut peer, stream) = connection();

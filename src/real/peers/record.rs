@@ -4,7 +4,7 @@
 //! ```text
 //! offset  bytes  little-endian
 //!      0      2  the length of the rest of the record
-//!      2      …  the encrypted bytes, and a tag of 16 bytes
+//!      2      …  the encrypted bytes, followed by a 16-byte tag
 //! ```
 //!
 //! A record can be decrypted only at its original position in its original connection. On a connection without a
@@ -127,7 +127,7 @@ mod tests {
     use crate::real::peers::greeting::{answer, greet};
     use crate::real::peers::secret::{Secret, Secrets};
 
-    /// Encrypts `texts` and returns the resulting records and the keys to decrypt them.
+    /// Encrypts `texts` and returns the resulting records and the keys that decrypt them.
     async fn sent(texts: &[Vec<u8>]) -> (Vec<u8>, Keys) {
         let secrets = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
         let (mut one, mut other) = tokio::io::duplex(1 << 20);
@@ -153,7 +153,7 @@ mod tests {
         let (records, keys) = sent(&texts).await;
         assert!(
             !records.windows(100).any(|some| some.iter().all(|&byte| byte == some[0])),
-            "it is encrypted"
+            "the records are encrypted"
         );
         assert!(opened(&records, keys).await.expect("nothing was changed") == texts.concat());
     }

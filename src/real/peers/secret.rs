@@ -43,7 +43,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The secrets that a node accepts from its peers. During rotation, it accepts two.
+/// The secrets that a node accepts from its peers. During rotation, there are two.
 #[derive(Clone, Debug, Default)]
 pub struct Secrets(Arc<[Secret]>);
 

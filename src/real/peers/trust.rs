@@ -1,7 +1,7 @@
 //! [`Trust`]: how nodes prove to each other that they belong to the cluster.
 //!
-//! A node that has both a certificate and a secret accepts either, so that a running cluster can switch from one to the
-//! other. With certificates, the greeting follows the TLS handshake and involves no secret.
+//! A node with both a certificate and a secret accepts either credential, so a running cluster can switch from one to
+//! the other. With certificates, the greeting follows the TLS handshake and involves no secret.
 
 use std::io;
 
@@ -26,15 +26,15 @@ impl From<Secrets> for Trust {
 }
 
 impl Trust {
-    /// Returns the number of credentials that this node can present. A node with none does not require any from its
+    /// Returns the number of credentials that this node can present. A node without credentials requires none from its
     /// peers.
     pub fn proofs(&self) -> usize {
         self.secrets.all().len() + usize::from(self.certificates.is_some())
     }
 
     /// Sets up an outgoing connection after the peer has refused `refusals` attempts. The peer may accept only one of
-    /// this node's proofs, so the node offers the next one after each refusal. The certificate comes first, so that
-    /// problems with it appear in the log while the secret still works.
+    /// this node's proofs, so the node offers the next one after each refusal. The certificate is offered first so that
+    /// certificate problems appear in the log while the secret still works.
     pub async fn open(&self, mut stream: Stream, refusals: usize) -> io::Result<(Transport, Keys)> {
         let secret = match (&self.certificates, refusals % self.proofs().max(1)) {
             (Some(certificates), 0) => {

@@ -39,8 +39,8 @@ pub enum Action {
     /// Run a multi-step command.
     Task(Task),
     Transaction(Step),
-    /// Watch these registers until the next transaction ends, or reply with this error. Inside a transaction, both
-    /// cases produce the same error.
+    /// Watch these registers until the next transaction ends, or reply with this error. Inside a transaction, `WATCH`
+    /// fails with the same error either way.
     Watch(Result<Vec<Bytes>, String>),
     /// Stop watching.
     Unwatch,
@@ -53,7 +53,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Returns an action that sends `requests` to the node. The reply uses the same format as Redis.
+    /// Returns an action that sends `requests` to the node. The reply has the same format as in Redis.
     pub fn ask(shape: Shape, requests: Vec<Request>) -> Action {
         Action::Ask { requests, shape, full: false }
     }

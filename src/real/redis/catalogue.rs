@@ -13,7 +13,7 @@ use crate::real::redis::spec::{Likeness, Spec};
 use crate::real::redis::table;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
-/// Returns the reply to `COMMAND`. Cluster clients use it to locate the keys in a command's arguments.
+/// Returns the reply to `COMMAND`. Cluster clients use this reply to locate the keys in a command's arguments.
 pub fn command(words: &[&[u8]]) -> Result<Value, String> {
     let Some((verb, words)) = words.split_first() else {
         return Ok(Value::Array(table::sorted().into_iter().map(row).collect()));
@@ -122,7 +122,8 @@ pub fn help(words: &[&[u8]]) -> Result<Value, String> {
                 Likeness::Own(arguments, purpose) => Some(format!("{}: {purpose}", spec.usage(arguments))),
                 _ => None,
             });
-            let more = "KV.HELP SET shows how SET compares with its Redis counterpart; the same works for any command.";
+            let more =
+                "KV.HELP SET shows how SET compares with its Redis counterpart; this works for any command.";
             own.chain([more.to_owned()]).collect()
         }
         [word] => Vec::from([about(word)?]),

@@ -1,4 +1,4 @@
-//! [`change`]: atomically updates a register, for scripts and transactions.
+//! [`change`]: atomically updates a register on behalf of a script or transaction.
 
 use std::borrow::ToOwned;
 use std::string::String;
@@ -9,11 +9,11 @@ use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::one_key::OneKey;
 
-/// Reads the register `key`, applies `work` to a copy of its value, and writes the result. If another client has
-/// changed the register in the meantime, retries with the new value. Returns the result of `work`.
+/// Reads the register `key`, applies `work` to a copy of its value, and writes the result. Retries with the new value
+/// if another client has changed the register in the meantime. Returns the result of `work`.
 ///
-/// `since` is the context of an earlier read. If the register has changed since then, this function writes nothing and
-/// returns `None`.
+/// `since` is the context from an earlier read. If the register has changed since then, this function writes nothing
+/// and returns `None`.
 pub async fn change<T, F: Future<Output = Result<(T, OneKey), String>>>(
     node: &Handle,
     key: &Bytes,

@@ -76,7 +76,7 @@ impl Clients {
             ended: false,
             rests_until: None,
         };
-        // An error means that the client disconnected or stopped reading, which is not worth logging.
+        // An error means that the client disconnected or stopped reading. Neither is worth logging.
         let _left = connection.run(stop).await;
     }
 }
@@ -94,8 +94,8 @@ async fn end(transport: &mut Transport) -> io::Result<()> {
     tokio::time::timeout(WRITE_STALL, transport.shutdown()).await?
 }
 
-/// Briefly keeps reading and discards the input. If the connection were closed immediately, a client still sending a
-/// long request would fail with a broken pipe and never see the reply explaining what was wrong.
+/// Reads and discards input for a short time. If the connection were closed immediately, a client still sending a long
+/// request would fail with a broken pipe and never see the reply explaining what was wrong.
 async fn discard(transport: &mut Transport) -> io::Result<()> {
     let mut input = Vec::with_capacity(READ);
     let rest = async {
@@ -107,8 +107,8 @@ async fn discard(transport: &mut Transport) -> io::Result<()> {
     tokio::time::timeout(DISCARDING, rest).await.unwrap_or(Ok(()))
 }
 
-/// Completes when a client has left its replies unread for too long. (The timer is set up only when the future is first
-/// polled. The future is created for each read, but is usually not polled.)
+/// Completes when a client has left its replies unread for too long. (The timer is set up lazily on the first poll,
+/// because each read creates such a future but rarely polls it.)
 async fn stall() {
     tokio::time::sleep(WRITE_STALL).await;
 }
@@ -133,7 +133,7 @@ struct Connection {
     written: usize,
     /// Whether the client has half-closed the connection.
     ended: bool,
-    /// The time until which reading is suspended because the disk cannot keep up with the client's writes.
+    /// The time at which reading resumes. Reading is suspended when the disk cannot keep up with the client's writes.
     rests_until: Option<Instant>,
 }
 
@@ -159,13 +159,13 @@ impl Connection {
                 let is_stopping = *stop.borrow();
                 return if self.ended || is_stopping { Ok(()) } else { discard(&mut self.transport).await };
             }
-            // A session that is waiting for the rest of a request can always receive it, because the parser rejects
-            // oversized requests.
+            // A session can always receive the rest of a partial request, because the parser rejects oversized
+            // requests.
             let wanted = AHEAD_MAX.max(self.session.needed());
             let room = self.input.len() < wanted && !over && self.rests_until.is_none();
             self.input.reserve(if room { READ } else { 0 });
             tokio::select! {
-                // The branches are tried in order, so that replies are sent before more requests are read.
+                // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
                 Some((seq, part, answer)) = self.answers.recv() => {
                     self.session.answer(seq, part, answer);
@@ -192,8 +192,8 @@ impl Connection {
         }
     }
 
-    /// Passes input to the session and sends its replies until neither can proceed without blocking. (The session stops
-    /// accepting input while too many replies are unsent, so sending one may unblock it.)
+    /// Passes input to the session and sends the replies until neither step can proceed without blocking. (The session
+    /// stops accepting input while too many replies are unsent, so sending a reply may unblock the session.)
     fn turn(&mut self) -> io::Result<()> {
         let mut used = 0;
         loop {
@@ -209,7 +209,7 @@ impl Connection {
         }
         self.input.drain(..used);
         if self.input.is_empty() && self.input.capacity() > 4 * READ {
-            // Frees the memory used by a large value.
+            // Free the memory used by a large value.
             self.input = Vec::new();
         }
         Ok(())
@@ -314,7 +314,7 @@ mod tests {
         }
         assert_eq!(&*next(&mut outlet).await, b"c");
         assert!(begun.elapsed() >= rest * 2, "two writes must cause two delays: {:?}", begun.elapsed());
-        // Now the disk has caught up.
+        // The disk has now caught up.
         outlet.set_rest(Duration::ZERO);
         tokio::time::sleep(rest * 2).await;
         writer.write_all(b"SET d v\r\n").await.expect("the connection is open");

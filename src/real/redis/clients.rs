@@ -17,7 +17,7 @@ use crate::real::redis::resp::{Dialect, Value};
 use crate::real::redis::users::{DEFAULT, User};
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
-/// A request to set a connection's metadata, or to query the node's connections.
+/// A request to set a connection's metadata or to query the node's connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum About {
     Id,
@@ -103,7 +103,7 @@ impl Roll {
         self.lock().connections.remove(&number);
     }
 
-    /// Records a connection's latest command and the connection's state after that command.
+    /// Records a connection's latest command and the resulting state.
     pub fn note(&self, number: u64, command: &[u8], user: &Arc<User>, dialect: Dialect) {
         if let Some(known) = self.lock().connections.get_mut(&number) {
             known.active = Instant::now();

@@ -10,14 +10,13 @@
 //!
 //! `CONSISTENCY` takes `available` or `quorum` ([`Word`](crate::node::consistency::Word)). Most clients need no other
 //! option. A level is `one`, `quorum`, `all`, `local-quorum`, `each-quorum` or a number;
-//! [`Consistency`](crate::node::consistency::Consistency) explains each option. `FULL` turns the reply into a map of
+//! [`Consistency`](crate::node::consistency::Consistency) explains each option. With `FULL`, the reply is a map with
 //! all available details ([`full_reply`](crate::real::redis::full_reply)).
 //!
-//! A context is a token from an earlier reply. A write replaces the versions that its context covers. With an empty
-//! context, the write replaces no versions. Without a context, it replaces the versions from all previously
-//! acknowledged writes. A read with a context reflects every write that the context covers. `ID` makes a write safe to
-//! retry through any node. It takes two numbers chosen by the client: one identifies the client, and the other the
-//! request. Unknown arguments cause an error.
+//! A context is a token from an earlier reply. A write replaces the versions that its context covers. A write with an
+//! empty context replaces nothing. A write without a context replaces all previously acknowledged versions. A read with
+//! a context reflects every write that the context covers. `ID` makes a write safe to retry through any node. It takes
+//! two numbers chosen by the client: a client ID and a request number. Unknown arguments cause an error.
 
 use std::format;
 use std::string::String;
@@ -33,7 +32,7 @@ use crate::real::redis::{catalogue, kv, table};
 use crate::ring::strong::StrongPrefixes;
 
 /// Returns the action for `args`, which contains the command name and arguments. If `user` may not run the command, the
-/// action is to reply with an error. `strong` contains the strong key prefixes.
+/// action is an error reply. `strong` contains the strong-key prefixes.
 pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action {
     assert!(!args.is_empty(), "empty requests are skipped");
     // Every command name is shorter than 32 bytes, so a long first word need not be copied in full.
@@ -53,8 +52,8 @@ pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action
     admitted.unwrap_or_else(|error| Action::Reply(Value::Error(error)))
 }
 
-/// Returns an error if the action names a key that `user` may not access. Listing commands name no keys; instead, the
-/// [`Handle`](crate::real::redis::handle::Handle) filters other users' keys out of their results.
+/// Returns an error if the action names a key that `user` may not access. Key-listing commands take no key arguments;
+/// instead, the [`Handle`](crate::real::redis::handle::Handle) omits inaccessible keys from the results.
 fn admit(action: &Action, user: &User) -> Result<(), String> {
     match action {
         Action::Ask { requests, .. } => user.admit(requests.iter().map(|request| &request.key)),
@@ -81,12 +80,12 @@ fn subcommand(spec: &Spec, args: &[&[u8]]) -> Option<Result<Action, String>> {
         return Some(catalogue::help(&[name.as_bytes()]).map(Action::Reply));
     }
     let instead = refused::instead_of(name, &verb)?;
-    Some(Err(format!("UNSUPPORTED {name} {verb} does not exist here: {instead}")))
+    Some(Err(format!("UNSUPPORTED {name} {verb} is not supported: {instead}")))
 }
 
 fn unknown(name: &str, args: &[&[u8]]) -> Result<Action, String> {
-    // A web page can make a browser send HTTP to this port. Such a request contains the words `POST` and `Host:`. As in
-    // Redis, a line starting with either word closes the connection.
+    // A web page can make a browser send an HTTP request to this port. Such a request contains the words `POST` and
+    // `Host:`. As in Redis, a line starting with either word closes the connection.
     if name == "POST" || name == "HOST:" {
         return Ok(Action::Quit(Value::error("ERR this port speaks the Redis protocol, not HTTP")));
     }
@@ -200,7 +199,7 @@ pub(super) mod tests {
         {
             let error = error(line);
             assert!(error.starts_with("UNSUPPORTED "), "{line}: {error}");
-            assert!(error.contains(": "), "{line} names an alternative: {error}");
+            assert!(error.contains(": "), "{line} must suggest an alternative: {error}");
         }
         assert!(refused::TABLE.iter().flat_map(|all| all.names).all(|name| table::find(name).is_none()));
     }

@@ -1,4 +1,4 @@
-//! [`Dealer`]: distributes a process's client connections across its members' threads.
+//! [`Dealer`]: distributes client connections across the threads of the members in a process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -41,8 +41,8 @@ impl Serve for Dealer {
     ) -> impl Future<Output = ()> + Send {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
-        // This call comes before the first `await`, so that a connection that needs no authentication is never closed
-        // to make room for another.
+        // This call precedes the first `await`, so a connection that needs no authentication is never evicted by a new
+        // one.
         let proof = clients.demand(proof);
         async move {
             let Ok(stream) = stream.into_std() else { return };

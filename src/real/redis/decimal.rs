@@ -47,7 +47,7 @@ impl Decimal {
     }
 }
 
-/// Returns whether Redis parses this text as infinity, which Redis rejects with a separate error.
+/// Returns whether Redis parses this text as infinity. Redis has a separate error for that case.
 pub fn is_infinite(text: &[u8]) -> bool {
     let text = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
     text.eq_ignore_ascii_case(b"inf") || text.eq_ignore_ascii_case(b"infinity")

@@ -1,15 +1,15 @@
-//! Replies to commands with the `FULL` option: maps with all available details. In RESP2, a map is an array of
+//! Builds the reply to a command with the `FULL` option: a map of all available details. In RESP2, a map is an array of
 //! alternating keys and values.
 //!
 //! ```text
 //! any write              context, dot, acks, hints, durable, rounds
-//! INCR, SADD, HSET, ...  the same, and result: the usual reply
-//! KV.GET                 context, replicas, unheard, values: for each sibling a map of dot, stamp and value
+//! INCR, SADD, HSET, ...  the same, plus result: the usual reply
+//! KV.GET                 context, replicas, unheard, values: a map of dot, stamp and value for each sibling
 //! any other read         context, replicas, unheard, result: the usual reply
 //! ```
 //!
-//! A value of a convergent type may combine many writes, so its dot and stamp are nil. Errors are the same as without
-//! `FULL`. The text of an `UNKNOWN` error contains the number of acknowledgements, the dot and the context.
+//! A value of a convergent type may combine many writes, so its dot and stamp are nil. `FULL` does not affect errors.
+//! The text of an `UNKNOWN` error contains the number of acknowledgements, the dot and the context.
 
 use std::string::ToString;
 use std::vec::Vec;

@@ -1,5 +1,5 @@
-//! Glob patterns for `KEYS`, `SCAN` and `CONFIG GET`. They support `*`, `?`, `[a-z]`, `[^a]`, and `\` to escape a
-//! special character.
+//! Glob patterns for `KEYS`, `SCAN` and `CONFIG GET`. The syntax includes `*`, `?`, `[a-z]` and `[^a]`. A backslash
+//! escapes a special character.
 
 /// Returns whether `text` matches `pattern`. The worst-case running time is proportional to the product of the two
 /// lengths.
@@ -34,8 +34,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 enum Element<'a> {
     Any,
     Byte(u8),
-    /// The text between the brackets, without `^`, and whether the class is negated (matches all bytes *except* those
-    /// listed).
+    /// The text between the brackets, without `^`, and whether the class is negated (matches any byte *not* listed).
     Class(&'a [u8], bool),
 }
 

@@ -50,12 +50,12 @@ impl Handle {
         Handle { server, user, defaults, options: Options::default(), read: Arc::default() }
     }
 
-    /// Returns a handle for a command that sets these `options`.
+    /// Returns a handle for a command with the given `options`.
     pub fn with(&self, options: Options) -> Handle {
         Handle { options, ..self.clone() }
     }
 
-    /// Returns the ID of each member in the process, with a handle that routes all requests to that member.
+    /// Returns the ID of each member in the process, along with a handle that routes all requests to that member.
     pub fn members(&self) -> Vec<(NodeId, Handle)> {
         let only = |member: &(NodeId, Inbox)| {
             let server = Server { members: [member.clone()].into(), ..self.server.clone() };
@@ -64,8 +64,7 @@ impl Handle {
         self.server.members.iter().map(only).collect()
     }
 
-    /// Returns the options that a request inherits from the connection. `own` contains the options that the request
-    /// sets itself.
+    /// Returns the options that a request inherits from the connection. `own` contains the request's own options.
     pub fn inherited(&self, own: &Options) -> Options {
         self.defaults.except(&own.or(&self.options))
     }
@@ -100,7 +99,7 @@ impl Handle {
         let answers = self.inquire(events.collect()).await;
         let outcomes = answers.into_iter().zip(writes).map(|(answer, is_write)| match answer {
             Some(Answer::Outcome(outcome)) => outcome,
-            // The node has stopped, but may already have started the write.
+            // The node has stopped, but it may already have started the write.
             _ if is_write => Outcome::Unknown { acks: 0, needed: 1, unmet: Knob::W, write: None },
             _ => Outcome::Rejected(Rejection::Stopping),
         });
@@ -129,7 +128,7 @@ impl Handle {
         answers
     }
 
-    /// Sends the node a request that is neither a read nor a write, and returns the answer.
+    /// Sends the node a query (neither a read nor a write) and returns the answer.
     pub async fn question(&self, event: impl FnOnce(Ticket) -> Event) -> Result<Answer, String> {
         match self.inquire(Vec::from([event])).await.pop().flatten() {
             Some(Answer::Outcome(failure)) => Err(reply::error(&failure)),

@@ -37,8 +37,8 @@ pub enum Content {
 }
 
 impl Held {
-    /// Returns the result of a successful read; any other outcome is an error. If the key has several siblings, the
-    /// most recently written one wins.
+    /// Returns the result of a successful read. Any other outcome is returned as an error. If the key has several
+    /// siblings, the most recently written one wins.
     pub fn of(outcome: Outcome) -> Result<Held, Outcome> {
         match outcome {
             Outcome::Found { values, is_deleted, context, .. } => {
@@ -98,7 +98,7 @@ impl Held {
 }
 
 /// Returns the value of the field called `name`. Fails if two clients concurrently created the field with different
-/// types. Such a field cannot be read, and must be deleted before it can be used again.
+/// types. Such a field is unreadable until it is deleted and recreated.
 pub fn field<'a>(fields: &'a [(Bytes, Leaf)], name: &[u8]) -> Result<Option<&'a Leaf>, String> {
     let mut found = fields.iter().filter(|(field, _)| **field == *name).map(|(_, leaf)| leaf);
     match (found.next(), found.next()) {

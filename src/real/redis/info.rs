@@ -14,7 +14,7 @@ pub const REDIS_VERSION: &str = "7.2.0";
 /// A section's name and lines.
 type Section = (String, String);
 
-/// Returns the `wanted` sections (named in upper case), or all sections if `wanted` is empty. `node` contains the
+/// Returns the sections named (in upper case) in `wanted`, or all sections if `wanted` is empty. `node` contains the
 /// sections provided by the [node](crate::real::host::info) itself.
 pub fn text(node: &str, server: &Server, wanted: &[String]) -> String {
     let mut sections = own(server);

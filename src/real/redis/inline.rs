@@ -1,12 +1,12 @@
 //! Splits an inline request (a line of words) the way Redis does.
 //!
 //! A word can contain quoted parts. In double quotes, `\n`, `\r`, `\t`, `\b`, `\a` and `\xHH` stand for single bytes,
-//! and a backslash before any other byte stands for that byte. In single quotes, only `\'` is special.
+//! and a backslash followed by any other byte stands for that byte. In single quotes, only `\'` is special.
 
 use std::vec::Vec;
 
-/// Returns the words of `line`, or `None` if a quote is unterminated, or if anything other than whitespace follows a
-/// closing quote. The words are stored in `text`.
+/// Returns the words of `line`, or `None` if a quote is unterminated or a closing quote is followed by anything but
+/// whitespace. The words are stored in `text`.
 pub fn split<'a>(line: &[u8], text: &'a mut Vec<u8>) -> Option<Vec<&'a [u8]>> {
     let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
     while !rest.is_empty() {
@@ -17,7 +17,7 @@ pub fn split<'a>(line: &[u8], text: &'a mut Vec<u8>) -> Option<Vec<&'a [u8]>> {
     Some(words.into_iter().map(|word| &text[word]).collect())
 }
 
-/// Appends the first word to `text`, and returns the rest of the line.
+/// Appends the first word to `text` and returns the rest of the line.
 fn take_word<'a>(line: &'a [u8], text: &mut Vec<u8>) -> Option<&'a [u8]> {
     let mut rest = line;
     while let Some((&byte, after)) = rest.split_first() {
@@ -34,7 +34,7 @@ fn take_word<'a>(line: &'a [u8], text: &mut Vec<u8>) -> Option<&'a [u8]> {
     Some(rest)
 }
 
-/// Appends everything before the closing `quote` to `text`, and returns the rest of the line.
+/// Appends everything before the closing `quote` to `text` and returns the rest of the line.
 fn take_quoted<'a>(line: &'a [u8], quote: u8, text: &mut Vec<u8>) -> Option<&'a [u8]> {
     let mut rest = line;
     loop {

@@ -1,4 +1,4 @@
-//! [`Keys`]: the keys in use by a connection's commands.
+//! [`Keys`]: the keys that a connection's commands are using.
 
 use std::collections::HashMap;
 
@@ -59,8 +59,7 @@ impl Use {
 /// The keys in use, with read and write counts for each.
 #[derive(Debug, Default)]
 pub struct Keys {
-    /// Accesses to individual keys. Each request hashes its key four times, and the default hasher is too slow for
-    /// that.
+    /// Accesses to individual keys. Each request hashes its key four times, so the default hasher would be too slow.
     each: HashMap<Bytes, Use, RandomState>,
     /// All accesses, whether to a single key or to the entire keyspace.
     any: Use,
@@ -69,8 +68,8 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Returns whether a command that accesses these keys must wait, either because one of them is being written or
-    /// because the command would write one that is being read.
+    /// Returns whether a command that accesses these keys must wait, either because one of the keys is being written or
+    /// because the command would write a key that is being read.
     pub fn conflict(&self, touches: &[Touch]) -> bool {
         touches.iter().any(|touch| match &touch.key {
             None => self.any.conflicts(touch.writes),

@@ -1,5 +1,5 @@
-//! The `KV.` commands, which are extensions to the Redis command set. They expose contexts and siblings, and control
-//! per-request consistency. See [`command`](crate::real::redis::command) for their options.
+//! The `KV.` commands, which are extensions to the Redis command set. They expose contexts, siblings and per-request
+//! consistency settings. See [`command`](crate::real::redis::command) for their options.
 
 use std::borrow::ToOwned;
 use std::format;
@@ -65,8 +65,8 @@ fn compared(key: &[u8], command: Command, name: &str, words: &[&[u8]]) -> Result
     Ok(Action::Ask { requests: vec![request], shape: Shape::If(Met::Revision), full: wishes.full })
 }
 
-/// Parses `KV.WITH [option...] DO command...`, which sets options for a single command. It works with any command that
-/// sends requests to the node. `interpret` parses the command after `DO`.
+/// Parses `KV.WITH [option...] DO command...`, which sets options for a single command. The inner command can be any
+/// command that sends requests to the node. `interpret` parses the command after `DO`.
 pub fn with(words: &[&[u8]], interpret: impl Fn(&[&[u8]]) -> Action) -> Result<Action, String> {
     let at =
         words.iter().position(|word| upper(word) == "DO").ok_or("ERR KV.WITH requires the DO keyword")?;

@@ -61,9 +61,9 @@ pub fn millis(time: WallTime) -> i64 {
     i64::try_from(time.0 / NANOS_PER_MILLI).unwrap_or(i64::MAX)
 }
 
-/// Parses the expiry option at the start of `words` and returns it with the remaining words. `keeps` is the option that
-/// takes no time argument: `KEEPTTL` for `SET`, which keeps the expiry time, or `PERSIST` for `GETEX`, which removes
-/// it.
+/// Parses the expiry option at the start of `words` and returns it along with the remaining words. `keeps` is the
+/// option that takes no time argument: `KEEPTTL` (keep the expiry time) for `SET`, or `PERSIST` (remove it) for
+/// `GETEX`.
 pub fn option<'a, 'b>(
     words: &'a [&'b [u8]],
     name: &str,

@@ -1,7 +1,7 @@
 //! The client interface: the Redis protocol, the commands, and the replies.
 //!
 //! [`resp`] splits the input into words, and [`command`] parses them into an [`action`]. If the action sends requests
-//! to the node, [`reply`] turns their outcomes into a reply. A [`session`] performs these steps for one connection, and
+//! to the node, [`reply`] turns their outcomes into a reply. A [`session`] performs these steps for one connection but
 //! leaves the socket I/O to [`client`]. A multi-step command is a [`task`], which runs in the background.
 //!
 //! [`table`] lists the commands, and [`commands`] implements them.

@@ -156,7 +156,8 @@ const OVERFLOW: &str = "ERR increment or decrement would overflow";
 
 fn unknown(name: &str) -> String {
     format!(
-        "UNSUPPORTED {name} cannot be used here: a script or a change to one key allows only commands on strings"
+        "UNSUPPORTED this {name} call is not supported here: scripts and single-key transactions can use only valid \
+         string commands"
     )
 }
 

@@ -37,7 +37,7 @@ pub enum Taker {
 
 use Taker::{Connection, Get, Gets, KvGet, KvWrite, Steps, Write, Writes};
 
-/// Maps each option to the kinds of command that it applies to.
+/// Maps each option to the kinds of command that accept it.
 const EFFECTS: [(&str, &[Taker]); 13] = [
     ("CONSISTENCY", &[KvGet, Get, Gets, KvWrite, Write, Writes, Steps, Connection]),
     // A context is specific to one key, so multi-key commands do not accept `CONTEXT`. Nor do they accept `FULL`,
@@ -101,8 +101,8 @@ pub fn parse(taker: Taker, name: &str, words: &[&[u8]]) -> Result<Wishes, String
     Ok(wishes)
 }
 
-/// Adds the `inherited` options to those of a request. A read of a register never inherits R: only the request itself
-/// may ask for a value that could be stale.
+/// Merges the `inherited` options into a request's own options. A read of a register never inherits R: each request
+/// must explicitly opt in to stale reads.
 pub fn inherit(request: &mut Request, inherited: &Options, strong: &StrongPrefixes) {
     let own = request.options.r;
     request.options = request.options.or(inherited);
@@ -201,6 +201,13 @@ mod tests {
     use crate::real::redis::command::tests::{error, of, single};
 
     #[test]
+    fn every_knob_has_an_option() {
+        for name in Options::NAMES {
+            assert!(EFFECTS.iter().any(|(option, _)| option.eq_ignore_ascii_case(name)), "{name}");
+        }
+    }
+
+    #[test]
     fn every_setting_can_be_set_per_request_and_per_connection() {
         let reads = Options {
             r: Some(Level::LocalQuorum),
@@ -278,8 +285,8 @@ mod tests {
         assert_eq!(error("KV.PUT k v CONTEXT"), "ERR CONTEXT needs a token");
     }
 
-    /// Tries every option with a range of commands. An option that has no effect on the command must be rejected with
-    /// an explanatory error.
+    /// Tests every option against a range of commands. An option that has no effect on the command must be rejected
+    /// with an explanatory error.
     #[test]
     fn an_option_that_has_no_effect_is_rejected() {
         type Words = &'static [&'static str];

@@ -51,7 +51,7 @@ impl Waiting {
             Some(form) => form.reply(answers.filter_map(Answer::outcome).collect()),
             None => match answers.next() {
                 Some(Answer::Reply(value)) => value,
-                other => unreachable!("a task produces its own reply, not {other:?}"),
+                other => unreachable!("expected the task's own reply, got {other:?}"),
             },
         }
     }
@@ -82,13 +82,13 @@ impl Pending {
 
     /// Adds a command that is awaiting responses and returns its sequence number.
     pub fn wait(&mut self, dialect: Dialect, waiting: Waiting) -> u64 {
-        assert!(!waiting.answers.is_empty(), "only a command with requests has to wait");
+        assert!(!waiting.answers.is_empty(), "a waiting command has at least one request");
         self.slots.push_back(Slot { dialect, state: State::Waiting(waiting) });
         self.first + self.slots.len() as u64 - 1
     }
 
-    /// Records the response to request `part` of command `seq`. If it was the last outstanding response, returns the
-    /// keys that the command accessed.
+    /// Records the response to request `part` of command `seq`. If no other response is outstanding, returns the keys
+    /// that the command accessed.
     pub fn answer(&mut self, seq: u64, part: u16, answer: Answer) -> Option<Vec<Touch>> {
         let at = seq.checked_sub(self.first).and_then(|at| usize::try_from(at).ok());
         let slot = at.and_then(|at| self.slots.get_mut(at)).expect("the node answers each request once");

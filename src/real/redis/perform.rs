@@ -1,5 +1,5 @@
-//! Executes actions that access keys. A connection runs an action in the background if the command has many keys or is
-//! part of a transaction.
+//! Executes the actions that access keys. A connection runs an action in the background if the command has many keys or
+//! is part of a transaction.
 
 use std::vec::Vec;
 

@@ -1,9 +1,9 @@
-//! The memory usage and CPU time of the node's process, for `INFO`. On systems without `/proc`, `INFO` omits them.
+//! The memory usage and CPU time of the node's process, for `INFO`. On systems without `/proc`, `INFO` omits both.
 
 use std::format;
 use std::string::String;
 
-/// The number of clock ticks per second in `/proc/self/stat`. It is the same on all common architectures.
+/// The number of clock ticks per second in `/proc/self/stat`. The value is the same on all common architectures.
 const TICKS: u64 = 100;
 
 /// Returns the `INFO` lines for the process's memory usage.

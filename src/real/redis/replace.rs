@@ -13,9 +13,9 @@ use crate::node::request::{Command, Expiry};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
 
-/// Sets `key` to `next`, expiring at `until`. When a set replaces a set or a hash replaces a hash, only the differences
-/// are written, so other clients never see the key as missing. When a set or hash replaces a value of a different type,
-/// the old value is deleted first.
+/// Sets `key` to `next`, with the expiry time `until`. When a set replaces a set or a hash replaces a hash, only the
+/// differences are written, so other clients never see the key as missing. When a set or hash replaces a value of a
+/// different type, the old value is deleted first.
 pub async fn replace(
     node: &Handle,
     key: &Bytes,
@@ -55,7 +55,7 @@ pub async fn replace(
 }
 
 /// Deletes the current value `old`, if any, to make way for a value of a different type. Returns an empty list and no
-/// expiry time, since the key is now empty.
+/// expiry time, since the key no longer exists.
 async fn clear<T>(node: &Handle, key: &Bytes, old: &Content) -> Result<(Vec<T>, Option<WallTime>), String> {
     if *old != Content::Nothing {
         node.write(key, Command::Delete { context: None }).await?;
@@ -73,7 +73,7 @@ fn set_edits(old: &[Bytes], next: &[Bytes]) -> Vec<Edit> {
     added.chain(gone).collect()
 }
 
-/// Returns the edits that turn the hash `old` into the hash `next`. A field that changes is cleared and immediately set
+/// Returns the edits that turn the hash `old` into the hash `next`. A changed field is cleared and immediately set
 /// again, and all other removals come last, so that the hash is never empty.
 fn map_edits(old: &[(Bytes, Leaf)], next: &[(Bytes, Leaf)]) -> Vec<Edit> {
     let edit = |field: &Bytes, update| Edit { field: Some(field.clone()), update };

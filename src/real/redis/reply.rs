@@ -78,7 +78,7 @@ fn conditional(met: Met, outcome: Outcome) -> Result<Value, String> {
     }
 }
 
-/// Returns the reply to a command that replaces a register's value and returns the previous one.
+/// Builds the reply to a command that replaces a register's value and returns the previous one.
 fn old_value(outcome: Outcome) -> Result<Value, String> {
     match outcome {
         Outcome::Swapped { old, .. } => Ok(Value::Bulk(old)),
@@ -87,7 +87,7 @@ fn old_value(outcome: Outcome) -> Result<Value, String> {
         }
         Outcome::Written { result: 0, .. } | Outcome::Rejected(Rejection::Changed) => Ok(Value::Null),
         Outcome::Written { .. } => {
-            Err("APPLIED an earlier attempt of this request replaced the value, which is no longer known"
+            Err("APPLIED an earlier attempt of this request succeeded, but the old value is no longer known"
                 .to_owned())
         }
         failure => Err(error(&failure)),
@@ -140,19 +140,19 @@ pub fn blame(error: String, outcome: &Outcome, inherited: &Options) -> String {
     }
 }
 
-/// Returns the error for a command that had only `written` of its `parts` requests applied. The error is `REJECTED`
-/// only if none was applied.
+/// Returns the error for a command that sent `parts` requests, only `written` of which were applied. The error is
+/// `REJECTED` only if `written` is zero.
 fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
     let error = error(outcome);
     if written == 0 {
         error
     } else {
-        format!("UNKNOWN {written} of {parts} keys were written; the rest: {error}")
+        format!("UNKNOWN {written} of {parts} keys were written; for the rest: {error}")
     }
 }
 
-/// Returns the error message. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied. After `UNKNOWN`,
-/// the write may already have been applied, or may still be applied later.
+/// Returns the error message for `outcome`. `REJECTED`, `WRONGTYPE` and `OVERLOADED` mean that nothing was applied.
+/// After `UNKNOWN`, the write may already have been applied, or may still be applied later.
 pub fn error(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
@@ -202,7 +202,7 @@ mod tests {
         shown(values, false)
     }
 
-    /// Returns the outcome of reading a key that was deleted after all `values` had been written.
+    /// Returns the outcome of reading a key that was deleted after all the `values` had been written.
     fn deleted(values: &[(&str, u64, u64)]) -> Outcome {
         shown(values, true)
     }
@@ -274,7 +274,7 @@ mod tests {
         let text =
             "UNKNOWN 0 of 2 acknowledgements for w: the write may have been applied, or may still be applied";
         assert_eq!(reply(&Shape::Set, vec![unknown(0, None)]), Value::error(text));
-        let text = "OVERLOADED too much work is waiting; try again later, or try another node";
+        let text = "OVERLOADED too much work is queued; try again later, or try another node";
         assert_eq!(reply(&Shape::KvWrite, vec![rejected(Rejection::Overloaded)]), Value::error(text));
         let text = "REJECTED the cluster is still forming";
         assert_eq!(reply(&Shape::Get, vec![rejected(Rejection::Forming)]), Value::error(text));
@@ -291,7 +291,7 @@ mod tests {
         let nothing = reply(&Shape::Del, vec![rejected(Rejection::Stopping), rejected(Rejection::Stopping)]);
         assert_eq!(nothing, Value::error("REJECTED the node is stopping"));
         let half = reply(&Shape::Del, vec![written(), rejected(Rejection::Stopping)]);
-        let text = "UNKNOWN 1 of 2 keys were written; the rest: REJECTED the node is stopping";
+        let text = "UNKNOWN 1 of 2 keys were written; for the rest: REJECTED the node is stopping";
         assert_eq!(half, Value::error(text));
         let grave = reply(&Shape::Del, vec![unknown(0, None), rejected(Rejection::Stopping)]);
         let Value::Error(grave) = grave else { panic!("an error") };

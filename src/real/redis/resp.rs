@@ -1,8 +1,8 @@
 //! RESP, the Redis protocol: a request parser and a reply encoder. Both operate on plain buffers.
 //!
-//! A request is an array of bulk strings (`*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`) or a single line of words, which is easy to
-//! type by hand. Requests are never nested, so the parser does not recurse. The parser never preallocates memory based
-//! on a declared length. Replies use RESP2 until the client switches to RESP3 with `HELLO 3`.
+//! A request is an array of bulk strings (`*2\r\n$3\r\nGET\r\n$1\r\nk\r\n`) or, for interactive use, a single line of
+//! words. Requests are never nested, so the parser does not recurse. The parser never preallocates memory based on a
+//! declared length. Replies use RESP2 until the client switches to RESP3 with `HELLO 3`.
 //!
 //! Source: the Redis serialization protocol specification (RESP2 and RESP3).
 
@@ -21,8 +21,8 @@ const ARGS_MAX: usize = 1 << 16;
 const ITEM: usize = 8;
 /// The minimum encoded length of an argument, including its header and line endings.
 const ARG_MIN: usize = 6;
-/// The maximum length of an argument, in bytes. It exceeds the limits for values and context tokens, so a client that
-/// sends a slightly oversized value or token gets a specific error instead of being disconnected.
+/// The maximum length of an argument, in bytes. This is higher than the limits for values and context tokens, so a
+/// client that sends a slightly oversized value or token gets a specific error instead of being disconnected.
 pub const BULK_MAX: usize = VALUE_MAX + (64 << 10);
 /// The maximum length of a request, in bytes. Caching libraries write thousands of values in one request.
 pub const REQUEST_MAX: usize = 16 << 20;
@@ -44,8 +44,8 @@ pub enum Parsed<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolError(pub String);
 
-/// Parses the request at the start of `input`. Never panics on any input. The words of an inline request are stored in
-/// `text`, because they may be quoted.
+/// Parses the request at the start of `input`. Never panics, whatever the input. The words of an inline request may
+/// need unquoting, so they are stored in `text`.
 pub fn parse<'a>(input: &'a [u8], text: &'a mut Vec<u8>) -> Result<Parsed<'a>, ProtocolError> {
     match input.first() {
         None => Ok(Parsed::Incomplete { needed: 1 }),
@@ -165,7 +165,8 @@ pub enum Value {
     Set(Vec<Value>),
     /// Key-value pairs. RESP2 encodes them as an array of alternating keys and values.
     Map(Vec<(Value, Value)>),
-    /// Pairs that may contain duplicates. RESP2 encodes them as a flat array, and RESP3 as an array of arrays.
+    /// A list of pairs, which may include duplicates. RESP2 encodes them as a flat array, and RESP3 as an array of
+    /// arrays.
     Pairs(Vec<(Value, Value)>),
 }
 
@@ -351,7 +352,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parsing_any_input_never_panics(input in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn the_parser_never_panics(input in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(Parsed::Request { used, .. }) = parse(&input, &mut Vec::new()) {
                 prop_assert!(used > 0 && used <= input.len());
             }

@@ -1,9 +1,9 @@
 //! Cursors for `SCAN`.
 //!
-//! A cursor is a number that any node can interpret, so nodes keep no state between calls. It encodes the slot where
-//! the next call starts and how much of that slot has already been returned. A call normally returns whole slots.
-//! However, all keys with the same hash tag map to one slot, which can make it too large for a single call. Such a slot
-//! is returned in hash order, and the cursor holds the lowest hash whose keys have not been returned yet.
+//! A cursor is a number that any node can interpret, so nodes keep no state between calls. The cursor encodes the slot
+//! where the next call starts and how much of that slot has already been returned. A call normally returns whole slots.
+//! However, all keys with the same hash tag map to one slot, which may therefore be too large for a single call. Such a
+//! slot is returned in hash order, and the cursor holds the lowest hash whose keys have not been returned yet.
 
 use std::collections::BTreeMap;
 use std::string::String;
@@ -30,7 +30,7 @@ const WHOLE_MAX: usize = 5000;
 /// The minimum page size that a call requests, in keys. With the Redis default of 10 keys per page, a scan would need
 /// many requests to other nodes.
 const PAGE_MIN: u16 = 100;
-/// The maximum number of pages fetched per call, even if they contain few keys.
+/// The maximum number of pages fetched per call, regardless of how few keys they contain.
 const PAGES_MAX: u32 = 16;
 
 /// The starting position of a scan call: a slot, and the lowest key hash to return from that slot.
@@ -41,8 +41,8 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Parses a cursor. As in Redis, a negative number is valid, and wraps around. A number larger than any valid
-    /// cursor points past the last key.
+    /// Parses a cursor. As in Redis, a negative number is valid and wraps around. A number larger than any valid cursor
+    /// points past the last key.
     pub fn parse(word: &[u8]) -> Result<Cursor, String> {
         let (is_negative, digits) = word.strip_prefix(b"-").map_or((false, word), |digits| (true, digits));
         let number = str::from_utf8(digits).ok().filter(|digits| !is_negative || !digits.starts_with('+'));
@@ -119,7 +119,7 @@ pub async fn all(
     Ok((found, is_all))
 }
 
-/// Returns the next cursor and the keys in `cursor`'s slot, in hash order, starting at the hash in `cursor`.
+/// Returns the next cursor and the keys in the current slot, in hash order, starting at the position in `cursor`.
 async fn part_of_slot(
     node: &Handle,
     cursor: Cursor,

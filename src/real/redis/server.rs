@@ -66,7 +66,7 @@ pub enum Transactions {
 }
 
 impl Server {
-    /// Creates the shared state for a node without configured users or TLS.
+    /// Creates the shared state for a node with no users or TLS configured.
     pub fn new(inbox: Inbox, node: Arc<Config>, settings: Settings) -> Server {
         let (users, entrance, roll, traffic, port, turns, scripts) = Default::default();
         let mut name = [0; 20];
@@ -76,8 +76,8 @@ impl Server {
         Server { inbox, members, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
     }
 
-    /// Queues an event for a member of the process. A request is routed to a replica of its key if the process hosts
-    /// one, which saves a hop. The first member answers all queries, so that all connections get the same answers.
+    /// Queues an event for a member of the process. To save a hop, a request is routed to a replica of its key if the
+    /// process hosts one. The first member answers all queries, so that every connection gets the same answers.
     pub fn offer(&self, event: Event) -> Result<(), Full> {
         let inbox = match &event {
             _ if self.members.len() == 1 => &self.members[0].1,

@@ -1,13 +1,13 @@
-//! [`Session`]: one client connection without its socket. A session turns input into requests to the node, and
-//! responses from the node into replies.
+//! [`Session`]: the state of one client connection, excluding its socket. A session turns input into requests to the
+//! node, and responses from the node into replies.
 //!
 //! Replies are sent in command order, although the node may respond in any order. Commands on a connection run
-//! concurrently, except that a command waits for an earlier one on the same key if either is a write. As in Redis, a
-//! `GET k` pipelined after a `SET k` therefore returns the new value. Pipelined writes to the same key are serialised.
+//! concurrently, but two commands on the same key run in order if either is a write. As in Redis, a `GET k` pipelined
+//! after a `SET k` therefore returns the new value. Pipelined writes to the same key are serialised.
 //!
 //! The number of commands that run concurrently depends on the total load across all connections
-//! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline advances as its own responses arrive, and is
-//! never rejected just because other connections are busy.
+//! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline advances as its own responses arrive, so its
+//! commands are never rejected just because other connections are busy.
 
 use std::borrow::ToOwned;
 use std::collections::BTreeSet;
@@ -41,15 +41,15 @@ use crate::real::redis::turns::Turns;
 use crate::real::redis::users::{Login, Right, User};
 use crate::real::redis::{info, options};
 
-/// The maximum number of commands, and of requests, that a connection may have in flight. At this limit, the session
-/// stops reading commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
+/// The per-connection limit on both in-flight commands and in-flight requests. At this limit, the session stops reading
+/// commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
 const OPEN_MAX: usize = 128;
 /// The maximum size of the output buffer for a slow client, in bytes. At this limit, the session stops reading the
 /// client's commands.
 const OUTPUT_MAX: usize = 1 << 20;
 /// The maximum request length and output buffer size for an unauthenticated client, in bytes.
 const STRANGER_MAX: usize = 16 << 10;
-/// The maximum delay imposed on a client, however many writes it sends in one batch.
+/// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// The state of a connection.
 #[derive(Debug)]
@@ -104,9 +104,8 @@ impl Session {
         }
     }
 
-    /// Starts as many commands from the start of `input` as can run now, and returns the number of bytes consumed. The
-    /// caller passes in the remaining input again after more input or a response arrives, or after replies have been
-    /// sent.
+    /// Starts as many commands from the front of `input` as possible and returns the number of bytes consumed. The
+    /// caller retries with the remaining input once more data arrives, the node responds, or replies have been sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
         let (mut used, mut commands) = (0, 0);
         let strong = self.server.inbox.strong();
@@ -154,7 +153,7 @@ impl Session {
         used
     }
 
-    /// Records a command's name and subcommand, if any.
+    /// Records a command's name and any subcommand.
     fn call(&mut self, args: &[&[u8]]) {
         fn start(word: &[u8]) -> &[u8] {
             word.get(..32).unwrap_or(word)
@@ -191,7 +190,7 @@ impl Session {
         self.closing
     }
 
-    /// Returns whether the client has authenticated, or does not need to.
+    /// Returns whether the client has authenticated or does not need to.
     pub fn is_known(&self) -> bool {
         self.user.right > Right::Greet
     }
@@ -220,8 +219,8 @@ impl Session {
         self.pending.write(out, OUTPUT_MAX);
     }
 
-    /// Starts the command given by `words`. `bytes` is the size of its request. Returns false if the command must wait
-    /// for an earlier one.
+    /// Starts the command in `words`. `bytes` is the size of its request. Returns false if the command must wait for an
+    /// earlier one.
     fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> bool {
         match (action, &mut self.transaction) {
             (Action::Quit(value), _) => {
@@ -277,8 +276,8 @@ impl Session {
             (Action::Ask { requests, shape, full }, _) if requests.len() <= OPEN_MAX => {
                 return self.ask(requests, shape, full);
             }
-            // A command with many keys sends its requests in batches. It uses a lot of memory, so only one such command
-            // runs at a time. It is not reparsed while it waits.
+            // A command with many keys sends its requests in batches. Such commands use a lot of memory, so only one
+            // runs at a time. A waiting command is not reparsed.
             (Action::Ask { .. }, _) if self.open > 0 => {
                 self.waits_for_all = true;
                 return false;
@@ -353,8 +352,8 @@ impl Session {
             (Step::Exec, None) => Value::error("ERR EXEC without MULTI"),
             (Step::Discard, None) => Value::error("ERR DISCARD without MULTI"),
             // `EXEC` is rejected rather than `MULTI`, because a client may pipeline a whole transaction. If `MULTI`
-            // were rejected, the commands after it would run immediately, yet the error from `EXEC` would suggest that
-            // they had not.
+            // were rejected, the subsequent commands would run immediately, yet the error from `EXEC` would suggest
+            // that they had not.
             (Step::Exec, Some(_)) if is_refused => {
                 self.transaction = None;
                 Value::error(
@@ -434,7 +433,7 @@ impl Session {
         self.run_in(Turns::lanes(&task.touches), task)
     }
 
-    /// Starts a task that must first lock these `lanes`, which are shared with tasks on other connections.
+    /// Starts a task that must first lock `lanes`. The lanes are shared with tasks on other connections.
     fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
         if !self.reserve(&task.touches) {
             return false;
@@ -474,8 +473,8 @@ impl Session {
 }
 
 impl Drop for Session {
-    /// Subtracts a closed connection and its requests from the node's counters. The requests are still executed, but
-    /// their responses are discarded.
+    /// Removes a closed connection and its requests from the node's counts. The requests are still executed, but their
+    /// responses are discarded.
     fn drop(&mut self) {
         self.server.inbox.ended(self.open);
         self.server.roll.leave(self.number);

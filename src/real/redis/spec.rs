@@ -1,5 +1,5 @@
-//! [`Spec`]: one row of the command table. The replies to `COMMAND` and `KV.HELP`, the argument count errors and
-//! the listing in the manual are all derived from this table.
+//! [`Spec`]: one row of the command table. The table is the source of the `COMMAND` and `KV.HELP` replies, the arity
+//! errors, and the command list in the manual.
 
 use std::string::String;
 
@@ -50,8 +50,7 @@ pub enum Run {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Likeness {
     Same,
-    /// The replies match those of Redis, but the command has a limitation that they do not reveal. The string describes
-    /// the limitation.
+    /// The replies match those of Redis, but the command has a hidden limitation, which the string describes.
     Alike(&'static str),
     /// The command differs from Redis. The string explains how and why.
     Differs(&'static str),
@@ -72,12 +71,12 @@ impl Spec {
         Spec { name, arity, flags, keys, right, run: Run::Parse(parse), likeness: Likeness::Same }
     }
 
-    /// Documents a limitation that is not visible in the replies.
+    /// Documents a limitation that is not apparent from the replies.
     pub const fn but(self, limitation: &'static str) -> Spec {
         Spec { likeness: Likeness::Alike(limitation), ..self }
     }
 
-    /// Describes a command that is rejected, or has fewer options, unless its keys are strong.
+    /// Describes a command that is fully supported only for strong keys.
     pub const fn strong(
         name: &'static str,
         arity: i64,
@@ -94,12 +93,12 @@ impl Spec {
         Spec { likeness: Likeness::Differs(how), ..self }
     }
 
-    /// Describes a command that does not exist in Redis.
+    /// Describes a non-Redis command.
     pub const fn own(self, arguments: &'static str, purpose: &'static str) -> Spec {
         Spec { likeness: Likeness::Own(arguments, purpose), ..self }
     }
 
-    /// Returns the command name, followed by its `arguments`.
+    /// Returns the command name followed by its `arguments`.
     pub fn usage(&self, arguments: &str) -> String {
         std::format!("{} {arguments}", self.name).trim_end().into()
     }

@@ -77,7 +77,7 @@ mod tests {
 
     /// Returns the generated part of the manual page.
     fn generated() -> String {
-        let mut text = String::from("\n## The same as in Redis\n\n");
+        let mut text = String::from("\n## Same as in Redis\n\n");
         for (family, specs) in FAMILIES {
             let same = specs.iter().filter(|spec| spec.likeness == Likeness::Same).map(|spec| spec.name);
             let names = code(same);
@@ -85,8 +85,8 @@ mod tests {
         }
         text += "\n## Same replies, with a limitation\n\n| Commands | Limitation |\n|---|---|\n";
         text += &explained(|likeness| if let Likeness::Alike(how) = likeness { Some(how) } else { None });
-        text += "\n## Different: how, and why\n\n[All command lines][redis_differences] with different replies are \
-                 on a separate page.\n\n| Commands | What differs |\n|---|---|\n";
+        text += "\n## Different from Redis\n\n[A separate page][redis_differences] lists all command lines whose \
+                 replies differ.\n\n| Commands | What differs |\n|---|---|\n";
         text += &explained(|likeness| if let Likeness::Differs(how) = likeness { Some(how) } else { None });
         text += "\n## Refused\n\nThe error begins with `UNSUPPORTED`.\n\n";
         text += "| Commands | Reason | Instead |\n|---|---|---|\n";

@@ -16,8 +16,8 @@ use crate::real::redis::resp::Value;
 pub type Steps = Box<dyn FnOnce(Handle) -> Running + Send>;
 type Running = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 
-/// A multi-step command, which runs in the background. Like any other command, it blocks a later command on the same
-/// key if either of them is a write.
+/// A multi-step command, which runs in the background. Like any other command, a task blocks a later command on the
+/// same key unless both are reads.
 pub struct Task {
     pub touches: Vec<Touch>,
     /// The kind of command, which determines the accepted options, or `None` if the command accepts no options.

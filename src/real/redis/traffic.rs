@@ -52,7 +52,7 @@ impl Traffic {
         }
     }
 
-    /// Updates the rate for a period that started with a command count of `before`. Returns the current count.
+    /// Updates the rate. `before` is the command count at the start of the period. Returns the current count.
     fn set_rate(&self, before: u64, period: Duration) -> u64 {
         let commands = self.commands.get();
         let rate = (commands - before) as f64 / period.as_secs_f64();

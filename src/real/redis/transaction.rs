@@ -103,16 +103,16 @@ impl Transaction {
         self.is_wrong
     }
 
-    /// Returns the keys that the commands access. The watched registers are included, because the transaction must wait
-    /// until they have been read.
+    /// Returns the keys that the commands access. The watched registers are included, because they must be read before
+    /// the transaction runs.
     pub fn touches(&self, watches: &Watches) -> Vec<Touch> {
         let watched = watches.keys.iter().map(Touch::write);
         self.queue.iter().flat_map(|queued| touches(&queued.action)).chain(watched).collect()
     }
 
-    /// Runs the commands and returns all replies. If they all access the same register and can be combined, they are
-    /// applied as a single atomic update. Otherwise, they run one at a time, and may be interleaved with other clients'
-    /// reads and writes.
+    /// Runs the commands and returns all replies. If the commands all access the same register and can be combined,
+    /// they are applied as a single atomic update. Otherwise, they run one at a time and may be interleaved with other
+    /// clients' reads and writes.
     pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
         let watched = watches.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if watches.keys.iter().any(|key| !watched.contains_key(key)) {
@@ -132,8 +132,8 @@ impl Transaction {
             let commands: Vec<Step> = self.queue.iter().map(Step::of).collect();
             let work = |copy| ready(apply(&commands, copy));
             match change(&handle, &key, watched.get(&key), work).await {
-                // The commands cannot be combined into a single update. Without `WATCH`, the client may not need
-                // isolation, so each command runs separately.
+                // The commands cannot be combined into a single update. A client that did not use `WATCH` might not
+                // need isolation, so each command runs separately.
                 Err(error) if watched.is_empty() && error.starts_with("UNSUPPORTED ") => {}
                 result => return Ok(result?.map_or(Value::NullArray, Value::Array)),
             }
@@ -185,7 +185,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
     Ok((replies, copy))
 }
 
-/// Returns the key in `touches`, provided that it is the only key and is a register.
+/// Returns the key in `touches` if there is exactly one and it is a register.
 fn register<'a>(touches: &'a [Touch], strong: &StrongPrefixes) -> Option<&'a Bytes> {
     let key = touches.first()?.key().filter(|key| strong.cover(key))?;
     touches.iter().all(|touch| touch.key() == Some(key)).then_some(key)

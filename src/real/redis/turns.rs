@@ -1,6 +1,5 @@
-//! [`Turns`]: the locks that serialise multi-step commands when they write to the same key through the same
-//! node. If two clients on the same node send `GETDEL` for the same key, only one gets the value. If they use different
-//! nodes, both may get it.
+//! [`Turns`]: the locks that serialise a node's multi-step writes to the same key. If two clients on the same node send
+//! `GETDEL` for the same key, only one gets the value. If the clients use different nodes, both might get it.
 
 use std::boxed::Box;
 use std::collections::BTreeSet;
@@ -32,7 +31,7 @@ impl Turns {
         written.map(|key| (checksum(0, key) % LANES) as usize).collect()
     }
 
-    /// Waits until these lanes are free, then locks them.
+    /// Waits until the given lanes are free and locks them.
     pub async fn take(&self, lanes: BTreeSet<usize>) -> Vec<MutexGuard<'_, ()>> {
         let mut taken = Vec::with_capacity(lanes.len());
         for lane in lanes {

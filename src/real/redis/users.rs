@@ -19,7 +19,8 @@ pub const DEFAULT: &str = "default";
 /// A permission level. Each level includes those listed before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Right {
-    /// The permission level of an unauthenticated client. It permits only a few commands, such as `HELLO` and `AUTH`.
+    /// The permission level of an unauthenticated client, which may run only a few commands, such as `HELLO` and
+    /// `AUTH`.
     Greet,
     Read,
     Write,
@@ -37,7 +38,7 @@ pub struct User {
     pub hash: [u8; 32],
 }
 
-/// Redacts the hash, because a weak password can be cracked from it.
+/// Redacts the hash, because it could be used to crack a weak password.
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("User").field("name", &self.name).field("right", &self.right).finish_non_exhaustive()
@@ -58,7 +59,7 @@ impl User {
         self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
     }
 
-    /// Fails if the user is not allowed to access one of the `keys`.
+    /// Fails if the user is denied access to any of the `keys`.
     pub fn admit<'a>(&self, mut keys: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
         let Some(key) = keys.find(|key| !self.may_use(key)) else { return Ok(()) };
         Err(format!(
@@ -81,7 +82,7 @@ impl User {
     }
 }
 
-/// Returns the hash that is stored for a password.
+/// Returns the hash to store for a password.
 pub fn hash(password: &[u8]) -> [u8; 32] {
     Sha256::digest(password).into()
 }
@@ -130,8 +131,8 @@ impl Users {
         self.newcomer.clone()
     }
 
-    /// Returns the user with this name and password. The check's timing leaks neither how much of the password is
-    /// correct nor whether the user exists.
+    /// Returns the user with this name and password. The function's running time reveals neither how much of the
+    /// password is correct nor whether the user exists.
     pub fn find(&self, login: &Login) -> Result<Arc<User>, String> {
         if self.is_empty() {
             // Silently accepting a password would give the client a false sense of security.
@@ -181,7 +182,7 @@ mod tests {
         assert_eq!(find("default", "default"), Ok(Right::Admin));
         assert_eq!(find("reader", "reader"), Ok(Right::Read));
         for (name, password) in [("reader", "default"), ("reader", ""), ("stranger", "reader"), ("", "")] {
-            let error = find(name, password).expect_err("a wrong pair");
+            let error = find(name, password).expect_err("the login must fail");
             assert!(error.starts_with("WRONGPASS "), "{error}");
         }
         assert_eq!(users.newcomer().refusal("GET"), "NOAUTH Authentication required.");

@@ -8,8 +8,8 @@ use crate::base::bytes::Bytes;
 use crate::causal::types::view::{Leaf, View};
 use crate::real::redis::resp::Value;
 
-/// Returns the elements that `KV.GET` returns after the context: the value of a counter or register, the members of a
-/// set, or the alternating fields and values of a map.
+/// Returns the elements that follow the context in a `KV.GET` reply: the value of a counter or register, the members of
+/// a set, or the alternating fields and values of a map.
 pub fn flat(view: View) -> Vec<Value> {
     match view {
         View::Leaf(Leaf::Set(members)) => members.into_iter().map(Value::Bulk).collect(),

@@ -43,7 +43,7 @@ impl Entrance {
         self.0.is_strict && self.0.demands_certificate
     }
 
-    /// Waits for the client's first byte and, if it starts a TLS handshake, completes the handshake.
+    /// Waits for the client's first byte and, if that byte starts a TLS handshake, completes the handshake.
     pub async fn enter(&self, stream: Stream) -> io::Result<Transport> {
         if !begins_handshake(&stream).await? {
             return Ok(Transport::Plain(stream));
@@ -58,8 +58,8 @@ impl Entrance {
         tls.accept(stream).await
     }
 
-    /// Returns the reason the node rejects requests on this connection, or `None` if it accepts them. Local connections
-    /// are always accepted.
+    /// Returns the reason for rejecting requests on this connection, or `None` if requests are allowed. Local
+    /// connections are always accepted.
     pub fn objection(&self, transport: &Transport) -> Option<&'static str> {
         if !self.0.is_strict || transport.is_local() {
             return None;

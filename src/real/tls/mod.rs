@@ -1,8 +1,9 @@
 //! TLS for clients, and for nodes that use certificates instead of a shared secret ([`mutual`]).
 //!
 //! A single port can serve both TLS and plaintext clients, because the first byte of a connection shows whether the
-//! client speaks TLS ([`entrance`]). After that, both kinds of connection share one I/O interface ([`transport`]).
-//! Certificates and keys are loaded from PEM files ([`pem`]), which may change at run time ([`renewal`]).
+//! client speaks TLS ([`entrance`]). Once established, both kinds of connection use the same I/O interface
+//! ([`transport`]). Certificates and keys are loaded from PEM files ([`pem`]), which may change at run time
+//! ([`renewal`]).
 
 pub mod entrance;
 pub mod mutual;

@@ -22,7 +22,7 @@ use crate::real::tls::transport::Transport;
 /// certificate for it.
 pub const NAME: &str = "kvnode-peer";
 
-/// The certificate that a node presents to its peers, and its requirements for theirs.
+/// The certificate that a node presents to its peers, and the requirements that their certificates must meet.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     name: ServerName<'static>,
@@ -77,7 +77,7 @@ impl Certificates {
     }
 
     /// Performs the handshake on an incoming connection. Also returns whether the other end is a peer, so that the
-    /// caller can tell non-peers why they were rejected.
+    /// caller can explain the rejection to a non-peer.
     pub async fn accept(&self, stream: Stream) -> io::Result<(Transport, bool)> {
         let transport = self.settings.accept(stream).await.map_err(explained)?;
         let is_peer = transport.certificate().is_some_and(|certificate| has_name(certificate, &self.name));
@@ -88,7 +88,7 @@ impl Certificates {
 /// Converts a TLS error into a message that says whose certificate is at fault and how to fix it. Other errors are
 /// returned unchanged.
 pub fn explained(error: io::Error) -> io::Error {
-    const TIME: &str = "has expired or is not valid yet: renew it, and check the clocks on both nodes";
+    const TIME: &str = "has expired or is not yet valid: renew it, and check the clocks on both nodes";
     const AUTHORITY: &str = "was issued by an unknown CA: add that CA to `peer_tls.ca` on all nodes";
     const USAGE: &str = "has a restricted extendedKeyUsage: issue it for both serverAuth and clientAuth";
     const NAMELESS: &str = "lacks the expected peer name: set the same `peer_tls.name` on all nodes";
@@ -115,7 +115,7 @@ pub fn explained(error: io::Error) -> io::Error {
             };
             format!("this node's certificate {problem} ({alert:?})")
         }
-        other => format!("TLS failed, so the other end may not be a kvnode with `[peer_tls]` ({other})"),
+        other => format!("TLS failed; the other end might not be a kvnode using `[peer_tls]` ({other})"),
     };
     io::Error::new(ErrorKind::PermissionDenied, text)
 }

@@ -122,7 +122,7 @@ impl Pem {
 
 #[allow(
     deprecated,
-    reason = "the successor to `ring` builds much more slowly, and only adds post-quantum algorithms"
+    reason = "the successor to `ring` builds much more slowly and adds only post-quantum algorithms"
 )]
 fn provider() -> Arc<CryptoProvider> {
     ring::default_provider().into()
@@ -187,12 +187,12 @@ impl Credentials {
         let mut accepting = self.present(builder.with_client_cert_verifier(verifier))?;
         if !has_name(&self.certificate.certificates()?[0], name) {
             return Err(self.certificate.error(
-                format_args!("this certificate lacks the name DNS:{}, required for peers", name.to_str()),
+                format_args!("this certificate lacks the name DNS:{}, which peers require", name.to_str()),
                 "a certificate with this name in its subjectAltName, or a different `peer_tls.name`",
             ));
         }
         let mut opening = client_settings(authorities, Some((self.certificate.clone(), self.key.clone())))?;
-        // Resumed sessions are not reverified, so they would keep working after the certificate has expired.
+        // Resumed sessions are not reverified, so they would keep working even after the certificate had expired.
         accepting.send_tls13_tickets = 0;
         Arc::make_mut(&mut opening).resumption = Resumption::disabled();
         Ok((accepting.into(), opening))
@@ -236,14 +236,14 @@ pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<Cli
 /// Describes why `certificate` is not valid at `now`, or returns `None` if it is valid.
 fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static str> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    // Verification checks the validity period first. With no trust anchors, it then fails for a different reason, which
+    // Verification checks the validity period first. It then fails because there are no trust anchors, but that failure
     // is ignored here.
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {
         Err(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => Some("has expired"),
         Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
-            Some("is not valid yet")
+            Some("is not yet valid")
         }
         _ => None,
     }

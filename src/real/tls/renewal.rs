@@ -16,15 +16,15 @@ use crate::real::host::socket::Stream;
 use crate::real::tls::pem::{Credentials, Files, PemError};
 use crate::real::tls::transport::Transport;
 
-/// The minimum time between checks for changes to the files.
+/// The minimum interval between checks for file changes.
 const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The TLS settings of a port.
 pub trait Settings: Sized + Send + 'static {
-    /// How log messages refer to the parties that connect to the port.
+    /// The name that log messages use for the parties that connect to the port.
     const OTHERS: &str;
 
-    /// Returns the replacement settings after the files have changed.
+    /// Returns new settings that reflect the changed files.
     fn renew(&self, content: &Credentials) -> Result<Self, PemError>;
 
     /// Returns the settings for incoming connections.
@@ -36,7 +36,7 @@ pub trait Settings: Sized + Send + 'static {
 pub struct Renewed<S>(Arc<Mutex<Loaded<S>>>);
 
 impl<S: Settings> Renewed<S> {
-    /// Reads the files, and passes their contents to `derive` to produce the initial settings.
+    /// Reads the files and passes their contents to `derive` to produce the initial settings.
     pub fn new(
         files: Files,
         derive: impl FnOnce(&Credentials) -> Result<S, PemError>,
@@ -50,7 +50,7 @@ impl<S: Settings> Renewed<S> {
 
     /// Calls `work` with the current settings.
     ///
-    /// File I/O and the work itself run on a separate thread, because an RSA signature takes about a millisecond. The
+    /// Both the file I/O and `work` run on a separate thread, because an RSA signature takes about a millisecond. The
     /// lock serialises callers, so a flood of handshakes occupies at most one core.
     pub async fn with<T: Send + 'static>(
         &self,
@@ -74,8 +74,8 @@ struct Loaded<S> {
     files: Files,
     /// When the files were last read.
     seen: Instant,
-    /// The contents of the files when they were last read. If these are unusable, `settings` is still based on the
-    /// earlier contents.
+    /// The contents of the files as of the last read. If these contents are unusable, `settings` still reflects the
+    /// previous ones.
     content: Result<Credentials, PemError>,
     settings: S,
 }
@@ -90,7 +90,7 @@ impl<S: Settings> Loaded<S> {
         &self.settings
     }
 
-    /// Replaces the settings if the files have changed. If the new files cannot be used, logs a warning once.
+    /// Replaces the settings if the files have changed. Logs a single warning if the new files cannot be used.
     fn reload(&mut self) {
         let content = self.files.read();
         if content == self.content {

@@ -16,7 +16,7 @@ use crate::real::host::socket::Stream;
 /// The first byte of every TLS handshake. No Redis command, HTTP request or peer greeting begins with it.
 const HANDSHAKE: u8 = 0x16;
 
-/// Waits for the first byte of a connection, and returns whether it starts a TLS handshake. The byte is not consumed.
+/// Waits for the first byte of a connection and returns whether it starts a TLS handshake. The byte is not consumed.
 pub async fn begins_handshake(stream: &Stream) -> io::Result<bool> {
     let mut first = [0];
     stream.peek(&mut first).await?;
@@ -56,7 +56,7 @@ impl Transport {
         stream.peer_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback())
     }
 
-    /// Sends a prefix of `output` or appends received bytes to `input`, whichever is ready first.
+    /// Sends a prefix of `output` or appends received bytes to `input`, whichever becomes possible first.
     pub async fn exchange(
         &mut self,
         output: &[u8],

@@ -1,11 +1,11 @@
 //! `kvnode backup`: copies the data directory of a running node.
 //!
 //! The node provides a point-in-time description of its directory ([`Moment`]) and keeps running. This tool then copies
-//! the files as of that moment. The node may delete files in the meantime; if the tool still needs one of them, it
-//! requests a newer description and copies what has changed. Tables make up most of the data and are immutable, so on
-//! the same file system a hard link is enough.
+//! the files as of that moment. If the node deletes a file that is still needed, the tool requests a newer description
+//! and copies what has changed. Tables make up most of the data and are immutable, so they are hard-linked if the copy
+//! is on the same file system.
 //!
-//! By the time the copy is used, the node will have acknowledged more writes, so the identity in the copy records that
+//! By the time the copy is used, the node will have acknowledged more writes, so the copy's identity file records that
 //! writes are missing. A node started from the copy first fetches those writes from the other replicas.
 
 use std::collections::BTreeSet;
@@ -33,15 +33,15 @@ use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 use crate::storage::inspect::{self, Inspection};
 
-/// The maximum number of tables to copy before requesting a new description. They are all opened up front, so that they
-/// can still be copied if the node deletes them.
+/// The maximum number of tables to copy before requesting a new description. The tables are all opened up front, so
+/// that they can still be copied if the node deletes them.
 const OPEN_MAX: usize = 256;
 /// The number of bytes written to a file between syncs.
 const PIECE: u64 = 512 << 10;
 /// The maximum number of attempts to copy a member's directory.
 const ROUNDS_MAX: usize = 4096;
 
-/// Copies the data directory of `node` to the new directory `target`, and verifies the copy. Returns the text to print.
+/// Copies the data directory of `node` to the new directory `target` and verifies the copy. Returns the text to print.
 pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
     if fs::read_dir(target).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(error(ErrorKind::AlreadyExists, target, "already exists: choose a new directory"));
@@ -83,7 +83,7 @@ pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::
     io::Error::new(kind, format!("{}: {what}", path.display()))
 }
 
-/// Removes the partial copy left behind by an interrupted backup. Fails if the directory contains anything else.
+/// Removes the partial copy left by an interrupted backup. Fails if the directory contains anything else.
 fn clear(partial: &Path) -> io::Result<()> {
     folder::of_members(partial).iter().rev().try_for_each(|member| clear_member(member))
 }
@@ -117,7 +117,8 @@ fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
         fs::create_dir_all(&target)?;
         copy(node, index, &target)?;
     }
-    // If a slot moved between two members while they were being copied, it might be missing from both copies.
+    // If a slot moved between two members while their directories were being copied, it might be missing from both
+    // copies.
     if before.len() > 1 && !before.iter().map(Moment::layouts).eq(describe(node)?.iter().map(Moment::layouts))
     {
         let what =
@@ -138,7 +139,7 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
         if fs::canonicalize(partial)?.starts_with(fs::canonicalize(&moment.folder)?) {
-            let what = "this is inside the node's data directory, where a backup would prevent the node from \
+            let what = "this path is inside the node's data directory, where a backup would prevent the node from \
                         restarting: choose a different directory";
             return Err(error(ErrorKind::InvalidInput, partial, what));
         }
@@ -147,11 +148,11 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
         }
     }
     let what = "the node replaces its tables faster than they can be copied: choose a directory on the same \
-                file system as the node's data, where no copying is needed";
+                file system as the node's data, so that no copying is needed";
     Err(error(ErrorKind::TimedOut, partial, what))
 }
 
-/// Copies all mutable files. Returns false if the node has deleted one of them in the meantime.
+/// Copies all mutable files. Returns false if the node has deleted any of them in the meantime.
 fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
     let mut opened = Vec::new();
     for (name, bytes) in &moment.growing {
@@ -178,7 +179,7 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Copies the tables listed in the manifest in `partial`, and deletes those that are no longer listed. Returns false if
+/// Copies the tables listed in the manifest in `partial` and deletes those that are no longer listed. Returns false if
 /// any tables are still missing.
 fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
     let live: BTreeSet<FileName> = look(partial, false)?.tables.iter().map(|table| table.file).collect();
@@ -232,7 +233,7 @@ pub fn sync_folder(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Marks the copy as stale relative to the node's data, and verifies it in full.
+/// Marks the copy as stale and verifies it in full.
 fn finish(partial: &Path) -> io::Result<()> {
     let failed = |what: &dyn std::fmt::Display| error(ErrorKind::InvalidData, partial, what);
     let mut disk = RealDisk::open(partial)?;

@@ -23,8 +23,8 @@ const PENDING: &str = "the members have not agreed on the requested change yet; 
 #[derive(Clone, Debug)]
 pub enum Task {
     Status,
-    /// Show which data a change would move, without applying it. The string specifies the change in `KV.CLUSTER`
-    /// syntax, for example `REMOVE n3`.
+    /// Show which data a change would move, without applying the change. The string specifies the change in
+    /// `KV.CLUSTER` syntax, for example `REMOVE n3`.
     Plan(String),
     Change(String),
 }
@@ -171,7 +171,7 @@ fn status(reply: &Value) -> String {
     out
 }
 
-/// Describes the change in progress, and the nodes that may be blocking it.
+/// Describes the change in progress and the nodes that may be blocking it.
 fn change(members: &[Value]) -> String {
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
@@ -212,7 +212,7 @@ fn plan(reply: &Value) -> String {
             .map(|seconds| format!(" ({} at the previous transfer rate)", span(seconds))),
     );
     let fullest = nodes.iter().max_by_key(|node| node["slots"].as_u64());
-    out.extend(fullest.map(|node| format!("\nmost slots afterwards: {}", text(&node["node"]))));
+    out.extend(fullest.map(|node| format!("\nnode with the most slots afterwards: {}", text(&node["node"]))));
     let [before, after] = ["replicas_before", "replicas"].map(|name| reply[name].as_u64().unwrap_or(0));
     if after != before {
         let warning = if after < before { "WARNING: " } else { "" };

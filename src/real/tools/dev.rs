@@ -1,7 +1,7 @@
-//! `kvnode dev`: a small local cluster for experimenting.
+//! `kvnode dev`: a small local cluster to experiment with.
 //!
 //! As in production, each node is a separate process, so that it can be killed and restarted manually. A node exits
-//! when its standard input is closed, which happens whenever `kvnode dev` exits or is killed, so no node is orphaned.
+//! when its standard input is closed. That happens whenever `kvnode dev` exits or is killed, so no node is orphaned.
 
 use std::format;
 use std::fs::{self, File, OpenOptions};
@@ -25,9 +25,9 @@ const FORMING: Duration = Duration::from_secs(30);
 const STOPPING: Duration = Duration::from_secs(10);
 /// The interval at which the nodes are polled.
 const GLANCE: Duration = Duration::from_millis(100);
-/// The offset of a node's peer port from its client port, if a base port is given.
+/// The offset from a node's client port to its peer port when a base port is given.
 const PEER_OFFSET: u16 = 1000;
-/// The offset of a node's HTTP port from its client port, if a base port is given.
+/// The offset from a node's client port to its HTTP port when a base port is given.
 const HTTP_OFFSET: u16 = 2000;
 
 /// The cluster to start.
@@ -68,7 +68,7 @@ impl fmt::Display for DevError {
     }
 }
 
-/// Adds `what` to an error as context, to show which file or operation failed.
+/// Adds `what` to an error to show which file or operation failed.
 fn doing<T>(what: impl fmt::Display, result: io::Result<T>) -> Result<T, DevError> {
     result.map_err(|error| DevError::Io { what: what.to_string(), error })
 }
@@ -102,7 +102,7 @@ pub fn run(plan: &Plan) -> Result<(), DevError> {
     let (root, temporary) = match &plan.data {
         Some(root) => {
             doing(root.display(), fs::create_dir_all(root))?;
-            // The path is made absolute, so that the nodes can be restarted from any directory.
+            // The path is made absolute so that the nodes can be restarted from any directory.
             (doing(root.display(), root.canonicalize())?, None)
         }
         None => {
@@ -139,7 +139,7 @@ pub fn run(plan: &Plan) -> Result<(), DevError> {
     })
 }
 
-/// Writes any missing configuration files. Existing files are left untouched, preserving their ports and any manual
+/// Writes any missing configuration files. Existing files are left untouched to preserve their ports and any manual
 /// edits.
 async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
     // All ports stay bound until the last one has been chosen, so that none is chosen twice.
@@ -225,8 +225,8 @@ fn start(number: u16, root: &Path) -> Result<NodeProcess, DevError> {
 }
 
 impl NodeProcess {
-    /// Returns whether the node responds and reports that the cluster has `nodes` members, all of which have their
-    /// data. Fails if the node requires a password, which the user may have added to an existing configuration.
+    /// Returns whether the node reports a cluster of `nodes` members, all of which have their data. Fails if the node
+    /// requires a password (the user may have added one to an existing configuration).
     async fn is_ready(&self, nodes: usize) -> Result<bool, DevError> {
         let status = match ask(&self.client.into(), "KV.CLUSTER STATUS").await {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => doing(&self.name, Err(error))?,
@@ -269,7 +269,7 @@ impl Cluster {
         let _unreadable = File::open(&log).and_then(|mut file| Read::read_to_string(&mut file, &mut text));
         let lines: Vec<&str> = text.lines().collect();
         let last = lines[lines.len().saturating_sub(5)..].join("\n");
-        // The error includes the tail of the log, because a temporary directory is deleted along with its logs.
+        // The error includes the tail of the log, because logs in a temporary directory are deleted on exit.
         Err(DevError::Node { name: node.name.clone(), log, last })
     }
 
@@ -321,7 +321,7 @@ impl Drop for Cluster {
             let _reaped = node.process.wait();
         }
         let Some(root) = &self.temporary else { return };
-        // A node that was restarted manually is not a child of this process, and may still need its directory.
+        // A node that was restarted manually is not a child of this process and may still need its directory.
         match self.nodes.iter().find(|node| folder::is_in_use(&node.folder.join("data"))) {
             Some(node) => print(&format!("{} is still running: keeping {}\n", node.name, root.display())),
             None => {

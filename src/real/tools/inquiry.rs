@@ -1,4 +1,4 @@
-//! Sends a command to a running node over its client port, for the `kvnode` tools.
+//! Lets the `kvnode` tools send a command to a running node's client port.
 
 use std::env;
 use std::format;
@@ -13,12 +13,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::real::redis::users::DEFAULT;
 use crate::real::tools::remote::Remote;
 
-/// The timeout for connecting to a node and, separately, for its reply.
+/// The timeout for connecting to a node. The same timeout applies separately to the reply.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The environment variable that holds the node's password, or `file:` followed by the path to a password file. A
 /// password on the command line would be visible to every user on the machine.
 const PASSWORD: &str = "KVNODE_PASSWORD";
-/// The environment variable that holds the user name, if it is not `default`.
+/// The environment variable that holds the username. It is not needed for the `default` user.
 const USER: &str = "KVNODE_USER";
 
 /// Sends the command in `line` and returns the reply text. Fails if the node replies with an error. The error kind is
@@ -32,7 +32,7 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     stream.flush().await?;
     let mut reply = String::new();
     tokio::time::timeout(PATIENCE, stream.read_to_string(&mut reply)).await??;
-    // The reply to `AUTH` is skipped unless the password was wrong. A node without passwords also rejects `AUTH`, but
+    // The reply to `AUTH` is ignored unless the password was wrong. A node without passwords also rejects `AUTH` but
     // still answers the command. If there is only one reply, the node refused the connection, and that reply is the
     // error.
     let (_, rest) = reply.split_once("\r\n").unwrap_or_default();
@@ -40,7 +40,7 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     text_of(if is_answer { &reply } else { rest })
 }
 
-/// Appends a login command with the user name and password from the environment. Returns false if no password is set.
+/// Appends a login command with the username and password from the environment. Returns false if no password is set.
 pub fn log_in(out: &mut Vec<u8>) -> bool {
     let Ok(password) = env::var(PASSWORD) else { return false };
     let file = password.strip_prefix("file:").and_then(|path| fs::read_to_string(path).ok());

@@ -1,4 +1,4 @@
-//! The `kvnode` commands other than `serve`. They start a local cluster for experimenting; reconfigure, benchmark and
+//! The `kvnode` commands other than `serve`. These commands start a local test cluster; reconfigure, benchmark and
 //! monitor a running cluster; and back up, restore and inspect data directories.
 
 pub mod backup;

@@ -22,7 +22,7 @@ use crate::real::tools::remote::Remote;
 
 /// The sampling interval.
 const EVERY: Duration = Duration::from_secs(1);
-/// The `INFO` fields that count the keys a node has sent or received for replica repair.
+/// The `INFO` fields that count the keys sent or received during replica repair.
 const REPAIRS: [&str; 3] = ["fact_hint_delivered", "fact_read_repaired", "fact_repaired"];
 
 /// The output mode.
@@ -63,7 +63,7 @@ pub fn run(node: &Remote, show: Show) -> io::Result<()> {
         match show {
             Show::Json => return writeln!(out, "{report}"),
             _ if !is_live => return out.write_all(text(&report).as_bytes()),
-            // To avoid flicker, move the cursor to the top left, clear the rest of each line after its text, and then
+            // To avoid flicker, move the cursor to the top left, overwrite each line and clear its remainder, and then
             // clear the rest of the screen.
             _ => write!(out, "\x1b[H{}\x1b[J", text(&report).replace('\n', "\x1b[K\n"))?,
         }
@@ -142,7 +142,7 @@ fn percentile(counts: &Counts, percent: u64) -> Option<f64> {
     found.map(|(bound, _)| bound.as_secs_f64() * 1e3)
 }
 
-/// Describes what happened between two samples.
+/// Summarises the activity between two samples.
 fn compare(before: &Sample, now: &Sample) -> Value {
     let seconds = (now.at - before.at).as_secs_f64();
     let nothing = Info::new();

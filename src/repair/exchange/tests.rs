@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 const LAYOUT: u64 = 4;
 
-/// An in-memory replica that stores a digest for each key. Merging two digests yields the larger one.
+/// An in-memory replica that stores a digest for each key. When two digests are merged, the larger one wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Replica {
     stored: BTreeMap<Bytes, u128>,
@@ -65,7 +65,7 @@ fn answer(replica: &Replica, message: Exchange) -> Result<Response, Refused> {
     respond(&replica.forest, LAYOUT, &|_| true, COMPARED_SLOTS_MAX, &mut rng(), message)
 }
 
-/// Runs one round, initiated by the first replica, until no messages remain.
+/// Starts a round on the first replica and delivers messages until none remain.
 fn round(replicas: &mut [Replica; 2], shared: &dyn Fn(Slot) -> bool, rng: &mut Stream) -> Cost {
     let mut cost = Cost::default();
     let mut queue: VecDeque<(usize, Exchange)> = VecDeque::new();
@@ -159,7 +159,7 @@ fn only_shared_slots_are_repaired() {
 }
 
 #[test]
-fn every_differing_slot_gets_its_turn() {
+fn no_differing_slot_is_starved() {
     let mut replicas = [Replica::holding((0..400).map(|number| (key(number), 1))), Replica::default()];
     let mut rng = rng();
     let first = round(&mut replicas, &everything, &mut rng);
@@ -244,7 +244,7 @@ fn requests_for_unshared_slots_are_ignored() {
     }
 }
 
-/// Generates keys in a few slots. One of these slots contains many keys, because they share a hash tag.
+/// Generates keys in a few slots. One of these slots contains many keys that share a hash tag.
 fn some_entries() -> impl Strategy<Value = Vec<(Bytes, u128)>> {
     let name = prop_oneof![
         (0u32..40).prop_map(|number| alloc::format!("{{tag}}{number}")),

@@ -1,8 +1,8 @@
 //! An address identifies a moment in a run, for example `19; omit; 40:5be1c07a`.
 //!
-//! An address lists each moment at which the run was changed, together with the change, and ends with the target
-//! moment. The fingerprint after the colon is derived from the trace hash. Without it, a different build or an edited
-//! scenario would silently show a different moment with the same number.
+//! An address lists each change to the run, together with the moment at which it was made, and ends with the target
+//! moment. The fingerprint after the colon is derived from the trace hash. Without the fingerprint, the same address
+//! could silently open a different moment in another build or after the scenario has been edited.
 
 use std::format;
 use std::string::String;
@@ -25,7 +25,7 @@ pub fn fingerprint(world: &World) -> String {
     format!("{:08x}", world.trace_hash() >> 32)
 }
 
-/// Returns the commands that navigate from the start of a run to an address.
+/// Returns the commands that lead from the start of a run to the moment at `address`.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
         Some("omit" | "delay" | "fault" | "reseed" | "") => part.into(),

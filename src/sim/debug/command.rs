@@ -48,7 +48,7 @@ pub const COMMANDS: [(&str, &str); 26] = [
     ("help", "list the commands and conditions"),
 ];
 
-/// The run to debug, and the text of its scenario file.
+/// The run being debugged and the text of its scenario file.
 pub struct Debugger {
     pub session: Session,
     pub text: String,
@@ -119,7 +119,7 @@ impl Debugger {
         }
     }
 
-    /// Describes the current moment: the last event, and the next one.
+    /// Describes the current moment: the last event and the next one.
     pub fn place(&self) -> String {
         let world = self.session.world();
         let last = self.session.last().unwrap_or("at the beginning");
@@ -172,14 +172,14 @@ impl Debugger {
             let goes_on = self.session.step();
             if !goes_on || condition.after(self.session.world(), is_wanted) {
                 self.session.go_to(self.session.events());
-                let never = "the condition is not met before the run ends";
+                let never = "the run ends before the condition is met";
                 return if goes_on { Ok(self.place()) } else { Err(never.into()) };
             }
         }
     }
 
-    /// Rewinds to the last moment at which the condition became true. The intervals between the session's snapshots are
-    /// searched one at a time, latest first.
+    /// Rewinds to the last moment at which the condition became true. Searches backwards, one snapshot interval at a
+    /// time.
     fn since(&mut self, words: &[&str]) -> Answer {
         let now = self.session.events();
         let mut end = now;
@@ -239,7 +239,7 @@ impl Debugger {
         Ok(format!("change applied. Use `verdict` to see the new outcome\n{}", self.place()))
     }
 
-    /// Injects a fault. Its syntax is the same as in a scenario file, but `at` may be omitted.
+    /// Injects a fault. The syntax is the same as in a scenario file, but `at` may be omitted.
     fn fault(&mut self, text: &str) -> Answer {
         let complain = |why: String| {
             format!("{why}\nexpected a fault such as crash = {{ node = \"n2\", for = \"1s\" }}")

@@ -1,6 +1,7 @@
 //! Lists the differences between two worlds in terms of nodes, faults, operations, data and facts.
 //!
-//! A field-by-field comparison, as used for twins, would bury these differences in noise from timers and buffers.
+//! A field-by-field comparison, like the one used for twins, would bury these differences in noise from timers and
+//! buffers.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -43,7 +44,7 @@ fn line(name: &str, old: &str, new: &str) -> Option<String> {
     (old != new).then(|| format!("  {name}: {old} → {new}\n"))
 }
 
-/// Compares the data for every key that clients have accessed, on the nodes that are running in both worlds.
+/// Compares the data for every key that clients have accessed. Only nodes running in both worlds are compared.
 fn data(old: &World, new: &World) -> Vec<String> {
     let keys: BTreeSet<&Bytes> = old.history().iter().chain(new.history()).map(|one| &one.key).collect();
     let hosts =
@@ -59,7 +60,7 @@ fn data(old: &World, new: &World) -> Vec<String> {
     });
     let mut lines: Vec<String> = changes.take(DATA_MAX + 1).collect();
     if let Some(last) = lines.get_mut(DATA_MAX) {
-        *last = "  more data differs: `show KEY` shows any key\n".into();
+        *last = "  further differences omitted: use `show KEY` to inspect a key\n".into();
     }
     lines
 }

@@ -79,9 +79,9 @@ impl Condition {
         Ok(Condition { what, watched: of.map(Watched::new), was: false })
     }
 
-    /// Starts observing a world at its current moment.
+    /// Starts observing a world from the current moment.
     pub fn begin(&mut self, world: &World) {
-        // The first call reads the current data. Without this call, all data would count as changed.
+        // This initial call records the current data. Otherwise, all data would appear to have changed.
         self.is_met(world);
         self.was = self.is_met(world);
     }

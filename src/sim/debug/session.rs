@@ -1,4 +1,4 @@
-//! [`Session`]: a run that can move to any moment, forwards or backwards.
+//! [`Session`]: a run that can seek forwards or backwards to any moment.
 //!
 //! To go back, the session restores an earlier snapshot and replays from there. The simulation is deterministic, so it
 //! reaches exactly the same state as before.
@@ -20,10 +20,10 @@ use crate::sim::scenario::Scenario;
 use crate::sim::world::fault::Fault;
 use crate::sim::world::{Change, World};
 
-/// The initial number of events between snapshots. It doubles whenever there are too many snapshots.
+/// The initial number of events between snapshots. The interval doubles whenever there are too many snapshots.
 const COPY_EVERY: u64 = 2_000;
 const COPIES_MAX: usize = 64;
-/// The distance, in events, between the nearby snapshot and the jump target that follows it.
+/// The number of events between the nearby snapshot and the target of a jump.
 const NEARBY: u64 = 500;
 
 /// A change to the rest of a run.
@@ -43,11 +43,11 @@ pub struct Session {
     last: Option<String>,
     copies: BTreeMap<u64, Simulation>,
     copy_every: u64,
-    /// A snapshot from shortly before the target of the last long jump, because the next move is often a small step
-    /// back.
+    /// A snapshot from shortly before the target of the last long jump. It is kept because the next move is often a
+    /// small step back.
     nearby: Option<Simulation>,
-    /// The changes to the run, each with the number of events that precede it. They are reapplied whenever the session
-    /// replays past them.
+    /// The changes to the run, each with the number of events that precede it. Each change is reapplied whenever a
+    /// replay passes that point.
     edits: Vec<(u64, Edit)>,
 }
 
@@ -84,7 +84,7 @@ impl Session {
         if next > calm + plan.settle || world.events() >= plan.events_max {
             return true;
         }
-        // Once the clients have stopped, a run periodically checks whether the cluster has recovered.
+        // Once the clients have stopped, the cluster is checked periodically for recovery.
         let first = Instant((calm + ASK_EVERY).0.next_multiple_of(TELL_EVERY.0));
         if next <= first {
             return false;
@@ -136,7 +136,7 @@ impl Session {
         }
     }
 
-    /// Moves to just after the last event due by `at`.
+    /// Moves to just after the last event due at or before `at`.
     pub fn go_to_time(&mut self, at: Instant) {
         if self.world().now() > at {
             let earlier = self.copies.iter().rev().find(|(_, copy)| copy.world.now() <= at);
@@ -169,7 +169,7 @@ impl Session {
         &self.edits
     }
 
-    /// Returns the outcome of the run with these changes. The run is replayed from the beginning, because the verdict
+    /// Returns the outcome of the run with `edits` applied. The run is replayed from the beginning, because the verdict
     /// also depends on the copies that are healed along the way.
     pub fn end_with(&self, edits: &[(u64, Edit)]) -> Ended {
         let mut edits = edits.iter().peekable();
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_keeps_its_timers_after_one_of_them_is_changed() {
+    fn a_node_keeps_its_timers_after_one_is_omitted_or_delayed() {
         for change in [Change::Omit, Change::Delay(Duration::from_millis(1))] {
             let mut session = session();
             session.go_to(500);

@@ -40,7 +40,7 @@ pub fn faults(world: &World) -> impl Iterator<Item = String> {
         .map(|(fault, _)| format!("{} {}", fault.action.kind(), fault.action.whom()))
 }
 
-/// Lists the frames in flight with their arrival times, optionally only those to or from one node.
+/// Lists the frames in flight and their arrival times. If `node` is given, lists only frames to or from it.
 pub fn frames(world: &World, node: Option<usize>) -> String {
     let mut text = String::new();
     for (at, event) in world.pending() {

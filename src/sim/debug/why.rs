@@ -39,7 +39,7 @@ fn draw(rows: Vec<Row>, width: usize) -> String {
     Diagram::new(&rows, &BTreeMap::new(), ROWS_MAX).text(width)
 }
 
-/// Traces where a node's data for a key came from: which node or client sent it, where the sender got it, and so on.
+/// Traces the origin of a node's data for a key: which node or client sent it, where the sender got it, and so on.
 pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> String {
     let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
@@ -60,8 +60,8 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
     draw(path, width)
 }
 
-/// Explains why one node believes that another is down: the last frame received from the other node, and the first
-/// suspicions received after it. Nodes are numbered from 0.
+/// Explains why one node believes that another is down. Shows the last frame received from the other node and the first
+/// few suspicions received after that frame. Nodes are numbered from 0.
 pub fn down(
     session: &mut Session,
     (node, whom): (usize, usize),

@@ -29,8 +29,8 @@ pub enum Stop {
     Unhealed(Unhealed),
 }
 
-/// Runs all applicable checks on a run that ended for the reason in `stop`. Returns the verdict, the reasons for it,
-/// and the result of each check.
+/// Runs all applicable checks on a run that ended for the reason given by `stop`. Returns the verdict, the reasons for
+/// it, and the result of each check.
 pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, Vec<Check>) {
     let Simulation { world, judge } = simulation;
     let scenario = world.scenario();
@@ -54,7 +54,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(expect::absent(&scenario.expect, world.facts()));
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);
-    // Damage caused by a fault must be repaired in time. Without such a fault, there must be no damage at all.
+    // Damage caused by a fault must be repaired in time. If no fault caused damage, there must be none at all.
     let storage = check::storage::check(world.hosts().iter().map(|host| &host.disk));
     if judge.ghost().is_quiet() { &mut checks } else { &mut recovery }.push(storage);
     recovery.extend(
@@ -95,13 +95,13 @@ fn is_unmeasured(check: &Check) -> bool {
     !check.ok && check.findings.iter().all(|finding| finding.kind == expect::NOT_MEASURED)
 }
 
-/// Returns whether the disks are free of injected damage. Damage to data that no client reads remains until scrubbing
-/// finds it, so its repair can take longer than the rest of the recovery.
+/// Returns whether the disks are free of injected damage. If no client reads the damaged data, only scrubbing can find
+/// the damage, so the repair can take longer than the rest of the recovery.
 pub fn is_undamaged(Simulation { world, judge }: &Simulation) -> bool {
     judge.ghost().is_quiet() || check::storage::check(world.hosts().iter().map(|host| &host.disk)).ok
 }
 
-/// Returns the reasons why the run is vacuous: a fault had no effect, a required fact did not occur, or no operation
+/// Returns the reasons the run is vacuous: a fault had no effect, a required fact did not occur, or no operation
 /// succeeded.
 fn vacuous(world: &World) -> Vec<String> {
     let scenario = world.scenario();

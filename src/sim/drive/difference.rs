@@ -1,7 +1,7 @@
-//! Finds the first field in which two values differ, with its path: `node 3 / node / store / engine / wal / appended`.
+//! Finds the path to the first field in which two values differ: `node 3 / node / store / engine / wal / appended`.
 //!
-//! The pretty-printed `Debug` output of the two values is compared line by line. This needs no type-specific code. It
-//! is slow, but runs only once, after two worlds have diverged.
+//! The pretty-printed `Debug` output of the two values is compared line by line. The comparison needs no type-specific
+//! code. It is slow, but it runs only once, after two worlds have diverged.
 
 use core::fmt::Debug;
 use std::format;
@@ -41,7 +41,7 @@ struct Frame {
     line: usize,
     /// The number of elements seen so far.
     count: usize,
-    /// Whether this is a tuple struct or a tuple variant. If so, paths omit the positions of its fields.
+    /// Whether this is a tuple struct or a tuple variant. If so, paths omit its field indices.
     is_wrapper: bool,
 }
 

@@ -3,8 +3,8 @@
 //! Recovery at the end of a run proves little: the cluster may have been stuck earlier, until a later write, crash or
 //! restart unblocked it. The simulation is therefore cloned periodically and whenever a fault starts or ends. In the
 //! clone, clients stop, all faults end, and all stopped nodes are restarted. The clone must recover within the
-//! scenario's `settle` time, without losing an acknowledged write. It is then discarded. The original is unaffected,
-//! which a test verifies by comparing hashes.
+//! scenario's `settle` time without losing an acknowledged write. It is then discarded. A test compares hashes to
+//! verify that the original is unaffected.
 
 use std::format;
 use std::string::String;
@@ -23,11 +23,11 @@ use crate::sim::world::World;
 
 /// The interval at which a calm cluster is checked for recovery, in virtual time.
 pub const ASK_EVERY: Duration = Duration::from_millis(500);
-/// A fault triggers a clone only if at least the regular interval divided by this number has elapsed since the last
-/// one. Without this rate limit, flapping links would trigger far too many clones.
+/// The maximum rate of fault-triggered clones, as a multiple of the regular rate. Without this limit, flapping links
+/// would trigger far too many clones.
 const SHARE_BETWEEN: u64 = 10;
 
-/// The verdict on a clone that did not recover, or that lost an acknowledged write.
+/// The verdict on a clone that failed to recover or lost an acknowledged write.
 #[derive(Clone, Debug)]
 pub struct Unhealed {
     pub verdict: Verdict,
@@ -109,7 +109,7 @@ impl Heals {
     pub fn check(&self) -> Option<Check> {
         let Heals { clones, slowest, events, .. } = self;
         let detail = format!(
-            "{clones} healed copies recovered, the slowest within {slowest}; they took {events} events"
+            "{clones} healed copies recovered, the slowest within {slowest} ({events} events in total)"
         );
         (self.clones > 0).then(|| Check::passed("heal", detail))
     }
@@ -118,7 +118,7 @@ impl Heals {
         self.underway
     }
 
-    /// Returns the number of clones, and the number of events they processed.
+    /// Returns the number of clones and the number of events they processed.
     pub fn effort(&self) -> (u64, u64) {
         (self.clones, self.events)
     }
@@ -130,8 +130,7 @@ fn turns(world: &World) -> usize {
     effects.map(|effect| usize::from(effect.began.is_some()) + usize::from(effect.ended.is_some())).sum()
 }
 
-/// Runs a calm simulation until the cluster has recovered. Returns false if the cluster has not recovered by `end`, or
-/// if the event limit is reached.
+/// Runs a calm simulation until the cluster has recovered. Returns false if `end` or the event limit is reached first.
 fn recover(simulation: &mut Simulation, end: Instant) -> bool {
     let (mut ask, mut recovery) = (simulation.world.now(), Recovery::default());
     loop {
@@ -154,13 +153,13 @@ fn recover(simulation: &mut Simulation, end: Instant) -> bool {
 /// Polls a calm cluster for recovery.
 #[derive(Default)]
 pub struct Recovery {
-    /// The value of [`progress`] at the last full key scan that found the cluster still unrecovered.
+    /// The value of [`progress`] at the last full key scan that found recovery incomplete.
     stuck_at: Option<u64>,
 }
 
 impl Recovery {
-    /// Returns whether the cluster has fully recovered. Reading all keys is slow, so they are reread only if a node has
-    /// made progress, or if this is the last check.
+    /// Returns whether the cluster has fully recovered. A full key scan is slow, so it is repeated only if a node has
+    /// made progress or this is the last check.
     pub fn is_complete(&mut self, world: &World, is_last: bool) -> bool {
         if !stuck::is_at_rest(world) || (!is_last && self.stuck_at == Some(progress(world))) {
             return false;
@@ -230,20 +229,19 @@ mod tests {
         cut.world.network.cut(0, &links, now, None);
         assert!(!recover(&mut cut, end));
         let reasons = texts(&stuck::explain(&cut.world));
-        assert!(said(&reasons, "hints for n5, the first for \"k"), "{reasons:#?}");
+        assert!(said(&reasons, "hints for n5: ") && said(&reasons, "first key \"k"), "{reasons:#?}");
         assert!(said(&reasons, "n5 down (accused by n"), "{reasons:#?}");
         assert!(said(&reasons, "n5 believes: layout 1; n1 down (accused by n4 n5)"), "{reasons:#?}");
         assert!(said(&reasons, "slot "), "{reasons:#?}");
     }
 
-    /// Without hints, and with an hour between Merkle exchanges, a replica that missed a write does not receive it in
-    /// time.
+    /// With no hints and an hour between Merkle exchanges, a replica that missed a write does not receive it in time.
     #[test]
     fn an_unrepaired_slot_is_reported_with_its_keys_and_clocks() {
         let text = SMALL
             .replace("gossip_every", "sloppy = false\nexchange_every = \"60m\"\ngossip_every")
             .replace("loss = \"0.5%\"", "loss = \"20%\"");
-        // The test tries several seeds and times, until a coordinator crashes before its write reaches all replicas.
+        // The test tries several seeds and times until a coordinator crashes before its write reaches all replicas.
         let moments = (0..40).map(|at| (at / 4, Duration::from_millis(5_100 + at % 4 * 200)));
         let unhealed = { moments }.find_map(|(seed, at)| heals().heal(&simulation_of(&text, at, seed)).err());
         let Unhealed { verdict, reasons, .. } = unhealed.expect("one of the copies must get stuck");
@@ -265,7 +263,7 @@ mod tests {
         assert!(said(&reasons, "still open: "), "{reasons:?}");
     }
 
-    /// The disk on n2 fails while the copy is healing, so a pending write to it never completes.
+    /// The disk on n2 fails while the copy is healing, so a pending disk write never completes.
     #[test]
     fn a_node_that_fails_during_healing_is_reported() {
         let mut simulation = simulation(SMALL, Duration::from_secs(3));
@@ -279,7 +277,7 @@ mod tests {
         assert!(said(&reasons, "n2"), "{reasons:#?}");
     }
 
-    /// The copy recovers every acknowledged write except one that the test fabricated.
+    /// The copy retains every acknowledged write except one that the test fabricated.
     #[test]
     fn losing_an_acknowledged_write_in_a_copy_breaks_a_promise() {
         let mut simulation = simulation(SMALL, Duration::from_millis(2_500));
@@ -312,8 +310,8 @@ mod tests {
                 due.push(simulation.world.now().0 / 1_000_000_000);
             }
         }
-        // The partition starts at 4 s. The crash at 5 s follows too soon after the first clone, so the second clone, at
-        // 6 s, covers both the crash and the restart. The end of the partition at 7 s follows too soon after the second
+        // The partition starts at 4 s. The crash at 5 s comes too soon after the first clone, so the second clone, at 6
+        // s, covers both the crash and the restart. The end of the partition at 7 s comes too soon after the second
         // clone, so the third clone is made at 8 s.
         assert_eq!(due, [4, 6, 8]);
         assert!(!Heals::new(HealPlan { every: Duration::ZERO }).is_due(&simulation.world));

@@ -1,7 +1,7 @@
 //! Narrates a run event by event, so that a reader can follow a single request or node.
 //!
-//! Each event gets one line with its number, time and kind, and the node, client or fault involved. For a frame
-//! delivery, the line also shows the message. The line is written before the event is processed, and writing it does
+//! Each event gets one line, which shows its number, time and kind, followed by the node, client or fault involved. For
+//! a frame delivery, the line also shows the message. The line is written before the event is processed. Narration does
 //! not affect the run.
 //!
 //! ```text

@@ -1,9 +1,9 @@
 //! Runs a simulation to completion and produces its verdict.
 //!
 //! For the scenario's `duration`, clients send requests and faults occur. The simulation is copied periodically to
-//! check whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). After the `duration`, the calm
-//! phase begins: clients stop, faults end, all nodes are started, and the cluster has a limited time to recover.
-//! Finally, all checks run ([`conclude`](crate::sim::drive::conclude)).
+//! check whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). The calm phase follows: clients
+//! stop, faults end, all nodes are started, and the cluster has a limited time to recover. Finally, all checks run
+//! ([`conclude`](crate::sim::drive::conclude)).
 
 use std::any::Any;
 use std::format;
@@ -36,7 +36,7 @@ pub struct Ended {
     /// The reasons for the verdict. Empty if the run passed.
     pub reasons: Vec<String>,
     pub checks: Vec<Check>,
-    /// The results from the copies healed during the run.
+    /// The results for the copies healed during the run.
     pub heals: Heals,
     pub state_hash: u64,
 }
@@ -46,7 +46,7 @@ struct Driver<'a> {
     simulation: Simulation,
     twins: Option<Twins>,
     heals: Heals,
-    /// A callback invoked before each event. It may modify that event.
+    /// A callback that runs before each event and may modify it.
     tell: Option<&'a mut dyn FnMut(&mut World)>,
 }
 
@@ -115,8 +115,8 @@ impl<'a> Driver<'a> {
         Driver { simulation, twins, heals, tell: None }
     }
 
-    /// Runs the simulation until a stop condition is met, and returns the reason. If there is a twin, the two are then
-    /// compared one last time.
+    /// Runs the simulation to its end and returns the reason it stopped. If there is a twin, the two simulations are
+    /// then compared one last time.
     fn drive(&mut self, progress: &mut dyn FnMut(&World)) -> Stop {
         let stop = self.drive_on(progress);
         match (&stop, &mut self.twins) {

@@ -2,7 +2,7 @@
 //!
 //! Identical replicas prove only that the nodes can talk to each other. A cluster that fails every request could still
 //! recover, and its history would show no broken promise. New clients therefore send requests to a copy of the
-//! recovered world. Each node gets its own client, which must complete at least one read and one write successfully.
+//! recovered world. Each node gets its own client, which must successfully complete at least one read and one write.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -18,8 +18,8 @@ use crate::sim::world::operation::Class;
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
 use crate::sim::world::workload::script::Script;
 
-/// The time limit for every node to serve a read and a write. Nodes may need most of this time to detect that another
-/// node is back.
+/// The time within which every node must serve a read and a write. Nodes may need most of this time to detect that
+/// another node is back.
 const WITHIN: Duration = Duration::from_secs(60);
 /// The maximum number of nodes to test.
 const NODES_MAX: usize = 100;
@@ -51,10 +51,10 @@ pub fn check(recovered: &Simulation) -> Check {
         let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
-    findings.conclude("service", format!("{nodes} nodes, each served a read and a write after recovery"))
+    findings.conclude("service", format!("{nodes} nodes each served a read and a write after recovery"))
 }
 
-/// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key range is
+/// Returns a plan with one client per node. Each client repeatedly reads a key and then writes to it. The key space is
 /// so large that nearly every write creates a new key.
 fn plan(nodes: usize, start: Instant) -> ClientPlan {
     ClientPlan {
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn every_healthy_node_serves_requests_and_the_original_is_unchanged() {
+    fn a_healthy_cluster_passes_and_the_original_world_is_unchanged() {
         let simulation = recovered("");
         let before = simulation.state_hash();
         let check = check(&simulation);

@@ -36,7 +36,7 @@ impl Simulation {
         step
     }
 
-    /// Lets the judge's adversary choose targets for faults that are still untargeted.
+    /// Lets the judge's adversary choose targets for faults that have none yet.
     fn aim(&mut self) {
         if self.world.waiting_aims().is_empty() || self.world.strikes_next() {
             return;

@@ -19,7 +19,7 @@ use crate::sim::world::face::Core;
 const SHOWN: usize = 3;
 
 /// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no client is
-/// waiting for a response, no hints or writes from a dissolved cluster remain to be handed over, and all replicas of
+/// waiting for a response, all hints and all writes from dissolved clusters have been handed over, and all replicas of
 /// each slot have identical Merkle trees.
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
@@ -30,7 +30,7 @@ pub fn is_at_rest(world: &World) -> bool {
         && differing(&nodes).next().is_none()
 }
 
-/// Returns the reasons why the cluster does not recover, excluding those already reported by the liveness checks.
+/// Returns the reasons the cluster has not recovered, excluding those already reported by the liveness checks.
 pub fn explain(world: &World) -> Vec<Finding> {
     let probe = probe(world);
     let nodes: Vec<&Core> = running(world).collect();
@@ -45,7 +45,7 @@ pub fn explain(world: &World) -> Vec<Finding> {
     }
     for node in nodes.iter().filter(|node| node.is_rebuilding()) {
         let node = node.id();
-        let text = format!("{node} lost its disk and is still rebuilding it");
+        let text = format!("{node} lost its disk and is still rebuilding its data");
         add(Finding::new("rebuilding", text).on([node]));
         concerned.insert(node);
     }
@@ -75,7 +75,7 @@ fn running(world: &World) -> impl Iterator<Item = &Core> {
     world.hosts().iter().filter_map(|host| host.node.as_ref())
 }
 
-/// Returns each slot in which two replicas have different Merkle trees, together with those replicas.
+/// Returns each slot for which two replicas have different Merkle trees, together with those replicas.
 fn differing<'a>(nodes: &'a [&'a Core]) -> impl Iterator<Item = (Slot, NodeId, NodeId)> + 'a {
     nodes.iter().flat_map(move |one| {
         let me = one.id();
@@ -117,7 +117,7 @@ fn keys_apart(probe: &Probe, slot: Slot, one: NodeId, other: NodeId) -> String {
     if apart.is_empty() { "although both hold the same versions".into() } else { apart.join(", ") }
 }
 
-/// Describes what `by` believes about `of`, if that belief stops the two from comparing data.
+/// Describes what `by` believes about `of`, if that belief prevents the two nodes from comparing data.
 fn doubt(outlooks: &BTreeMap<NodeId, Outlook>, by: NodeId, of: NodeId) -> Option<String> {
     match outlooks.get(&by)?.belief(of) {
         Some(belief) if belief.suspected || belief.down => Some(format!("{by} believes {belief}")),

@@ -1,10 +1,10 @@
-//! [`Twins`]: two simulations with the same seed that run in lockstep, to verify that all randomness comes from the
+//! [`Twins`]: two identically seeded simulations that run in lockstep to verify that all randomness comes from the
 //! seed.
 //!
-//! Trace hashes are compared after each event, and full state hashes at each checkpoint, where both simulations are
-//! also copied. If two hashes differ, the cause must be an event since the last checkpoint. A binary search then
-//! replays from the copies to find the first event that caused any difference, which may have happened long before the
-//! traces diverged.
+//! Trace hashes are compared after each event. At each checkpoint, full state hashes are compared and both simulations
+//! are copied. If two hashes differ, the cause must be an event since the last checkpoint. A binary search then replays
+//! from the copies to find the first event that caused any difference. That event may occur long before the traces
+//! diverge.
 
 use std::format;
 use std::string::String;
@@ -17,14 +17,13 @@ use crate::sim::world::{Step, World};
 /// The interval between checkpoints, in virtual time.
 const EVERY: Duration = Duration::from_secs(10);
 
-/// The twin of a simulation, and snapshots of both simulations from the last checkpoint.
+/// A simulation's twin, plus snapshots of both simulations from the last checkpoint.
 #[derive(Debug)]
 pub struct Twins {
     twin: Simulation,
     before: (Simulation, Simulation),
     next: Instant,
-    /// A hook called after each of the twin's events. Tests use it to make the twin diverge; in real runs, it is a
-    /// no-op.
+    /// A hook called after each of the twin's events. Tests use it to make the twin diverge; otherwise, it is a no-op.
     tamper: fn(&mut Simulation),
 }
 
@@ -49,7 +48,7 @@ impl Twins {
         world.now() >= self.next
     }
 
-    /// Compares the full states of both simulations. If they match, they become the new checkpoint.
+    /// Compares the full states of both simulations. If the states match, they become the new checkpoint.
     pub fn compare(&mut self, one: &Simulation) -> Result<(), String> {
         self.next = one.world.now() + EVERY;
         if one.state_hash() != self.twin.state_hash() {
@@ -85,7 +84,7 @@ impl Twins {
                 events = part;
             }
         }
-        // The cause of the divergence lies outside the simulation: for example, a memory address, a thread or the wall
+        // The divergence comes from something outside the simulation, such as a memory address, a thread or the wall
         // clock.
         let differs = field(now, &self.twin);
         let (event, at) = (now.world.events(), now.world.now());
@@ -197,7 +196,7 @@ mod tests {
         told(&parting, "node 4 / disk / inodes / ");
     }
 
-    /// Nondeterminism from outside the simulation cannot be reproduced, but it is detected.
+    /// Nondeterminism from outside the simulation cannot be reproduced, but it is still detected.
     #[test]
     fn an_irreproducible_difference_is_reported_as_such() {
         use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,7 +2,7 @@
 //!
 //! The cause of an event is the event during which it was scheduled. There is one exception: if a node's CPU is busy
 //! when an input arrives, the input is queued. Its effects are then attributed to the event that delivered it, not to
-//! the one that kept the CPU busy.
+//! the event that kept the CPU busy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::vec::Vec;
@@ -13,7 +13,7 @@ use crate::sim::world::event::Event;
 /// The causes of all events so far. Events are numbered from 1.
 #[derive(Clone, Debug, Default)]
 pub struct Causes {
-    /// For each event, the number of events that had been scheduled before it happened.
+    /// For each event, the number of events already scheduled when it occurred.
     scheduled: Vec<u64>,
     causes: Vec<Option<u64>>,
     /// The events that start a causal chain: client requests and node deadlines.
@@ -29,7 +29,7 @@ impl Causes {
     pub fn note(&mut self, world: &World) {
         self.waiting.resize(world.hosts().len(), VecDeque::new());
         for (waiting, host) in self.waiting.iter_mut().zip(world.hosts()) {
-            // The last event may have removed inputs from the queue or added some.
+            // The last event may have queued or dequeued inputs.
             waiting.drain(..waiting.len().saturating_sub(host.inbox.len()));
             waiting.resize(host.inbox.len(), world.events());
         }
@@ -52,18 +52,18 @@ impl Causes {
         self.scheduled.push(world.scheduled());
     }
 
-    /// Returns the number of the event that caused this event, or `None` if the event was scheduled before the run.
+    /// Returns the number of the event that caused `event`, or `None` if `event` was scheduled before the run.
     pub fn of(&self, event: u64) -> Option<u64> {
         *self.causes.get(usize::try_from(event.checked_sub(1)?).ok()?)?
     }
 
-    /// Returns the event in which a node processed the input that this event delivered.
+    /// Returns the event in which a node processed the input delivered by `event`.
     pub fn step_of(&self, event: u64) -> u64 {
         self.steps.get(&event).copied().unwrap_or(event)
     }
 
-    /// Returns the causal chain from the event back to a client request or a node deadline: the event itself, its
-    /// cause, and so on. Anything earlier is unrelated to the event.
+    /// Returns the causal chain from `event` back to a client request or a node deadline: the event itself, its cause,
+    /// and so on. Earlier events are unrelated to `event`.
     pub fn chain(&self, event: u64) -> impl Iterator<Item = u64> {
         std::iter::successors(
             Some(event),
@@ -82,8 +82,8 @@ mod tests {
     use crate::sim::drive::run::run_told;
     use crate::sim::scenario::Scenario;
 
-    /// A single node answers each read immediately, so the cause of each response is the request. Many requests are
-    /// queued until the node's CPU is free.
+    /// A lone node answers each read immediately, so each response is caused by its request. Many requests are queued
+    /// until the node's CPU is free.
     #[test]
     fn a_queued_request_is_still_the_cause_of_its_response() {
         let text = "[cluster]\nnodes = 1\nn = 1\n[run]\nduration = \"600ms\"\n[clients]\ncount = 30\n\

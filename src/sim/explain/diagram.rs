@@ -1,4 +1,4 @@
-//! [`Diagram`]: a space-time diagram of the events between a run's clients and nodes, from top to bottom.
+//! [`Diagram`]: a space-time diagram of a run's clients and nodes. Time runs from top to bottom.
 //!
 //! ```text
 //!                  c0    n1    n2
@@ -16,7 +16,7 @@ use crate::sim::report::{story, wrap};
 
 /// The distance between adjacent participants, in columns.
 const STEP: usize = 6;
-/// The participants' names are repeated after this many rows, so that they are always visible.
+/// The participants' names are repeated after this many rows so that they stay in view.
 pub const NAMES_EVERY: usize = 24;
 
 pub struct Diagram<'a> {
@@ -29,7 +29,7 @@ pub struct Diagram<'a> {
 
 impl<'a> Diagram<'a> {
     /// Selects the faults, the rows that involve the key, and the rows that the failure depends on. If there are more
-    /// than `most`, shows only the last `most` plus those that the failure depends on.
+    /// than `most` rows, only the last `most` and those that the failure depends on are kept.
     pub fn new(rows: &'a [Row], marks: &'a BTreeMap<u64, char>, most: usize) -> Diagram<'a> {
         let is_shown = |row: &Row| row.concerns_key || marks.contains_key(&row.event);
         let surplus = rows.iter().filter(|row| is_shown(row)).count().saturating_sub(most);
@@ -66,7 +66,7 @@ impl<'a> Diagram<'a> {
                 text.push_str(&format!("{:24}{}\n", "", heads.trim_end()));
             }
             if *skipped > 0 {
-                text.push_str(&format!("{:24}events left out: {skipped}\n", ""));
+                text.push_str(&format!("{:24}events not shown: {skipped}\n", ""));
             }
             let (mark, event) = (self.mark(row).unwrap_or(' '), format!("#{}", row.event));
             let head = format!("{mark} {event:>7} {:>12}  {}", story::exact(row.at), self.arrow(row));
@@ -102,7 +102,7 @@ impl<'a> Diagram<'a> {
     }
 }
 
-/// Describes a row, including the resulting changes to the nodes' data, and the facts that the nodes reported.
+/// Describes a row, including any resulting data changes and the facts that the nodes reported.
 pub fn described(row: &Row) -> String {
     let lost = if row.kind == Kind::Lost { " (lost)" } else { "" };
     let text = match (row.changes.is_empty(), row.what.is_empty()) {
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(lines[1], "       #1    0.001000s  ●────▶│     │     put a = 1");
         assert_eq!(lines[2], "*      #2    0.002000s  ●─────┼────▶│     store 1 → n2 has 1");
         assert_eq!(lines[3], "       #3    0.003000s  │     │✗────●     stored (lost)");
-        // If not all rows fit, the diagram shows the last ones and those that the failure depends on.
+        // If the rows do not all fit, the diagram shows the last ones and those that the failure depends on.
         let shown: Vec<(usize, u64)> =
             Diagram::new(&rows, &marks, 1).rows.iter().map(|(skipped, row)| (*skipped, row.event)).collect();
         assert_eq!(shown, [(1, 2), (0, 3)]);

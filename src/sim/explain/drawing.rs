@@ -32,7 +32,7 @@ const STYLE: &str = "\
 .diagram rect { fill: #fb0; opacity: 0 }
 .diagram g:hover rect, .diagram g:target rect { opacity: .2 }";
 
-/// Renders the diagram as an `svg` element, which can be a standalone file or embedded in a page. `title` describes the
+/// Renders the diagram as an `svg` element, which can be saved as a file or embedded in a page. `title` describes the
 /// whole diagram. The first row of event 7 gets the ID `{prefix}-7`, so that a page can link to it.
 pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
     let (mut body, mut y, mut last) = (String::new(), 0, None);
@@ -86,7 +86,7 @@ fn of_row(diagram: &Diagram, row: &Row, y: usize, skipped: usize) -> String {
     match (diagram.place(row.from), diagram.place(row.to)) {
         (Some(from), Some(to)) if from != to => {
             let (from, to) = (x(from), x(to));
-            // The tip of the arrow, and the two corners behind it.
+            // The tip of the arrow and the two corners behind it.
             let back = if from < to { to - 8 } else { to + 8 };
             svg.push_str(&format!(
                 "<line class=\"{style}\" x1=\"{from}\" y1=\"{y}\" x2=\"{back}\" y2=\"{y}\"/>\n\

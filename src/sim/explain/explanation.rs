@@ -23,7 +23,7 @@ use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 
-/// The event budget for all reruns of one kind. It limits the number of reruns.
+/// The total event budget for the reruns of one kind, which limits their number.
 const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
@@ -77,7 +77,7 @@ impl<'a> Explanation<'a> {
         Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
     }
 
-    /// Returns the reasons why the cluster cannot recover, and each node's view of the cluster. Applies only to
+    /// Returns the reasons the cluster cannot recover, along with each node's view of the cluster. Applies only to
     /// liveness failures.
     fn stuck(&self) -> Vec<&str> {
         let findings = self.ended.checks.iter().flat_map(|check| &check.findings);
@@ -153,7 +153,7 @@ impl<'a> Explanation<'a> {
         })
     }
 
-    /// Describes the change that makes the run pass, and the first operation whose result changes because of it.
+    /// Describes the change that makes the run pass and the first operation whose result differs.
     fn way_out(&self) -> String {
         let Some(Nearest { event, change, ended, .. }) = &self.nearest else {
             return "None of the attempted changes makes the run pass.".into();
@@ -214,13 +214,13 @@ fn causes(needed: &Needed) -> String {
     used.map(|(_, meaning)| meaning).chain(none).fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
-/// Returns the time at which the failure became visible. A finding from the `durable` check contains only the time of a
-/// write that was lost later.
+/// Returns the time at which the failure became visible. A finding from the `durable` check records only when the write
+/// was made, not when it was lost.
 fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
 }
 
-/// Returns the last row for a failure that was found in a healed copy. The copy's own events are not listed.
+/// Returns the final diagram row for a failure that was found in a healed copy. The copy's own events are not listed.
 fn healed_copy(ended: &Ended) -> Option<Row> {
     ended.checks.iter().find(|check| check.name == "heal" && !check.ok)?;
     let world = &ended.world;
@@ -236,8 +236,8 @@ fn healed_copy(ended: &Ended) -> Option<Row> {
     Some(Row::new(world.events(), world.now(), Kind::Fault, what))
 }
 
-/// Shows the events at which a node first reports a fact, such as a flush or a suspicion, even if they do not involve
-/// the key. Cluster startup and requests for other keys are excluded.
+/// Shows each event in which a node first reports a fact, such as a flush or a suspicion, even if the event does not
+/// involve the key. Cluster startup and requests for other keys are excluded.
 fn show_new_facts(rows: &mut [Row]) {
     let mut known = BTreeSet::new();
     for row in rows.iter_mut().skip_while(|row| !matches!(row.kind, Kind::Request | Kind::Fault)) {

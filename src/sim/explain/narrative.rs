@@ -76,7 +76,7 @@ mod tests {
     use crate::base::time::Instant;
 
     #[test]
-    fn a_long_narrative_keeps_faults_necessary_events_and_the_final_events() {
+    fn a_long_narrative_keeps_the_faults_the_necessary_events_and_the_ending() {
         let row = |event| Row {
             carries_data: true,
             ..Row::new(event, Instant(event), Kind::Frame, "has 1".into())

@@ -1,8 +1,8 @@
 //! [`Needed`]: the events on which a failure depends.
 //!
 //! A failure depends on an event if the run no longer fails in the same way without that event. This is Lewis's
-//! counterfactual definition of causation ("Causation", 1973). On its own, it misses most frames, because nodes resend
-//! frames or send them to several replicas. Similar frames are therefore also omitted as a group.
+//! counterfactual definition of causation ("Causation", 1973). On its own, this definition misses most frames, because
+//! nodes resend frames or send them to several replicas. Similar frames are therefore also omitted as a group.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ pub struct Needed {
     pub others: Vec<u64>,
     /// The number of events that were omitted, one at a time.
     pub tried: usize,
-    /// The events that prevent the failure when delayed, each with the shortest such delay.
+    /// The events that prevent the failure when delayed, each with the shortest effective delay.
     pub late: Vec<Late>,
     /// Groups of frames with the same description. No single frame in a group is necessary for the failure, but the
     /// failure does not occur if the whole group and all later frames with that description are omitted.
@@ -50,7 +50,7 @@ pub struct Needed {
     /// The diagram marks for the events listed above, for other events belonging to the same faults, and for the causes
     /// of all these events.
     pub marks: BTreeMap<u64, char>,
-    /// For each marked event, the event in which a node processed it. This is a later event if the node was busy.
+    /// For each marked event, the event in which a node processed its input. The two differ if the node was busy.
     pub steps: Vec<u64>,
 }
 
@@ -65,8 +65,7 @@ fn nanoseconds<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S
     serializer.serialize_u64(span.0)
 }
 
-/// A function that takes a count and a closure, and maps the closure over all indices below the count. It may use
-/// multiple threads.
+/// A function that maps a closure over all indices below a given count. It may use multiple threads.
 pub type Map<'a> = dyn Fn(usize, &(dyn Fn(usize) -> bool + Sync)) -> Vec<bool> + 'a;
 
 /// A passing run that differs from the failing run by a single change.
@@ -78,7 +77,7 @@ pub struct Nearest {
 }
 
 impl Needed {
-    /// Finds the needed events among `rows`, starting from the first request or fault. `most` limits the number of
+    /// Finds the needed events among `rows`, from the first request or fault onwards. `most` limits the number of
     /// trials of each kind.
     pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, most: usize, map: &Map) -> Needed {
         let begins = |row: &Row| matches!(row.kind, Kind::Request | Kind::Fault);
@@ -126,7 +125,7 @@ impl Needed {
         self.alike = groups.into_iter().map(|(_, events)| events).collect();
     }
 
-    /// An event may qualify for several marks. The mark for the more severe change wins.
+    /// An event may qualify for several marks. The mark for the most severe change takes precedence.
     fn mark(&mut self, rows: &[Row], causes: &Causes) {
         let marks = &mut self.marks;
         marks.extend(self.alike.iter().flatten().map(|event| (*event, ALIKE)));

@@ -48,9 +48,9 @@ impl Serialize for Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// A frame between two nodes arrived.
+    /// A frame arrived from another node.
     Frame,
-    /// A frame between two nodes was lost, or arrived at a node that was not running.
+    /// A frame between two nodes was lost or arrived at a node that was not running.
     Lost,
     Request,
     Response,
@@ -79,7 +79,7 @@ pub struct Row {
     pub facts: Vec<&'static str>,
     /// Whether the event involves the key.
     pub concerns_key: bool,
-    /// The indices of the faults that start, strike or end.
+    /// The indices of the faults that start, strike or end in this event.
     #[serde(skip)]
     pub faults: Vec<usize>,
     /// Whether the event is background traffic between nodes: gossip or a hash comparison.
@@ -123,7 +123,7 @@ fn nanoseconds<S: Serializer>(at: &Instant, serializer: S) -> Result<S::Ok, S::E
 pub struct Recorder {
     key: Option<Bytes>,
     watched: Option<Watched>,
-    /// The nodes that hold a hint for the key, and those that have not yet synced their data for the key.
+    /// The nodes that hold a hint for the key, and those that have not yet synced their data for it.
     hints: BTreeSet<usize>,
     unsynced: BTreeSet<usize>,
     /// The operations that involve the key, each with its node. Nodes are numbered as in [`Lane`].
@@ -141,7 +141,7 @@ impl Recorder {
         Recorder { watched: key.clone().map(Watched::new), key, ..Recorder::default() }
     }
 
-    /// Records the next event. Must be called before each event, and once after the last event.
+    /// Records the next event. Must be called before each event and once more after the last one.
     pub fn note(&mut self, world: &World) {
         self.note_lost(world);
         self.note_processes(world);
@@ -164,7 +164,7 @@ impl Recorder {
     }
 
     /// Records the nodes that stopped or restarted during the last event. A crash often strikes later than scheduled,
-    /// so the event also belongs to the faults that keep the node down.
+    /// so the event is also attributed to the faults that keep the node down.
     fn note_processes(&mut self, world: &World) {
         for observation in world.observations() {
             let (host, what) = match *observation {
@@ -182,8 +182,8 @@ impl Recorder {
         }
     }
 
-    /// Records the nodes whose data for the key changed during the last event, the nodes that synced this data, and the
-    /// nodes that stored or deleted a hint.
+    /// Records which nodes changed their data for the key, synced that data, or stored or deleted a hint during the
+    /// last event.
     fn note_changes(&mut self, world: &World) {
         let (Some(key), Some(watched)) = (&self.key, &mut self.watched) else { return };
         let changed = watched.changed(world);
@@ -226,7 +226,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the event that delivered the input of a step. If the node was busy, this is an earlier event.
+    /// Returns the event that delivered the input of a step. If the node was busy, that event precedes the step.
     fn input_of(&self, step: u64) -> u64 {
         self.causes.of(step).filter(|cause| self.causes.step_of(*cause) == step).unwrap_or(step)
     }
@@ -237,8 +237,8 @@ impl Recorder {
         self.rows.get(first).filter(|row| row.event == event && row.kind != Kind::Lost).map(|_| first)
     }
 
-    /// Adds a change to the row of the event `by`, and returns the row. If that event has no row or belongs to a
-    /// different host, creates a row for the last event.
+    /// Adds a change to the row for event `by` and returns the row. If that event has no row or belongs to a different
+    /// host, creates a row for the last event.
     fn add(&mut self, world: &World, host: usize, what: &str, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
         let is_here = |place: &usize| self.rows[*place].to.is_none_or(|lane| Some(lane) == to);
@@ -252,7 +252,7 @@ impl Recorder {
         row
     }
 
-    /// Removes the row of a fault's previous attempt to strike. Stopping a node can take a thousand attempts.
+    /// Removes the row for a fault's previous attempt to strike. A fault may need a thousand attempts to stop a node.
     fn replace_attempt(&mut self, fault: usize, event: u64) {
         if let Some(earlier) = self.attempts.insert(fault, event)
             && let Some(place) =
@@ -318,9 +318,9 @@ impl Recorder {
             Event::Calm => {
                 let ends = |index: &usize| world.faults()[*index].action.ends();
                 let faults = in_force(world).filter(ends).collect();
-                Some(Row { faults, ..row(Kind::Fault, "clients stop, and all faults end".into()) })
+                Some(Row { faults, ..row(Kind::Fault, "clients stop and all faults end".into()) })
             }
-            Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync ends")),
+            Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync completes")),
             Event::Slice { node, .. } => Some(inside(*node, Kind::Job, "a background job runs")),
             Event::Wake { node, .. } => Some(inside(*node, Kind::Change, "a timer expires")),
             Event::Start { node } | Event::Supervise { node, .. } => {

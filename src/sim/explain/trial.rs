@@ -49,7 +49,7 @@ impl Trial {
         Seen::of(&ended, &self.failure).is_some()
     }
 
-    /// Reruns the simulation with at most one event changed, and records what happens.
+    /// Reruns the simulation with at most one event changed and records the result.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {

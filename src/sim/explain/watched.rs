@@ -19,8 +19,8 @@ pub struct Watched {
 
 #[derive(Clone, Debug, Default)]
 struct Seen {
-    /// The node's boot count and last write position when its data was last read. The data is reread only if one of
-    /// them has changed.
+    /// The node's boot count and last write position when its data was last read. The data is reread only if either has
+    /// changed.
     when: Option<(u32, Position)>,
     /// A description of the data, or `None` if it has not been read yet.
     data: Option<String>,
@@ -50,8 +50,8 @@ impl Watched {
         changed
     }
 
-    /// Describes a node's data as of the last call to [`Watched::changed`] or, if the node was not running, as of just
-    /// before it stopped.
+    /// Describes a node's data as of the last call to [`Watched::changed`]. If the node was not running then, describes
+    /// the data it held just before it stopped.
     pub fn data(&self, node: usize) -> &str {
         self.nodes.get(node).and_then(|seen| seen.data.as_deref()).unwrap_or("nothing")
     }

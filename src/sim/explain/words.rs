@@ -63,7 +63,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
     (op != NO_REPLY).then_some((op, message.is_response()))
 }
 
-/// Returns the key of a single-key message that is not a response.
+/// Returns the key of a single-key message, or `None` for a response or any other message.
 fn key(message: &Message) -> Option<&Bytes> {
     match message {
         Message::Forward { request, .. } => Some(&request.key),
@@ -105,7 +105,7 @@ pub fn carries_data(message: &Message) -> bool {
     }
 }
 
-/// Returns whether nodes send such messages even when the cluster is idle.
+/// Returns whether nodes send messages of this kind even when the cluster is idle.
 pub fn is_routine(message: &Message) -> bool {
     match message {
         Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
@@ -176,7 +176,7 @@ pub fn message(message: &Message) -> String {
         Message::Forwarded { outcome: Some(outcome), .. } => format!("forwarded: {}", ended(outcome)),
         Message::Forwarded { outcome: None, .. } => "has no record of the forwarded write".into(),
         Message::Store { op, siblings, .. } if *op == NO_REPLY => {
-            format!("asks to store {}, without a reply", data(siblings))
+            format!("asks to store {} (no reply needed)", data(siblings))
         }
         Message::Store { siblings, .. } => format!("asks to store {}", data(siblings)),
         Message::Stored { ack, .. } => match ack {
@@ -196,7 +196,7 @@ pub fn message(message: &Message) -> String {
             Held::Siblings(siblings) => format!("has {}", data(siblings)),
             Held::Digest(Some(digest)) => format!("has the fingerprint {:08x}", digest >> 96),
             Held::Digest(None) => "has nothing".into(),
-            Held::Refused => "refuses to read".into(),
+            Held::Refused => "refuses the read".into(),
             Held::Hints(siblings) => format!("has a hint containing {}", data(siblings)),
         },
         Message::Register { ask, .. } => match &**ask {

@@ -1,16 +1,16 @@
-//! The adversary chooses fault targets, using the judge's global view of the cluster.
+//! The adversary uses the judge's global view of the cluster to choose fault targets.
 //!
 //! Randomly timed faults rarely hit the few milliseconds during which a write is on only one disk. The run's seed
-//! determines when the adversary starts looking for an opportunity, what kind of target it aims at, and which kind of
-//! fault it uses. The node and the exact moment are chosen during the run: an aimed fault waits, event by event, for
-//! the moment at which it would do the most harm. (A related technique is lineage-driven fault injection, which derives
-//! faults from what made a run succeed: Alvaro et al., 2015.)
+//! determines when the adversary starts looking for an opportunity, what kind of target it seeks, and what kind of
+//! fault it injects. The node and the exact moment are chosen during the run: a targeted fault waits for the moment at
+//! which it would do the most harm. (A related technique is lineage-driven fault injection, which derives faults from
+//! the causes of a successful outcome; see Alvaro et al., 2015.)
 //!
-//! Aimed faults never do more harm than the store is required to survive: the [`budget`](crate::sim::judge::budget)
-//! applies to them as well, and any node stopped by an aimed fault is restarted.
+//! Targeted faults never do more harm than the store is required to survive: the [`budget`](crate::sim::judge::budget)
+//! applies to them as well, and any node that they stop is restarted.
 //!
 //! To find a target quickly, the adversary also uses the nodes' own views of the cluster. An incorrect view can mislead
-//! the adversary, but it cannot affect the run's verdict, in which the adversary plays no part.
+//! the adversary but cannot affect the verdict, because the adversary plays no part in judging.
 
 use std::vec::Vec;
 
@@ -24,8 +24,8 @@ use crate::sim::world::fault::{Aim, FaultKind};
 use crate::sim::world::host::Host;
 use crate::sim::world::operation::Operation;
 
-/// How long an aimed fault waits for an ideal target before the adversary settles for a worse one. If no target appears
-/// within twice this time, the fault is dropped.
+/// How long the adversary waits for an ideal target before settling for a worse one. If no target appears within twice
+/// this time, the fault is dropped.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The most recent response from any coordinator to a client.
@@ -44,13 +44,13 @@ pub struct Adversary {
     told: Option<Told>,
 }
 
-/// The adversary's decision about an aimed fault.
+/// The adversary's decision about a targeted fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// The fault hits this host.
     Strike(usize),
     Wait,
-    /// The fault is dropped, because no target appeared in time.
+    /// The fault is dropped because no target appeared in time.
     Drop,
 }
 
@@ -92,7 +92,7 @@ impl Adversary {
         match targets.first() {
             Some(target) => Decision::Strike(*target),
             // Normally, some client receives a response every few milliseconds, and each response is a chance to find a
-            // target. A fault that has waited this long is therefore unlikely to find one.
+            // target. A fault that has waited this long is therefore unlikely to find a target at all.
             None if world.now().since(since) > PATIENCE.saturating_mul(2) => Decision::Drop,
             None => Decision::Wait,
         }
@@ -140,7 +140,7 @@ fn only_hint(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     if keepers.len() == 1 { keepers } else { Vec::new() }
 }
 
-/// Returns the key's running replicas. Unless `is_late` is true, the list is empty if one of them already has the
+/// Returns the key's running replicas. Unless `is_late` is true, the list is empty if any replica already has the
 /// latest write to the key on disk.
 fn unsynced(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     let mut replicas = replicas(world, &told.key);
@@ -155,8 +155,8 @@ fn flushing(world: &World) -> Vec<usize> {
     running(world).map(|(host, _)| host).filter(|&host| world.hosts()[host].syncs_manifest()).collect()
 }
 
-/// Returns the running nodes that other running nodes believe to be down. For a wipe, returns those other nodes
-/// instead, because a wiped node needs data from the peers that it believes to be down.
+/// Returns the running nodes that other running nodes believe to be down. For a wipe, returns the nodes that hold this
+/// belief instead, because a wiped node needs data from the peers that it believes to be down.
 fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     let pairs = running(world).flat_map(|(by, node)| {
         node.down().filter_map(|id| (id.0 as usize).checked_sub(1)).map(move |dead| (by, dead))
@@ -191,11 +191,11 @@ mod tests {
         struck_at("quorum", aim, kind)
     }
 
-    /// Like [`struck`], but with `word` as the consistency level.
+    /// Like [`struck`], but at consistency level `word`.
     fn struck_at(word: &str, aim: Aim, kind: FaultKind) -> (Simulation, Told, usize) {
         let text = include_str!("../../../tests/sim/small.toml");
-        // Clients are fast and syncs are slow, so that reads return writes that are not yet on any disk. The crash
-        // precedes the partition, so that writes are acknowledged without the crashed replica.
+        // Clients are fast and syncs are slow, so reads return writes that are not yet on any disk. The crash precedes
+        // the partition, so writes are acknowledged without the crashed replica.
         let text = text
             .replace("nodes = 5", &format!("nodes = 5\nconsistency = \"{word}\""))
             .replace("{ min = \"10ms\", max = \"40ms\" }", "{ min = \"1ms\", max = \"4ms\" }")
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_hint_aim_finds_a_target_if_stand_ins_count() {
+    fn the_only_hint_aim_finds_a_target_at_the_available_level() {
         let (_, told, _) = struck_at("available", Aim::OnlyHint, FaultKind::Crash);
         assert!(told.is_scarce, "the write is on more disks than requested");
     }
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_struck_once_and_a_fault_without_a_target_is_dropped() {
+    fn a_target_is_struck_only_once_and_a_fault_without_a_target_is_dropped() {
         let (mut simulation, _, target) = struck(Aim::OnlyHint, FaultKind::Crash);
         let decide = |simulation: &Simulation, since, taken: &[usize]| {
             let aimed = (Aim::OnlyHint, FaultKind::Crash);

@@ -1,17 +1,17 @@
-//! The audit: if the power failed everywhere now, would every acknowledged write still be on as many disks as its
+//! The audit: if the power failed everywhere right now, would every acknowledged write still be on as many disks as its
 //! acknowledgement reported, and spread across zones as its client requested?
 //!
 //! The answer must always be yes. A check at the end of the run would miss most violations. A write is visibly lost
-//! only if every copy is gone, and a single crash rarely causes that: if a node acknowledges a write before syncing it,
-//! the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few milliseconds, so the
-//! timing of audits matters:
+//! only if every copy is gone, which rarely happens after a single crash: if a node acknowledges a write before syncing
+//! it, the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few milliseconds, so
+//! the timing of audits matters:
 //!
 //! - When a coordinator sends an acknowledgement, the judge compares it with the synced part of the replicas' logs
 //!   ([`stable`](crate::sim::judge::stable)).
-//! - Every few seconds, all promises made since the last such audit are checked against the disks themselves: every
+//! - Every few seconds, all promises made since the last full audit are checked against the disks themselves: every
 //!   disk is cloned, unsynced data is discarded, and a store is opened on each clone to see which writes survive. The
 //!   seed determines when such an audit falls due. It then runs just before the next sync completes, when the amount of
-//!   unsynced data is largest. An audit also precedes every aimed fault and every fault that may modify disks, and
+//!   unsynced data is largest. An audit also precedes every targeted fault and every fault that may modify disks, and
 //!   callers can request one at any time with [`Judge::audit_now`](crate::sim::judge::Judge::audit_now).
 //!
 //! Audits do not affect the simulated world.
@@ -19,7 +19,7 @@
 //! After every sync of a node's disk, the judge also checks that the disk contains every write that the node believes
 //! to be durable.
 //!
-//! A disk damaged by a fault is assumed to have contained every write until the damage occurred.
+//! A disk damaged by a fault is assumed to have held every write up to the moment of the damage.
 //!
 //! A hint counts as a copy of a write if the write was acknowledged using hints, or if the node that received the
 //! client's request has since joined a different cluster and converted its data into hints. The
@@ -44,8 +44,8 @@ use crate::sim::world::face::{Core, Remains};
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
-/// The minimum and maximum delay until the next full disk audit is due. Once due, the audit runs just before the next
-/// sync completes.
+/// The minimum and maximum delay before the next full disk audit falls due. Once due, the audit runs just before the
+/// next sync completes.
 const EVERY: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(16));
 /// The number of broken promises after which acknowledgements are no longer audited individually. By then, the run has
 /// failed, and confirming each additional broken promise is slow.
@@ -80,8 +80,8 @@ impl Audit {
         }
     }
 
-    /// Checks that every write that a node believes to be durable is on its disk. `left` is the last log position on
-    /// that disk.
+    /// Checks that a node's disk contains every write that the node considers durable. `left` is the last log position
+    /// on that disk.
     pub fn synced(&mut self, host: &Host, left: Position, now: Instant) {
         let Some(node) = host.node.as_ref().filter(|node| left < node.durable()) else { return };
         if !self.is_stopped && !host.harmed {
@@ -114,9 +114,9 @@ impl Audit {
         if promise.broken(now, &left, site).is_none() {
             return;
         }
-        // Every host's disk is read, for two reasons. First, a replica may have logged an earlier attempt at the write
-        // before its last restart, which only the disk itself reveals. Second, during a layout change, the coordinator
-        // and the node that received the client's request may disagree about the replicas.
+        // Every host's disk is read, for two reasons. First, only the disk itself shows whether a replica logged an
+        // earlier attempt at the write before its last restart. Second, during a layout change, the coordinator and the
+        // node that received the client's request may disagree about the replicas.
         left.extend((0..hosts.len()).filter(|&number| stable.read(number, hosts, key).covers(*dot)));
         if promise.broken(now, &left, site).is_some() {
             // Table repair bypasses the log, so a disk can contain data that never appeared in its log.
@@ -203,9 +203,9 @@ impl Audit {
     }
 }
 
-/// Returns the problem with the disk in `host`, if any. The host's node has just been shut down, and `appended` was its
-/// last log position. After a clean shutdown, the entire log must survive a power failure, and the next startup must
-/// have nothing to repair.
+/// Returns any problem with the disk in `host`, whose node has just shut down. `appended` is the node's last log
+/// position. After a clean shutdown, the entire log must survive a power failure, and the next startup must have
+/// nothing to repair.
 pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
     if host.harmed {
         return None; // A fault has changed the data. Only the next start will detect the change.
@@ -233,8 +233,8 @@ fn mistaken(node: &Core, left: Position, now: Instant) -> Finding {
 }
 
 /// Returns the replicas for which hints count as copies. If the node that received the client's request has since
-/// joined a different cluster, it has converted its data into hints for that cluster's replicas, and those hints count
-/// as well.
+/// joined a different cluster, it has converted its data into hints for that cluster's replicas. Those hints count as
+/// well.
 fn hinted(promise: &Promise, hosts: &[Host]) -> Vec<NodeId> {
     let is_other = |node: &&Core| ![0, promise.founding].contains(&node.sender().layout.founding);
     let joined = hosts[promise.asked].node.as_ref().filter(is_other);
@@ -253,7 +253,7 @@ fn is_replica(host: usize, key: &Bytes, hosts: &[Host]) -> bool {
 struct DiskCopy {
     /// The stored versions, including those in hints.
     held: Siblings,
-    /// The floor that the disk records, or zero if the disk stores data for the key.
+    /// The floor recorded on the disk, or zero if the disk stores data for the key.
     floor: u32,
     is_replica: bool,
     is_harmed: bool,
@@ -268,9 +268,9 @@ impl DiskCopy {
     }
 }
 
-/// Returns the hosts whose disks count as holding a write. A recorded floor does not list the slots that the replica
-/// has gained since the last sweep, so any replica's floor counts, but only for a value that no replica still holds:
-/// a floor stands for deleted data, and must not hide a missing copy of a live value.
+/// Returns the hosts whose disks count as holding the write. A recorded floor does not list the slots that the replica
+/// has gained since the last sweep, so any replica's floor counts. However, floors count only for a value that no
+/// replica still holds: a floor represents deleted data and must not hide a missing copy of a live value.
 fn holders(copies: &[DiskCopy], dot: Dot) -> BTreeSet<usize> {
     let is_live = copies
         .iter()

@@ -1,11 +1,11 @@
-//! The budget: how much data destruction a cluster is required to survive.
+//! The budget: how much data damage a cluster must survive.
 //!
 //! By default, a fault may destroy data on a disk only if two conditions are met. First, a complete copy of every
 //! acknowledged version must survive the fault. Second, no other disk may have been damaged shortly before this fault
 //! (within the maximum duration of a request), because an in-flight acknowledgement may rely on both disks. A fault
-//! that does not meet these conditions is refused. The loss of an acknowledged write therefore always indicates a bug
-//! in the store. Reports show how many faults were refused. If N is ever 1 or the cluster has a single member, no data
-//! may be destroyed at all, because a node can repair damage only with data from another replica. The last copy of the
+//! that violates either condition is refused. The loss of an acknowledged write therefore always indicates a bug in the
+//! store. Reports show how many faults were refused. If N is ever 1 or the cluster has a single member, no data may be
+//! destroyed at all, because a node can repair damage only with data from another replica. The last copy of the
 //! cluster's layout is always spared, even without a budget.
 
 use crate::base::time::Duration;
@@ -29,7 +29,7 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_protects_the_last_copy_and_a_second_disk() {
+    fn the_budget_forbids_destroying_the_last_copy_or_damaging_two_disks_at_once() {
         let second = Duration::from_secs(1);
         let mut ghost = Ghost::default();
         assert!(allows(false, &ghost, &harm(10, 1), second, 0));

@@ -1,9 +1,9 @@
-//! The chain check: each ballot of a register belongs to a single state, and each chosen state builds on the one that
-//! was chosen before it.
+//! The chain check: each ballot of a register belongs to a single state, and each chosen state builds on the previously
+//! chosen one.
 //!
-//! The check sees every proposal on the network, so it notices a fork even if no client happens to read both branches.
+//! The check sees every proposal on the network, so it detects a fork even if no client happens to read both branches.
 //! A proposal counts as chosen once a client receives an acknowledgement for its value, so deletes, increments and
-//! retries are not examined. If one node proposes two states in a row, a fork shows only as a repeated revision.
+//! retries are not examined. If one node proposes two states in a row, a fork shows up only as a repeated revision.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -11,18 +11,19 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use crate::base::bytes::Bytes;
+use crate::base::recent::keep_last;
 use crate::base::time::Instant;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 
-/// The number of proposals, and of chosen states, that the check remembers per register.
+/// The number of proposals that the check remembers per register. The same limit applies to chosen states.
 const KEPT: usize = 64;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Chains {
-    /// The registers. Copies of a world share a register's record until one of them changes it.
+    /// The registers. Copies of a world share a register's record until one copy modifies it.
     registers: BTreeMap<Bytes, Arc<Chain>>,
     chosen: u64,
     findings: Findings,
@@ -41,21 +42,19 @@ impl Chains {
         let Some(ballot) = state.ballot() else { return };
         let chain = Arc::make_mut(self.registers.entry(key.clone()).or_default());
         if chain.proposed.entry(ballot).or_insert_with(|| state.clone()).versions() != state.versions() {
-            let text = || format!("two states of {key:?} were proposed under the same ballot, at {now}");
+            let text = || format!("at {now}, two states of {key:?} were proposed under the same ballot");
             self.findings.add(|| Finding::new("ballot-reused", text()).key(key).at(now));
         }
-        if chain.proposed.len() > KEPT {
-            chain.proposed.pop_first();
-        }
+        keep_last(&mut chain.proposed, KEPT);
     }
 
-    /// Records that the write of `value` with this `dot` has been acknowledged.
+    /// Records that the write of `value` with `dot` has been acknowledged.
     pub fn acknowledged(&mut self, key: &Bytes, dot: Dot, value: &Bytes, now: Instant) {
         let Some(chain) = self.registers.get_mut(key).map(Arc::make_mut) else { return };
         let Some(state) = chain.proposal_of(dot, value) else { return };
         self.chosen += 1;
         if !chain.choose(dot.counter, state) {
-            let text = || format!("revision {} of {key:?} is on a fork, at {now}", dot.counter);
+            let text = || format!("at {now}, revision {} of {key:?} is on a fork", dot.counter);
             self.findings.add(|| Finding::new("forked", text()).key(key).at(now));
         }
     }
@@ -80,7 +79,7 @@ fn follows(earlier: &Siblings, later: &Siblings) -> bool {
 }
 
 impl Chain {
-    /// Returns the state that holds this version, unless several proposals have created such a state.
+    /// Returns the state that holds this version, or `None` if several proposals created such a state.
     fn proposal_of(&self, dot: Dot, value: &Bytes) -> Option<Arc<Siblings>> {
         let holds = |state: &&Arc<Siblings>| {
             state.versions().iter().any(|version| version.dot == dot && version.value.as_ref() == Some(value))
@@ -98,9 +97,7 @@ impl Chain {
             && before.is_none_or(|(_, before)| follows(before, &state))
             && after.is_none_or(|(_, after)| follows(&state, after));
         self.chosen.insert(revision, state);
-        if self.chosen.len() > KEPT {
-            self.chosen.pop_first();
-        }
+        keep_last(&mut self.chosen, KEPT);
         fits
     }
 }
@@ -114,7 +111,7 @@ mod tests {
     use crate::causal::dot::Write;
     use crate::causal::register::ACTOR;
 
-    /// Has `node` propose `value` on top of `base`, with a revision above `round`, and acknowledges the write.
+    /// Makes `node` propose `value` on top of `base`, with a revision above `round`, and acknowledges the write.
     fn change(chains: &mut Chains, base: &Siblings, (node, round): (u64, u64), value: &str) -> Arc<Siblings> {
         let (key, value, mut state) = (Bytes::from("key"), Bytes::from(value), base.clone());
         let write = Write { actor: ACTOR, above: round, stamp: WallTime(0), id: None };

@@ -1,10 +1,10 @@
-//! The checks. Each verifies one promise and identifies the operation, node or key that violates it.
+//! The checks. Each verifies one promise and identifies any operation, node or key that violates it.
 //!
 //! Every run must pass the following checks:
 //!
 //! - [`context`], [`visibility`], [`lifetime`], [`recency`], [`results`], [`handoff`], [`siblings`], [`types`] and
-//!   [`provenance`] examine the history. The last three also compare the history with the nodes' final data, as
-//!   [`durable`] does.
+//!   [`provenance`] examine the history. Like [`durable`], the last three also compare the history with the nodes'
+//!   final data.
 //! - [`converge`], [`placement`], [`hints`] and [`actors`] examine only the nodes' final data, and [`storage`] examines
 //!   their disks.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
@@ -73,7 +73,7 @@ pub fn of_history(
     checks
 }
 
-/// Runs the checks of what replies contain, which hold at every consistency level.
+/// Runs the checks on the contents of replies. These checks apply at every consistency level.
 fn of_replies(cluster: ClusterId, history: &[Operation], quorums: Quorums, ghost: &Ghost) -> Vec<Check> {
     let all = ghost.without_lost(comparable(history, ghost));
     let kept = without_registers(&all);
@@ -102,7 +102,7 @@ pub fn safety(
     checks.extend(of_replies(cluster, history, quorums, ghost));
     checks.push(levels::check(scenario, history));
     // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
-    // relies on such a replica may leave an older version in place, so the next two checks ignore it.
+    // relies on such a replica may leave an older version in place, so the next two checks ignore the write.
     let is_blind = |write: &Operation| !ghost.is_quiet() && ghost.overlaps_blind_ack(write);
     let counts =
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
@@ -141,13 +141,14 @@ pub fn of_world(
     checks
 }
 
-/// Returns the history for the checks that compare dots with clocks. It is empty if [`handover`] replaces them.
+/// Returns the history for the checks that compare dots with clocks. The result is empty if [`handover`] replaces those
+/// checks.
 fn comparable<'a>(history: &'a [Operation], ghost: &Ghost) -> &'a [Operation] {
     if ghost.are_dots_comparable() { history } else { &[] }
 }
 
-/// Returns the history without the reads for which quorum overlap guarantees nothing. A node whose disk was replaced by
-/// an old copy has silently lost data. A node may also have lost the last copy of a version. Such a node may be the
+/// Returns the history without the reads that quorum overlap does not protect. A node may silently lose data when its
+/// disk is replaced with an old copy, or it may lose the last copy of a version. In either case, that node may be the
 /// only overlap between a read quorum and a write quorum, so only reads that completed before the first such loss are
 /// kept. A node with an empty disk detects the loss and does not serve reads until it has rebuilt its data. However, it
 /// does not wait for hints, so reads may miss a version that survives only in hints.
@@ -155,8 +156,8 @@ fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
     without(history, |operation| !ghost.is_quiet() && !operation.is_write() && ghost.excuses(operation))
 }
 
-/// Returns the history with the outcome set to unknown for every operation during or after which a replica may have
-/// silently lost its votes. From that point on, replicas may agree on a second state for a register.
+/// Returns the history, marking as unknown each outcome that a replica's silent loss of votes may have affected. After
+/// such a loss, replicas may agree on a second state for a register.
 fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     if ghost.is_quiet() {
         return Cow::Borrowed(history);
@@ -168,8 +169,8 @@ fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
     Cow::Owned(kept)
 }
 
-/// Returns the history without the registers whose replicas may have lost votes without noticing. Such a register may
-/// have forked, and the branch that prevails may lack even changes that were acknowledged before the loss.
+/// Returns the history without the registers whose replicas may have silently lost votes. Such a register may have
+/// forked, and the branch that prevails may even lack changes acknowledged before the loss.
 fn without_forked_registers<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     without(history, |operation| {
         !ghost.is_quiet() && operation.is_strong && ghost.has_forgotten(&operation.key)
@@ -182,7 +183,7 @@ fn without_registers(history: &[Operation]) -> Cow<'_, [Operation]> {
     without(history, |operation| operation.is_strong)
 }
 
-/// Returns the history without the matching operations, and copies it only if there are any.
+/// Returns the history without the matching operations. The history is copied only if at least one operation matches.
 fn without(history: &[Operation], is_dropped: impl Fn(&Operation) -> bool) -> Cow<'_, [Operation]> {
     match history.iter().any(&is_dropped) {
         true => Cow::Owned(history.iter().filter(|operation| !is_dropped(operation)).cloned().collect()),

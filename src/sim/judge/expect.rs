@@ -2,7 +2,7 @@
 //!
 //! A scenario's expectations consist of *promises* and *demonstrations*. There are three kinds of promise: limits on
 //! availability, throughput, latency and staleness; guarantees that must hold; and limits on how often a fact may
-//! occur. Demonstrations are facts that must occur, and guarantees that must be broken. A broken promise yields a
+//! occur. Demonstrations are facts that must occur and guarantees that must be broken. A broken promise yields a
 //! `safety` verdict, and a missing demonstration yields `vacuous`.
 
 use std::format;
@@ -23,11 +23,11 @@ use crate::sim::scenario::expectation::{Expect, Limits};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, Operation};
 
-/// The finding kind for an expectation that could not be checked. A run with such a finding proves nothing.
+/// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
 pub const NOT_MEASURED: &str = "not-measured";
 
-/// Adds a finding for each percentile that exceeds its limit. `found` is `None` if nothing was measured, in which case
-/// a single finding is added if there are any limits.
+/// Adds a finding for each percentile that exceeds its limit. If limits are set but nothing was measured (`found` is
+/// `None`), adds a single finding.
 fn hold(
     limits: &Limits,
     what: &str,
@@ -156,7 +156,7 @@ mod tests {
     use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::{End, Kind};
 
-    /// Returns a history of 100 writes and 100 reads. One read takes 900 ns, and every other operation takes 5 ns. One
+    /// Returns a history of 100 writes and 100 reads. One read takes 900 ns, and all other operations take 5 ns. One
     /// read misses a write, and another is rejected.
     fn history() -> Vec<Operation> {
         let mut sample = Sample::default();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn reaching_a_forbidden_fact_is_reported() {
+    fn a_forbidden_fact_that_occurs_is_reported() {
         let expect = Expect { never: [Fact::MemberDown].into(), ..Expect::default() };
         let check = |count| {
             let facts = [(Fact::MemberUp, 7), (Fact::MemberDown, count)];
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_guarantee_cannot_satisfy_both_holds_and_breaks() {
+    fn a_guarantee_cannot_be_reported_as_both_held_and_broken() {
         for guarantee in [Guarantee::Linearizable, Guarantee::ReadYourWrites] {
             let holds = failed(Expect { holds: [guarantee].into(), ..Expect::default() });
             let breaks = failed(Expect { breaks: [guarantee].into(), ..Expect::default() });

@@ -1,15 +1,15 @@
 //! The ghost is an observer that can see every disk. It determines which acknowledged versions a fault would destroy.
 //!
 //! Before a fault destroys data, the ghost clones all disks, applies the fault to the clones, simulates a cluster-wide
-//! power failure, and opens a store on what is left of each disk. If an acknowledged version is in none of these
-//! stores, the fault would destroy it. If the [`budget`](crate::sim::judge::budget) forbids this loss, the fault is not
-//! injected. Without a budget, the ghost records the lost versions. If one of these versions is missing at the end of
-//! the run, the loss is merely counted. If any other acknowledged version is missing, a promise was broken.
+//! power failure, and opens a store on what is left of each disk. The fault would destroy any acknowledged version that
+//! none of these stores contains. The fault is not injected if the [`budget`](crate::sim::judge::budget) forbids this
+//! loss. Without a budget, the ghost records the lost versions, and their absence at the end of the run is merely
+//! counted. If any other acknowledged version is missing, a promise has been broken.
 //!
 //! A hint counts as a copy, just as a replica's data does. However, if a version survives only in a hint, no replica
-//! has it until the hint is delivered. Also, a read may have returned a version that no client knows to be
-//! acknowledged, and the budget does not protect such a version. If a fault makes the replicas forget a version of
-//! either kind, the ghost records the version's key.
+//! has it until the hint is delivered. Also, a read may have returned a version that has not been acknowledged to any
+//! client, and the budget does not protect such a version. If a fault makes the replicas forget a version of either
+//! kind, the ghost records the version's key.
 //!
 //! The ghost also records the other events that weaken a promise: table repairs, acknowledgements from replicas with
 //! incomplete data, and the founding of a second cluster.
@@ -50,18 +50,18 @@ pub struct Harm {
 pub struct Losses {
     /// The acknowledged versions that would no longer be on any disk.
     pub versions: Vec<Version>,
-    /// The keys for which the replicas would forget a version that a quorum could have returned. Such a version either
-    /// was acknowledged but survives only in hints, or was read by a client although no client knows it to be
-    /// acknowledged.
+    /// The keys for which the replicas would forget a version that a quorum could have returned. Either the version was
+    /// acknowledged but survives only in hints, or it has been read but not acknowledged to any client.
     pub forgotten: Vec<Bytes>,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
-    /// The nodes whose disks have been damaged by a fault, even if the disk was in another host.
+    /// The nodes whose disks have been damaged by a fault, even if the disk was attached to another host at the time.
     bad_disks: BTreeSet<usize>,
-    /// How often each node has switched to new actors to repair a table. Read errors can cause a repair too.
+    /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
+    /// repair.
     renewals: BTreeMap<usize, usize>,
     /// The times, in ascending order, at which replicas with incomplete data acknowledged writes.
     blind_acks: Vec<Instant>,
@@ -74,14 +74,14 @@ pub struct Ghost {
     /// of the first such loss.
     forgotten: BTreeMap<Bytes, Instant>,
     /// The acknowledgements still in flight to their clients. Each entry holds the write's index in the history, its
-    /// dot, and the number of replicas that have it on disk.
+    /// dot, and the number of replicas that have the write on disk.
     underway: Vec<(usize, Dot, u8)>,
-    /// The number of disks that were replaced with empty ones because they were too damaged for a node to start.
+    /// The number of disks that were replaced with empty ones because they were too badly damaged for a node to start.
     pub replaced: u64,
 }
 
 impl Ghost {
-    /// Records that a disk was damaged, and what was lost.
+    /// Records the damage to a disk and the resulting losses.
     pub fn note(&mut self, harm: Harm, lost: Losses) {
         self.harms.push(harm);
         self.predicted.extend(lost.versions);
@@ -96,12 +96,12 @@ impl Ghost {
         self.underway.push((operation, dot, durable));
     }
 
-    /// Returns the nodes whose disks were damaged no more than `span` before `now`.
+    /// Returns the nodes whose disks were damaged in the `span` leading up to `now`.
     pub fn harmed_within(&self, now: Instant, span: Duration) -> impl Iterator<Item = usize> {
         self.harms.iter().filter(move |harm| now.since(harm.at) <= span).map(|harm| harm.node)
     }
 
-    /// Returns whether a fault has damaged any disk at or after this time.
+    /// Returns whether a fault damaged any disk at or after `since`.
     pub fn has_harmed_since(&self, since: Instant) -> bool {
         self.harms.iter().any(|harm| harm.at >= since)
     }
@@ -152,10 +152,10 @@ impl Ghost {
         self.blind_acks.get(first).is_some_and(|&at| operation.end.is_none_or(|end| at <= end))
     }
 
-    /// Returns the time of the first loss after which quorums behave as if the lost data had never existed
-    /// ([`Harm::forgets`]). From then on, quorum overlap guarantees nothing, because the node that lost the data may be
-    /// the only node that two quorums share.
-    /// A second cluster has the same effect, because its quorums share no node with those of the first.
+    /// Returns the time of the first loss that makes quorums behave as if the lost data had never existed
+    /// ([`Harm::forgets`]). From then on, overlapping quorums guarantee nothing, because the node that lost the data
+    /// may be the only node that two quorums share. A second cluster has the same effect, because its quorums share no
+    /// node with those of the first.
     fn forgets_since(&self) -> Option<Instant> {
         let losses = self.harms.iter().filter(|harm| harm.forgets).map(|harm| harm.at);
         losses.chain(self.foundings.get(1).copied()).min()
@@ -166,13 +166,13 @@ impl Ghost {
         self.forgets_since().is_some()
     }
 
-    /// Returns whether the replicas of a key may have lost data without noticing, at any time.
+    /// Returns whether the replicas of a key may ever have lost data without noticing.
     pub fn has_forgotten(&self, key: &Bytes) -> bool {
         self.forgets() || self.forgotten.contains_key(key)
     }
 
-    /// Returns whether replicas lost data before this operation completed, in which case quorum overlap guarantees
-    /// nothing for it.
+    /// Returns whether replicas lost data before this operation completed, in which case overlapping quorums guarantee
+    /// nothing for the operation.
     pub fn excuses(&self, operation: &Operation) -> bool {
         let end = operation.end.unwrap_or(operation.start);
         let forgotten = self.forgotten.get(&operation.key).copied();
@@ -184,7 +184,7 @@ impl Ghost {
     }
 
     /// Returns whether the loss of this write was expected: either a fault removed it from the last disk that had it,
-    /// or at least as many disks were damaged during the write as there were nodes that acknowledged it.
+    /// or faults during the write damaged at least as many disks as there were acknowledging nodes.
     pub fn predicted(&self, write: &Operation) -> bool {
         let End::Written { dot, acks, .. } = write.result else { return false };
         let on_its_way = |harm: &&Harm| harm.at >= write.start && write.end.is_none_or(|end| harm.at <= end);
@@ -192,9 +192,9 @@ impl Ghost {
         self.predicted.contains(&(write.key.clone(), dot)) || disks.len() >= usize::from(acks.max(1))
     }
 
-    /// Returns the history with the outcome set to unknown for each write whose loss was expected. This is necessary
-    /// because a clock that covers a later write by the same actor may also cover the lost write, although no node
-    /// holds that write.
+    /// Returns the history, with the outcome of each predictably lost write changed to unknown. This is necessary
+    /// because a clock that covers a later write by the same actor may also cover the lost write, even though no node
+    /// holds it.
     pub fn without_lost<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
         if self.is_quiet() {
             return Cow::Borrowed(history);
@@ -223,7 +223,7 @@ impl Ghost {
         let placement = newest_placement(world);
         let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
         for (key, Told { writes, seen }) in self.told(world) {
-            // A former replica may still hold the key's data, but no request uses it.
+            // A former replica may still hold the key's data, but no request reads that copy.
             let is_used = |number: usize| {
                 let node = NodeId(number as u64 + 1);
                 placement.is_none_or(|placement| placement.owns(node, slot_of(key)))
@@ -254,8 +254,7 @@ impl Ghost {
         lost
     }
 
-    /// Collects what clients have learned about each key from responses, or will learn from responses that are still in
-    /// flight.
+    /// Collects what clients learn about each key from responses, including responses that are still in flight.
     fn told<'a>(&self, world: &'a World) -> BTreeMap<&'a Bytes, Told> {
         let (history, cluster) = (world.history(), world.scenario().nodes[0].cluster);
         let mut told: BTreeMap<&Bytes, Told> = BTreeMap::new();
@@ -278,7 +277,7 @@ impl Ghost {
     }
 }
 
-/// Returns the nodes that have been ordered to leave. If such a node is down when it leaves, the cluster gives up its
+/// Returns the nodes that have been ordered to leave. If one of them is down when it leaves, the cluster abandons its
 /// data.
 fn leavers(world: &World) -> Vec<usize> {
     let faults = world.faults().iter().zip(world.effects());
@@ -289,8 +288,8 @@ fn leavers(world: &World) -> Vec<usize> {
     leavers.collect()
 }
 
-/// Opens each damaged disk as it is now. A pending sync may yet replace the files that a power failure would leave, so
-/// a copy on such a disk counts only if it is readable in both states.
+/// Opens each damaged disk in its current state. A pending sync may still replace the files that would survive a power
+/// failure, so a copy on such a disk counts only if it is readable in both states.
 fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap<usize, Option<Remains>> {
     let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
         let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
@@ -314,14 +313,14 @@ pub fn newest_placement(world: &World) -> Option<&Placement> {
 struct Told {
     /// The acknowledged writes, each with the number of replicas that had the write on disk.
     writes: Vec<(Dot, u8)>,
-    /// The merged clocks from the contexts of read responses.
+    /// The union of the clocks in the contexts that reads returned.
     seen: Clock,
 }
 
-/// Returns whether the cluster might not recover if `disk` replaced the disk in host `harmed`. There are two possible
-/// reasons. First, if no node knows the layout, no node can serve requests. Second, if the disk contains a layout that
-/// is no longer in force, and a majority of its members are unaware of a newer layout, they would accept writes as a
-/// second cluster.
+/// Returns whether the cluster might not recover if `disk` replaced the disk in host `harmed`. This can happen in two
+/// ways. First, if no node knows the layout, no node can serve requests. Second, if the disk contains a superseded
+/// layout and a majority of that layout's members know of no newer one, those members would accept writes as a second
+/// cluster.
 pub fn loses_layout(world: &World, harmed: usize, disk: &SimDisk) -> bool {
     let version = |number: usize| {
         let host = &world.hosts()[number];
@@ -351,7 +350,7 @@ mod tests {
     use crate::sim::judge::check::sample::Sample;
 
     #[test]
-    fn a_loss_excuses_later_operations_and_a_lost_hint_excuses_only_its_key() {
+    fn a_loss_excuses_later_operations_but_a_lost_hint_excuses_only_those_on_its_key() {
         let mut sample = Sample::default();
         let read = sample.read().clone();
         let harmed = |at: u64, forgets: bool, key: &str| {

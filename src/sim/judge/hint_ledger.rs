@@ -1,16 +1,15 @@
 //! The hint ledger accounts for every hint on a node's disk until the hint has served its purpose.
 //!
-//! Even if a hint is lost, Merkle exchange delivers the write to the replica that lacks it. A lost hint is therefore
-//! invisible in the final data, and only tracking the hints themselves reveals the loss. The rules are:
+//! Even if a hint is lost, the Merkle exchange delivers the write to the replica that lacks it. A lost hint is
+//! therefore invisible in the final data and can be detected only by tracking the hints themselves. The rules are:
 //!
 //! - A hint may be deleted only after all of its data is on the target's own disk.
 //! - If the target gains or loses the key in a layout change, it is enough for the target or any replica to have the
 //!   hint's data. A target that gains the key fetches the data from the replicas, and a target that loses the key
 //!   removes its own copy. At the end of the run, the data must therefore be on the replicas or in another hint.
 //! - As an exception to the two rules above, a node may drop a hint, provided that it reports the `hint_dropped` fact.
-//! - A dropped hint must not be the last copy of a write that was acknowledged using hints.
-//! - A node with nothing left to sync must have an accurate count of the hints on its disk. This also applies at
-//!   startup.
+//! - A dropped hint must not be the last copy of a write whose acknowledgement relied on hints.
+//! - At startup, and whenever it has nothing left to sync, a node must have an accurate count of the hints on its disk.
 //!
 //! Disks damaged by a fault are exempt from these rules.
 
@@ -36,7 +35,7 @@ use crate::storage::Position;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct HintLedger {
     keepers: Vec<Keeper>,
-    /// For each key, the writes that were acknowledged using hints.
+    /// For each key, the writes whose acknowledgements relied on hints.
     seats: BTreeMap<Bytes, Vec<Dot>>,
     /// The deleted hints whose targets gained or lost the key in a layout change, each with its keeper.
     moved: Vec<(NodeId, DeletedHint)>,
@@ -67,7 +66,7 @@ impl HintLedger {
         HintLedger { keepers: std::vec![Keeper::default(); hosts], ..HintLedger::default() }
     }
 
-    /// Records that a write was acknowledged using hints.
+    /// Records that a write's acknowledgement relied on hints.
     pub fn seat(&mut self, key: &Bytes, dot: Dot) {
         self.seats.entry(key.clone()).or_default().push(dot);
     }
@@ -77,7 +76,7 @@ impl HintLedger {
         self.keepers[keeper].drops.push_back(drops);
     }
 
-    /// Opens a new account for a node that has just started.
+    /// Creates a new ledger entry for a node that has just started.
     pub fn start(&mut self, keeper: usize, host: &Host, stable: &mut StableStorage) {
         self.keepers[keeper] = Keeper::default();
         self.count(keeper, host, stable);
@@ -91,7 +90,7 @@ impl HintLedger {
         if known == stable.hints(keeper) as u64 || node.appended() != node.durable() || is_exempt {
             return;
         }
-        // Damage may have hidden some hints when the disk was last read, so the disk is reread.
+        // Damage may have hidden some hints when the disk was last read, so reread the disk.
         stable.start(keeper, host);
         let held = stable.hints(keeper) as u64;
         if known != held {
@@ -161,9 +160,9 @@ impl HintLedger {
     }
 }
 
-/// Returns whether `target` gains or loses the key in a layout change. Also returns a list of nodes, at least one of
-/// which must have the hint's data when `keeper` deletes a hint for `target`. The keeper might not have seen the newest
-/// layout yet, so every node's layouts are examined.
+/// Returns whether `target` gains or loses the key in a layout change. Also returns a list of nodes: when `keeper`
+/// deletes a hint for `target`, at least one of them must have the hint's data. The keeper might not have seen the
+/// newest layout yet, so every node's layouts are examined.
 fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, Vec<NodeId>) {
     let Some(own) = keeper.placement() else { return (false, [target].into()) };
     let all = hosts.iter().filter_map(|host| host.node.as_ref()?.placement());
@@ -178,7 +177,7 @@ fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, V
 }
 
 impl Keeper {
-    /// Returns whether the node reported that it dropped the hint whose deletion was logged at `position`.
+    /// Returns whether the node reported dropping the hint whose deletion was logged at `position`.
     fn has_dropped(&mut self, position: Position) -> bool {
         while self.drops.pop_front_if(|drops| drops.upto < position).is_some() {}
         let Some(drops) = self.drops.front_mut().filter(|drops| drops.after < position) else { return false };
@@ -201,8 +200,8 @@ mod tests {
     use crate::sim::world::disk::SimDisk;
     use std::sync::Arc;
 
-    /// A cluster in which two nodes are cut off, and a deleted hint for one of them. The hint contains a write that no
-    /// replica has.
+    /// A test fixture: a cluster with two isolated nodes and a deleted hint for one of them. The hint contains a write
+    /// that no replica has.
     struct Bench {
         simulation: Simulation,
         keeper: usize,
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_deleted_only_after_its_target_has_it() {
+    fn a_hint_may_be_deleted_only_after_its_target_has_the_data() {
         let bench = bench();
         let mut ledger = HintLedger::new(5);
         let delivered = DeletedHint { clock: Clock::EMPTY, ..bench.deleted.clone() };
@@ -274,7 +273,7 @@ mod tests {
         assert!(!check.ok && check.detail.contains("last copy of the acknowledged write"), "{check:?}");
     }
 
-    /// The target stored the hint's data, but then lost the key in a layout change. No replica has the write.
+    /// The target stored the hint's data but then lost the key in a layout change. No replica has the write.
     #[test]
     fn a_hint_for_a_former_replica_must_reach_a_current_replica() {
         let Bench { deleted, .. } = bench();

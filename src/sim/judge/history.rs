@@ -7,32 +7,32 @@
 //!
 //! - `op`: `get`, `put`, `del`, `incr`, `sadd`, `srem`, or `cas` (see below).
 //! - `strong`: true if the key is a strong key. May be omitted for other keys.
-//! - `value`: the value that a `put` or a `cas` writes, the increment of an `incr`, or the member that an `sadd` adds
-//!   or an `srem` removes.
+//! - `value`: the value that a `put` or a `cas` writes, the amount of an `incr`, or the member that an `sadd` adds or
+//!   an `srem` removes.
 //! - `values`: the values that a `get` returned. For a counter, the list contains the counter's value; for a set, it
 //!   contains the members.
 //! - `result`: the result of an edit (`incr`, `sadd` or `srem`). This is the counter's new value, or the number of
 //!   members added or removed.
-//! - `request`: a write's identifier, consisting of the client's number and a number chosen by the client. All attempts
-//!   of a request share an identifier, but each has its own line.
+//! - `request`: a write's identifier, consisting of the client's number and a client-chosen request number. All
+//!   attempts at a request share an identifier, but each has its own line.
 //! - `acks`: the number of nodes that acknowledged the write.
 //! - `durable`: the number of replicas that acknowledged the write and have it on disk. Defaults to `acks`.
 //! - `hints`: the number of stand-ins that acknowledged the write.
 //! - `rounds`: 2 if the coordinator had to rewrite the value under a new dot. The first dot does not appear in any
 //!   response.
 //! - `replicas`: for a read, the number of replicas that have the result on disk.
-//! - `unheard`: for a read, the number of nodes that hold hints for replicas of the key but did not respond in time.
+//! - `unheard`: for a read, the number of nodes that held hints for the key's replicas but did not respond in time.
 //! - `context`, `context_out`: the context tokens sent with the request and returned with the response, in hexadecimal.
-//!   `context` is null if the request had no context. In a handwritten history, a context can be a list of the writes
-//!   that it covers: `{n1/0:3 +n2/0:7}` covers the first three writes by actor `n1/0` (node 1, epoch 0) and the seventh
-//!   write by `n2/0`.
+//!   `context` is null if the request had none. In a handwritten history, a context can instead list the writes that it
+//!   covers: `{n1/0:3 +n2/0:7}` covers the first three writes by actor `n1/0` (node 1, epoch 0) and the seventh write
+//!   by `n2/0`.
 //! - `end_ns`: the time of the response, or null if the client received no response.
 //! - `outcome`: `ok`, `rejected` or `unknown`.
 //!
 //! Lines starting with `#` are comments.
 //!
-//! A history from another store may omit `node`, contexts and dots. Checks that need the missing fields are then
-//! skipped. Such a history may also contain `cas`: a put that succeeds only if `expected` (null for no value) is the
+//! A history from another store may omit `node`, contexts and dots. The judge then skips the checks that need those
+//! fields. Such a history may also contain `cas`: a put that succeeds only if `expected` (null for no value) is the
 //! current value. A `cas` that found a different value has the outcome `rejected`.
 
 use std::format;
@@ -50,7 +50,7 @@ use crate::causal::dot::{Actor, Dot};
 use crate::node::request::Sources;
 use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 
-/// The largest counter allowed in a handwritten context.
+/// The highest counter allowed in a handwritten context.
 const COUNTER_MAX: u64 = 1000;
 
 #[derive(Serialize, Deserialize)]
@@ -182,7 +182,7 @@ pub fn read(cluster: ClusterId, text: &str) -> Result<Vec<Operation>, (usize, St
     lines.map(|(index, line)| from_line(cluster, line).map_err(|wrong| (index + 1, wrong))).collect()
 }
 
-/// Parses an operation from a line of JSON. The reason for a rejection is ignored.
+/// Parses an operation from a line of JSON, ignoring the reason for a rejection.
 fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
     let line: Line = serde_json::from_str(line).map_err(|error| error.to_string())?;
     let token = |text: &str| match text.strip_prefix('{').and_then(|text| text.strip_suffix('}')) {
@@ -255,7 +255,7 @@ pub fn text(bytes: &[u8]) -> String {
     }
 }
 
-/// Parses the clock in a handwritten context, which uses the [`Clock`] display format.
+/// Parses the clock in a handwritten context. The syntax is the display format of [`Clock`].
 fn clock(text: &str) -> Result<Clock, String> {
     let mut clock = Clock::EMPTY;
     for part in text.split_whitespace() {

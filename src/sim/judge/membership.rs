@@ -1,12 +1,12 @@
-//! The membership record shows how news of a node's failure or recovery spreads, and which nodes are wrongly declared
+//! The membership record shows how news of a node's failure or recovery spreads and which nodes are wrongly declared
 //! down.
 //!
 //! A node is *undisturbed* while it is running and no fault affects the node itself or any link. It is wrong to declare
-//! a node down if it has been undisturbed for longer than news takes to spread. Before then, the accuser (the node that
-//! declared it down) may have acted on news that was true when it was sent. An accuser that was itself paused or slow
-//! is allowed an additional delay equal to the duration of its impairment.
+//! a node down if it has been undisturbed for longer than news takes to spread. During this grace period, the accuser
+//! (the node that makes the declaration) may be acting on news that was true when it was sent. If the accuser was
+//! itself paused or slow, the grace period is extended by the duration of that fault.
 //!
-//! Nodes that have never heard of a particular node do not depend on it and need not learn of its failure.
+//! A node that has never heard of a peer does not depend on that peer and need not learn of its failure.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -30,8 +30,8 @@ pub struct News {
     pub first: Option<Instant>,
     /// When the last running node learned of the event.
     pub all: Option<Instant>,
-    /// The other nodes that had still not learned of the failure when the node recovered, or of the recovery when it
-    /// failed again.
+    /// The other nodes that had still not learned of the failure by the time this node recovered, or of the recovery by
+    /// the time it failed again.
     pub missed: Vec<usize>,
 }
 
@@ -90,7 +90,7 @@ impl Membership {
         news.push(News { node, failed, at, first: None, all: None, missed: Vec::new() });
     }
 
-    /// Records that `by` now believes exactly the nodes in `down` to be down.
+    /// Records that `by` now considers exactly the nodes in `down` to be down.
     pub fn heard(&mut self, by: usize, down: &BTreeSet<usize>, world: &World) {
         let (faults, effects, at) = (world.faults(), world.effects(), world.now());
         let well = fault::ill_since(faults, effects, by, world.scenario().news_within(), at);
@@ -113,7 +113,7 @@ impl Membership {
         self.look_round(world.hosts(), at);
     }
 
-    /// Records which news has reached all running nodes.
+    /// Records which news items have reached all running nodes.
     fn look_round(&mut self, hosts: &[Host], at: Instant) {
         let Membership { beliefs, runs, news, .. } = self;
         for news in news.iter_mut().filter(|news| news.is_on_its_way()) {
@@ -169,8 +169,8 @@ impl News {
         format!("the {} of n{}", if self.failed { "failure" } else { "return" }, self.node + 1)
     }
 
-    /// Returns the number of gossip rounds between the first node and the last running node learning of the event, or
-    /// `None` if the news never reached all running nodes. `every` is the duration of a round.
+    /// Returns the number of gossip rounds that the news took to spread from the first node to all running nodes, or
+    /// `None` if it never reached them all. `every` is the duration of a round.
     pub fn rounds(&self, every: Duration) -> Option<u64> {
         let all = self.all?;
         Some(all.since(self.first.unwrap_or(all)).0.div_ceil(every.0))

@@ -1,6 +1,6 @@
 //! [`Probe`]: a snapshot of every node's data.
 //!
-//! The probe reads copies of the nodes, so it has no side effects on the world, not even on caches.
+//! The probe reads copies of the nodes, so it affects nothing in the world, not even the caches.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
@@ -39,8 +39,8 @@ pub struct Key {
     pub held: Vec<(NodeId, Result<Siblings, Rejection>)>,
     /// The clocks of the hints that running nodes hold for the key.
     pub hinted: Vec<Clock>,
-    /// The highest floor of any running node. When this floor was determined, every replica had every write below it. A
-    /// replica added later has no record of writes that had already been deleted.
+    /// The highest floor of any running node. When this floor was set, every replica had every write below it. A
+    /// replica added later has no record of writes deleted before it joined.
     pub floor: u32,
 }
 
@@ -78,7 +78,7 @@ pub fn probe(world: &World) -> Probe {
     }
     for (fault, effect) in world.faults().iter().zip(world.effects()) {
         let Action::Leave { node } = fault.action else { continue };
-        // If the node's disk was replaced after it left, the node has no record of leaving and may rejoin.
+        // If the disk was replaced after the node left, the node has no record of having left and may rejoin.
         let may_join = world.hosts()[node].replaced > effect.began;
         if effect.effective && !(may_join && is_member(world, node)) {
             probe.gone.insert(node);
@@ -99,7 +99,7 @@ pub fn probe(world: &World) -> Probe {
             continue;
         };
         let id = node.id();
-        // The node might not be aware of all the hints in its store, so the higher of the two counts is used.
+        // The node's own count might miss some hints in its store, so use the higher of the two counts.
         let hints = node.reader(&host.disk).hints().max(node.hints());
         probe.hints.insert(id, hints);
         let mut reader = None;

@@ -1,4 +1,4 @@
-//! A [`Promise`] records what a write acknowledgement promises: how many disks hold the write, and how those disks are
+//! A [`Promise`] records what a write acknowledgement promises: how many disks hold the write and how those disks are
 //! distributed across zones.
 //!
 //! The coordinator reports how many disks have the write. The client's request determines how these disks must be
@@ -32,11 +32,11 @@ pub struct Promise {
     pub disks: u8,
     /// How the disks that hold the write must be spread across zones and quorums.
     pub places: Places,
-    /// The replicas for which hints containing the write may exist. Empty if no stand-in acknowledged the write.
+    /// The replicas for which a stand-in may hold the write as a hint. Empty if no stand-in acknowledged the write.
     pub hinted: Vec<NodeId>,
     /// The zero-based index of the host that received the client's request.
     pub asked: usize,
-    /// The ID that distinguishes this host's cluster from other clusters with the same name.
+    /// The ID that distinguishes that host's cluster from other clusters with the same name.
     pub founding: u32,
 }
 
@@ -57,8 +57,8 @@ pub struct Quorum {
 }
 
 impl Places {
-    /// Returns the required distribution of a write sent to host `asked` with the given `options`. `replicas` lists the
-    /// key's replicas, and `hints` is the number of hints that counted towards W.
+    /// Returns the placement requirements for a write sent to host `asked` with the given `options`. `replicas` lists
+    /// the key's replicas, and `hints` is the number of hints that counted towards W.
     pub fn asked(
         nodes: &[Config],
         asked: usize,
@@ -69,7 +69,7 @@ impl Places {
         let default = nodes[asked].consistency;
         let (levels, zones) = match options.dw.unwrap_or(default.dw) {
             Durability::AsAcknowledged => {
-                // Stand-ins can be in any zone, so W imposes no zone requirement if hints counted towards it.
+                // Stand-ins can be in any zone, so W imposes no zone requirement if hints counted towards W.
                 let w = Some(options.w.unwrap_or(default.w)).filter(|_| hints == 0);
                 let levels = w.into_iter().chain([options.pw.unwrap_or(default.pw)]);
                 (levels.collect(), options.zones.unwrap_or(default.zones))
@@ -118,9 +118,9 @@ impl Promise {
         let hinted = if hints > 0 { replicas } else { &[] }.to_vec();
         let (mut disks, mut places) = (disks + hints, places);
         if scenario.changes_layout() {
-            // During a layout change, more replicas than usual may have the write, and some of them remove it later.
-            // Also, the coordinator and the node that received the client's request may disagree about the replicas.
-            // The promise therefore covers at most as many copies as the client requested.
+            // During a layout change, more replicas than usual may have the write, and some of them will later discard
+            // it. In addition, the coordinator and the node that received the client's request may disagree about the
+            // replicas. The promise therefore covers at most as many copies as the client requested.
             let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[asked].clone() };
             disks = disks.min(Asked::of(options, &config).copies).min(config.n);
             places = Places::default();
@@ -137,8 +137,9 @@ impl Promise {
         self
     }
 
-    /// Returns why the promise is broken if a power failure at `now` leaves the write only on the hosts in `left`, or
-    /// `None` if it is kept. `site` maps a host to its site. Nodes that share a machine count as one disk.
+    /// Explains how the promise would be broken if a power failure at `now` left the write only on the hosts in `left`.
+    /// Returns `None` if it would be kept. `site` maps a host to its site. Nodes that share a machine count as one
+    /// disk.
     pub fn broken<'a>(
         &self,
         now: Instant,
@@ -174,7 +175,7 @@ mod tests {
     use crate::sim::scenario::Scenario;
     use std::vec;
 
-    /// Returns the required distribution of a write. n1 and n2 are in zone a, n3 is in zone b, and n4 is in zone c. The
+    /// Returns a write's placement requirements. n1 and n2 are in zone a, n3 is in zone b, and n4 is in zone c. The
     /// replicas are n1, n2 and n3.
     fn places(clients: &str, asked: usize) -> Places {
         places_with_hints(clients, asked, 0)
@@ -193,14 +194,14 @@ mod tests {
     }
 
     #[test]
-    fn zone_levels_determine_which_disks_hold_a_write() {
+    fn zone_based_levels_determine_which_disks_must_hold_a_write() {
         assert_eq!(places("w = 2", 0), Places::default());
         assert_eq!(places("w = \"local-quorum\"", 0).quorums, [quorum(&[0, 1], 2)]);
         assert_eq!(places("w = \"local-quorum\"", 2).quorums, [quorum(&[2], 1)]);
         assert_eq!(
             places("w = \"local-quorum\"", 3).quorums,
             [quorum(&[], 1)],
-            "no replica is in this zone, so none can acknowledge the write"
+            "this zone has no replicas, so none can acknowledge the write"
         );
         assert_eq!(places("pw = \"each-quorum\"", 3).quorums, [quorum(&[0, 1], 2), quorum(&[2], 1)]);
         assert_eq!(places("zones = 2", 0).zones, 2);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn hints_relax_only_the_zones_that_w_requires() {
+    fn hints_relax_only_the_zone_requirements_of_w() {
         let local = "w = \"local-quorum\"";
         assert_eq!(places_with_hints(local, 0, 1), Places::default());
         let floor = format!("{local}\npw = \"each-quorum\"\nzones = 2");

@@ -1,9 +1,9 @@
 //! [`StableStorage`]: what each host's disk would still contain if the power failed now.
 //!
-//! Opening a store to see what is on a disk is slow, so the judge tails the synced part of each node's log instead,
-//! reading each byte only once. The result does not depend on what the node believes to be durable. When a node starts,
-//! it moves the contents of the old log into tables. The judge then immediately reads all hints from the disk. It reads
-//! a key's data only when the data is needed and the key has not been logged since the node started.
+//! Opening a store to inspect a disk is slow, so the judge tails the synced part of each node's log instead, reading
+//! each byte only once. The result does not depend on what the node believes to be durable. When a node starts, it
+//! moves the contents of the old log into tables. The judge then reads all hints from the disk immediately. It reads a
+//! key's data on demand, and only if the key has not been logged since the node started.
 
 use core::hash::{Hash, Hasher};
 use std::collections::BTreeMap;
@@ -104,7 +104,7 @@ impl StableStorage {
         }
     }
 
-    /// Reads the writes that have become durable since the last call, and returns the hints that they deleted.
+    /// Reads the writes that have become durable since the last call and returns the hints that they deleted.
     pub fn follow(&mut self, number: usize, host: &Host) -> Vec<DeletedHint> {
         let mut deleted = Vec::new();
         let StableDisk { log, data, hints, .. } = &mut Arc::make_mut(&mut self.disks)[number];
@@ -114,7 +114,7 @@ impl StableStorage {
                 Some(known) => *known = clock,
                 None => drop(data.insert(Bytes::new(key), clock)),
             },
-            // The node has removed a tombstone. If the key's clock is needed later, it is read from the disk.
+            // The node has removed a tombstone. The key's clock will be reread from the disk if needed.
             (None, None) => drop(data.remove(key)),
             (Some(target), Some(clock)) => drop(hints.insert((target, Bytes::new(key)), clock)),
             (Some(target), None) => {
@@ -146,19 +146,19 @@ impl StableStorage {
         })
     }
 
-    /// Returns whether a hint for one of `targets` on this disk contains the write.
+    /// Returns whether this disk holds the write in a hint for one of `targets`.
     pub fn has_hint(&self, number: usize, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         let hints = &self.disks[number].hints;
         let mut kept = targets.iter().filter_map(|target| hints.get(&(*target, key.clone())));
         !hints.is_empty() && kept.any(|clock| clock.covers(dot))
     }
 
-    /// Returns whether a hint for one of `targets` on any disk contains the write.
+    /// Returns whether any disk holds the write in a hint for one of `targets`.
     pub fn is_hinted(&self, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         (0..self.disks.len()).any(|number| self.has_hint(number, targets, key, dot))
     }
 
-    /// Returns the index of the first host with a hint on its disk, followed by the hint's target, key and clock.
+    /// Finds the first host with a hint on its disk. Returns the host's index and the hint's target, key and clock.
     #[cfg(test)]
     pub(crate) fn first_hint(&self) -> Option<(usize, NodeId, Bytes, Clock)> {
         self.disks.iter().enumerate().find_map(|(number, disk)| {

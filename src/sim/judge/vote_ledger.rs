@@ -1,22 +1,23 @@
 //! The vote ledger checks that register replicas keep their promises.
 //!
-//! When a replica promises a ballot, it reports the state that it has accepted. The proposer relies on two facts: the
-//! replica has accepted no newer state, and will accept no other state with a lower ballot
+//! When a replica makes a promise for a ballot, it reports the state that it has accepted. The proposer relies on two
+//! facts: the replica has accepted no newer state, and it will accept no other state with a lower ballot
 //! ([`quorum::register`](crate::quorum::register)). If a replica breaks its promise, an update can be lost, but only if
-//! a second proposer is active at just the right moment. The ledger does not depend on such a race, because it
-//! cross-checks all replies from each replica.
+//! a second proposer is active at just the right moment. The ledger detects the violation even without such a race,
+//! because it cross-checks all replies from each replica.
 //!
 //! A replica may forget an accepted state after the layout has changed, or after the register has been deleted and
-//! swept. A replica removes the tombstone as soon as another replica has notified it of the sweep, so what counts is
-//! the highest floor that any replica has reported. The replica may have received the tombstone through repair instead
-//! of voting for it, so every proposed tombstone counts. If a fault causes a replica to lose data silently, its earlier
-//! replies are disregarded.
+//! swept. A replica removes the tombstone as soon as another replica has notified it of the sweep, so the ledger uses
+//! the highest floor that any replica has reported. A replica can receive a tombstone through repair without voting for
+//! it, so the ledger considers every proposed tombstone. If a fault causes a replica to lose data silently, the ledger
+//! disregards that replica's earlier replies.
 
 use std::collections::BTreeMap;
 use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
+use crate::base::recent::keep_last;
 use crate::base::time::Instant;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
@@ -51,7 +52,7 @@ struct Word {
 }
 
 impl VoteLedger {
-    /// Records a request. A proposer sends the same request to each replica, and may retransmit it.
+    /// Records a request. A proposer sends the same request to each replica and may retransmit it.
     pub fn asked(&mut self, proposer: usize, op: OpId, key: &Bytes, ask: &RegisterAsk) {
         if let RegisterAsk::Accept(state) = ask
             && let (Some(ballot), [version]) = (state.ballot(), state.versions())
@@ -61,12 +62,10 @@ impl VoteLedger {
         }
         let questions = self.questions.entry(proposer).or_default();
         questions.entry(op).or_insert_with(|| (key.clone(), ask.clone()));
-        if questions.len() > QUESTIONS_MAX {
-            questions.pop_first();
-        }
+        keep_last(questions, QUESTIONS_MAX);
     }
 
-    /// Checks a reply against the same replica's earlier replies.
+    /// Checks a replica's reply against its earlier replies.
     pub fn answered(
         &mut self,
         replica: usize,
@@ -110,7 +109,7 @@ impl VoteLedger {
     }
 }
 
-/// The finding kind and a description of the replica's violation.
+/// The kind of finding and a description of the replica's violation.
 type Broken = (&'static str, &'static str);
 
 impl Word {
@@ -135,7 +134,7 @@ impl Word {
     fn accept(&mut self, state: &Siblings) -> Option<Broken> {
         let ballot = state.ballot()?;
         self.accepted = self.accepted.max(Some(ballot));
-        // A replica may reconfirm that it has accepted the state that it reported.
+        // A replica may re-accept the state that it reported.
         let is_broken = ballot < self.promised && self.reported != Some(ballot);
         is_broken.then_some(("promise-broken", "accepted a state that it had promised to ignore"))
     }
@@ -173,15 +172,15 @@ mod tests {
     }
 
     enum Reply {
-        /// The replica promised a ballot, and reported a state.
+        /// The replica promised a ballot and reported a state.
         Promise(RegisterBallot, Arc<Siblings>),
         Vote(Arc<Siblings>),
-        /// The replica's disk was replaced by an old copy.
+        /// The replica's disk was replaced with an old copy.
         Forget,
     }
     use Reply::{Forget, Promise, Vote};
 
-    /// Returns the kinds of findings produced by the given replies from one replica.
+    /// Returns the kinds of finding that the given replies from one replica produce.
     fn found(replies: Vec<Reply>) -> Vec<&'static str> {
         let mut ledger = VoteLedger::default();
         for (number, reply) in replies.into_iter().enumerate() {
@@ -204,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_accepts_no_other_state_below_its_promise() {
+    fn a_replica_accepts_no_other_state_below_its_promised_ballot() {
         let promise = || Promise(ballot(LAYOUT, 9), state(LAYOUT, 5));
         assert_eq!(found(vec![promise(), Vote(state(LAYOUT, 8))]), ["promise-broken"]);
         assert_eq!(found(vec![promise(), Vote(state(LAYOUT - 1, 99))]), ["promise-broken"]);

@@ -26,7 +26,7 @@ const TITLE: f64 = 22.0;
 const GAP: f64 = 16.0;
 /// The number of colours that the page defines for fault kinds.
 const COLOURS: usize = 6;
-/// The minimum height of the chart area for failed operations, so that even a single failure is visible.
+/// The minimum height of the band that shows failed operations, so that even a single failure is visible.
 const SEEN: f64 = 1.5;
 
 pub struct Chart<'a> {
@@ -46,7 +46,7 @@ impl Chart<'_> {
         let panels = pen.y;
         pen.availability();
         pen.throughput();
-        pen.latency("latency of gets", |slice| slice.reads);
+        pen.latency("get latency", |slice| slice.reads);
         pen.latency("put and delete latency", |slice| slice.writes);
         pen.axis();
         let height = pen.y;
@@ -63,7 +63,7 @@ impl Chart<'_> {
         LEFT + share.min(1.0) * (WIDTH - LEFT - RIGHT)
     }
 
-    /// Returns a span's horizontal position and width. Even a very short span is wide enough to be visible.
+    /// Returns a span's horizontal position and width. Very short spans are widened so that they stay visible.
     fn stretch(&self, span: &Span) -> (f64, f64) {
         let from = self.x(span.from).min(WIDTH - RIGHT - 2.0);
         (from, (self.x(span.to) - from).max(2.0))
@@ -187,8 +187,7 @@ impl Pen<'_> {
         self.label(y + 4.0, text);
     }
 
-    /// Fills the area between two heights in each time slice. If `of` returns `None` for a slice, the area has a gap
-    /// there.
+    /// Fills the area between two heights in each time slice, leaving a gap wherever `of` returns `None`.
     fn area(&mut self, class: &str, of: impl Fn(&Slice) -> Option<(f64, f64)>) {
         let mut path = String::new();
         let drawn: Vec<(&Slice, Option<(f64, f64)>)> =
@@ -301,7 +300,7 @@ impl Pen<'_> {
     }
 }
 
-/// Returns a text description of a time slice.
+/// Describes a time slice in words.
 fn told(slice: &Slice) -> String {
     let classes = slice.classes;
     let mut lines = vec![
@@ -321,14 +320,15 @@ fn mark(svg: &mut String, mark: core::fmt::Arguments<'_>) {
     writeln!(svg, "{mark}").expect("writing to a String never fails");
 }
 
-/// Returns the binary logarithm, interpolated linearly between powers of two. The result is at most 0.09 too low, and
-/// is identical on every machine.
+/// Returns the binary logarithm, interpolated linearly between powers of two. The result is at most 0.09 too low and is
+/// identical on every machine.
 fn log2(value: u64) -> f64 {
     let whole = value.max(1).ilog2();
     f64::from(whole) + value.max(1) as f64 / (1u64 << whole) as f64 - 1.0
 }
 
-/// Returns the round tick values from `low` to `high`, or only the powers of ten if there would be too many.
+/// Returns round-numbered tick values from `low` to `high`. If there would be too many ticks, returns only the powers
+/// of ten.
 fn scale(low: u64, high: u64) -> Vec<u64> {
     let mut values = vec![low];
     while let Some(last) = values.last().copied().filter(|last| *last < high) {

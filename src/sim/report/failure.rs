@@ -1,5 +1,5 @@
-//! The first page of a failure report. It shows which promise was broken, what happened instead, and which commands
-//! help to find the cause.
+//! The first page of a failure report. It shows which promise was broken, what happened instead, and which commands can
+//! help find the cause.
 
 use std::collections::BTreeSet;
 use std::format;
@@ -20,7 +20,7 @@ pub const LINES_MAX: usize = 25;
 /// The maximum number of operations to show.
 const SHOWN: usize = 6;
 const FAULTS_SHOWN: usize = 3;
-/// The manual page whose tables list the promise verified by each check.
+/// The manual page whose tables list each check and the promise that it verifies.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
 /// A command line and what it does.
@@ -60,7 +60,7 @@ impl Summary {
         Some(Summary { promised: promise(name), seen, place: place.join(", "), context, also_failed })
     }
 
-    /// Formats the summary in at most `most` lines by shortening its longest parts.
+    /// Formats the summary, shortening its longest parts to fit within `most` lines.
     fn text(&self, width: usize, most: usize) -> String {
         let part = |title, body: &str| match body {
             "" => String::new(),
@@ -85,8 +85,8 @@ fn main_finding(ended: &Ended) -> Option<(&Check, &Finding)> {
     ended.checks.iter().filter(|check| !check.ok).find_map(|check| Some((check, check.findings.first()?)))
 }
 
-/// Returns the time of a safety or liveness failure. This is the end of the run if the finding has no time, or if it
-/// comes from a healed copy that ran for longer.
+/// Returns the time of a safety or liveness failure. If the finding has no timestamp or comes from a healed copy that
+/// outlasted the run, returns the time at which the run ended.
 pub fn moment(ended: &Ended) -> Option<Instant> {
     let end = ended.world.now();
     let at = main_finding(ended).and_then(|(_, finding)| finding.at).map_or(end, |at| at.min(end));
@@ -98,7 +98,7 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
     let mut commands = Vec::new();
     if let Some(at) = moment(ended) {
-        // A run without checks ended in a panic. The debugger cannot step past the event that precedes the panic.
+        // A run with no checks ended in a panic. The debugger cannot step past the event that precedes the panic.
         let at = match ended.checks.is_empty() {
             true => ended.world.events().saturating_sub(1).to_string(),
             false => format!("{}ns", at.0),
@@ -149,7 +149,7 @@ fn promise(check: &str) -> String {
     })
 }
 
-/// Lists the operations involved in a finding and the faults that were active during them.
+/// Lists the operations involved in a finding and the faults that were active during those operations.
 fn context(world: &World, finding: &Finding) -> Vec<(String, String)> {
     let line = |index: usize| (world.history()[index].start, story::numbered(world, index));
     let operations: Vec<story::Line> = concerned(world, finding).into_iter().map(line).collect();

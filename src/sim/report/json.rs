@@ -1,4 +1,4 @@
-//! The machine-readable report: a single JSON object. Fields may be added, but never renamed or removed.
+//! The machine-readable report: a single JSON object. Fields may be added but never renamed or removed.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -133,7 +133,7 @@ struct Check<'a> {
 /// The findings of a failed check. Empty fields are omitted.
 #[derive(Serialize)]
 pub struct Found<'a> {
-    /// The total number of findings, of which only the first few are listed.
+    /// The total number of findings. Only the first few are listed.
     #[serde(skip_serializing_if = "is_zero")]
     count: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]

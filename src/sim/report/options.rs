@@ -2,12 +2,13 @@
 
 use std::format;
 use std::string::String;
+use std::vec::Vec;
 
 use crate::base::time::Duration;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
 use crate::sim::world::network::Shape;
-use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
+use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Pace};
 
 /// Describes everything that the scenario, the defaults and the seed determined before the run. Each line starts with a
 /// label, such as `cluster`.
@@ -31,7 +32,7 @@ pub fn options(world: &World) -> String {
             heal(scenario)
         ),
         format!(
-            "network   {} to {} per frame{}, {} of them ten times as long; {} lost, {} duplicated",
+            "network   {} to {} per frame{}, {} take ten times as long; {} lost, {} duplicated",
             network.latency_min,
             network.latency_max,
             shape(network.shape),
@@ -40,7 +41,7 @@ pub fn options(world: &World) -> String {
             network.duplication
         ),
         format!(
-            "disk      {} to {} per sync, {} of them twenty times as long",
+            "disk      {} to {} per sync, {} take twenty times as long",
             disk.sync_min, disk.sync_max, disk.slow
         ),
     ];
@@ -67,11 +68,11 @@ pub fn options(world: &World) -> String {
 fn heal(scenario: &Scenario) -> String {
     match scenario.heal.every {
         Duration::ZERO => "; no copies are healed".into(),
-        every => format!("; copies are healed after faults, and at least every {every}"),
+        every => format!("; copies are healed after faults and at least every {every}"),
     }
 }
 
-/// Returns the name of a latency distribution preceded by a comma, or an empty string for the uniform distribution.
+/// Returns a comma followed by the name of a latency distribution, or an empty string for the uniform distribution.
 fn shape(shape: Shape) -> String {
     if shape == Shape::Uniform { String::new() } else { format!(", {}", shape.name()) }
 }
@@ -80,7 +81,7 @@ fn signed(nanos: i64) -> String {
     format!("{}{}", if nanos < 0 { '-' } else { '+' }, Duration(nanos.unsigned_abs()))
 }
 
-/// Returns two descriptions of a client group: its behaviour and its mix of actions.
+/// Describes a client group in two parts: its behaviour and its mix of actions.
 fn clients(plan: &ClientPlan) -> [String; 2] {
     let name = |choice| match choice {
         Choice::Uniform => "uniformly".into(),
@@ -96,34 +97,13 @@ fn clients(plan: &ClientPlan) -> [String; 2] {
     let coordinators = match plan.coordinators {
         Coordinators::Any => "",
         Coordinators::Home => ", each pinned to one node",
-        Coordinators::Failover => ", each using one node until it fails",
+        Coordinators::Failover => ", each using one node until an operation fails",
     };
     let until = format!("{} to {}", plan.start, plan.stop);
-    let sessions = if plan.sessions { ", reads with the session's context" } else { "" };
+    let sessions = if plan.sessions { ", reading with the session's context" } else { "" };
     let keys = if plan.choice == Choice::Uniform { String::new() } else { format!(" {}", name(plan.choice)) };
-    let Mix {
-        get,
-        update,
-        put,
-        add,
-        delete,
-        recreate,
-        stale,
-        incr,
-        sadd,
-        srem,
-        clash,
-        expire,
-        strong,
-        getset,
-        lock,
-    } = plan.mix;
-    let rare = [(recreate, "recreate"), (stale, "stale"), (incr, "incr"), (sadd, "sadd"), (srem, "srem")];
-    let rare = rare
-        .into_iter()
-        .chain([(clash, "clash"), (expire, "expire"), (strong, "strong"), (getset, "getset"), (lock, "lock")])
-        .filter(|(count, _)| *count > 0);
-    let rare: String = rare.map(|(count, name)| format!(", {count} {name}")).collect();
+    let used = plan.mix.weights().into_iter().filter(|(_, weight)| *weight > 0);
+    let mix: Vec<String> = used.map(|(name, weight)| format!("{weight} {name}")).collect();
     let retries = match plan.retry {
         0 => String::new(),
         tries => format!(", retries per write: up to {tries}"),
@@ -137,6 +117,6 @@ fn clients(plan: &ClientPlan) -> [String; 2] {
     let habits = format!("{coordinators}{asked}{sessions}{retries}");
     [
         format!("{} from {until}, {} keys{keys}, {values}, {pace}{habits}", plan.count, plan.keys),
-        format!("{get} get, {update} update, {put} put, {add} add, {delete} delete{rare}"),
+        mix.join(", "),
     ]
 }

@@ -28,7 +28,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
     render_with(ended, setting, Value::from(()), &failure::suggestions(ended, setting))
 }
 
-/// Renders the page with the failure explanation and the given suggested commands.
+/// Renders the page with the given failure explanation and suggested commands.
 pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &[Suggestion]) -> String {
     let world = &ended.world;
     let slices = slices(world.history(), world.now(), SLICES, |one| stats::waited_until(world, one));
@@ -74,7 +74,7 @@ pub fn render_with(ended: &Ended, setting: &Setting, explanation: Value, next: &
     fill(context)
 }
 
-/// Renders the template, which is compiled into the binary, so tests can catch any errors in it.
+/// Renders the template. The template is compiled into the binary, so tests can catch any errors in it.
 fn fill(context: Value) -> String {
     let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build();
     let mut environment = Environment::new();

@@ -31,7 +31,7 @@ impl Percentiles {
         })
     }
 
-    /// Returns each percentile with its name as used in scenario files and reports.
+    /// Returns each percentile with the name used for it in scenario files and reports.
     pub fn named(&self) -> [(&'static str, u64); 5] {
         let Percentiles { p50, p90, p99, p999, max } = *self;
         [("p50", p50), ("p90", p90), ("p99", p99), ("p999", p999), ("max", max)]

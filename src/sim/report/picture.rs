@@ -1,5 +1,5 @@
-//! Renders a run as a text chart, with time running from left to right, one row per fault, and the success rate of
-//! client requests.
+//! Renders a run as a text chart that shows the faults, one per row, and the success rate of client requests. Time runs
+//! from left to right.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -29,7 +29,7 @@ impl Canvas {
         (column as usize).min(self.columns - 1)
     }
 
-    /// Returns a row in which the columns between the given times are filled.
+    /// Returns a row with the columns between the given times filled in.
     fn bar(&self, from: Instant, to: Instant) -> String {
         let (from, to) = (self.column(from), self.column(to));
         (0..self.columns).map(|column| if (from..=to).contains(&column) { '█' } else { '·' }).collect()
@@ -106,7 +106,7 @@ fn clients(world: &World, canvas: &Canvas) -> String {
     let drawn = |classes: &[Classes], of: &dyn Fn(&Classes) -> char| -> String {
         classes.iter().map(|classes| if classes.total() == 0 { ' ' } else { of(classes) }).collect()
     };
-    // A column has a full block only if all its operations succeeded, so even a single failure is visible.
+    // A column shows a full block only if all its operations succeeded, so even a single failure is visible.
     let available = drawn(&awaited, &|classes| match classes.availability() {
         Some(10_000) => '█',
         _ => level(classes.ok, classes.total()).min('▇'),

@@ -34,9 +34,9 @@ impl Slice {
     }
 }
 
-/// Divides a run that ended at `end` into at most `count` time slices whose length is a round number. The last slice
-/// may be shorter, and includes operations that started exactly at `end`. `until` returns the time at which a client
-/// stopped waiting for an operation.
+/// Divides a run that ended at `end` into at most `count` time slices. The slice length is a round number. The last
+/// slice may be shorter, and it includes operations that started exactly at `end`. `until` returns the time at which a
+/// client stopped waiting for an operation.
 pub fn slices(
     history: &[Operation],
     end: Instant,
@@ -67,7 +67,7 @@ pub fn slices(
 }
 
 /// Counts each operation in every slice during which it was outstanding. A waiting client sends no other requests, so a
-/// chart that counted only new operations would have gaps exactly where the service was worst.
+/// chart that counted only new operations would have gaps exactly where service was worst.
 pub fn awaited(
     history: &[Operation],
     slices: usize,

@@ -1,4 +1,4 @@
-//! Run statistics.
+//! Statistics about a run.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -52,7 +52,7 @@ pub fn waited_until(world: &World, operation: &Operation) -> Instant {
     operation.end.unwrap_or(operation.start + world.scenario().clients[group].timeout)
 }
 
-/// The one-second interval in which the fewest successful operations started.
+/// The second in which the fewest successful operations started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowestSecond {
     pub from: Instant,
@@ -68,8 +68,8 @@ impl SlowestSecond {
     }
 }
 
-/// Returns the full second in which the fewest successful operations started, or `None` if the operations did not span
-/// a full second.
+/// Returns the full second in which the fewest successful operations started, or `None` if the history spans less than
+/// a second.
 pub fn slowest_second(history: &[Operation]) -> Option<SlowestSecond> {
     const SECOND: u64 = 1_000_000_000;
     let starts = || history.iter().map(|operation| operation.start.0);
@@ -93,7 +93,7 @@ pub fn latency<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Optio
     Percentiles::of(succeeded.filter_map(|one| Some(one.end?.since(one.due).as_nanos())))
 }
 
-/// Statistics about reads that missed acknowledged writes.
+/// Statistics on reads that missed acknowledged writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Staleness {
     /// The number of successful reads, including the `stale` reads that missed a write.
@@ -154,7 +154,7 @@ pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
             End::Found { .. } | End::Written { .. } | End::Done => continue,
             End::Rejected(Some(why)) => format!("rejected: {why}"),
             End::Rejected(None) => "rejected: connection refused".into(),
-            End::Unknown => "unknown: the coordinator cannot tell whether it was applied".into(),
+            End::Unknown => "unknown: the coordinator cannot tell whether the write was applied".into(),
             End::Silence => "unknown: no response".into(),
         };
         *counts.entry(why).or_default() += 1;
@@ -164,7 +164,7 @@ pub fn failures(history: &[Operation]) -> Vec<(String, u64)> {
     failures
 }
 
-/// Returns the start and end times of the first partition explicitly specified in the scenario.
+/// Returns the start and end times of the first partition that the scenario specifies explicitly.
 pub fn partition(world: &World) -> Option<(Instant, Instant)> {
     let effects = world.faults().iter().zip(world.effects());
     let is_it = |fault: &Fault| !fault.drawn && matches!(fault.action, Action::Partition { .. });

@@ -15,7 +15,7 @@ const SHOWN: usize = 24;
 /// The start time and description of an operation or a fault.
 pub type Line = (Instant, String);
 
-/// Describes all operations and all faults that took effect, in order of start time.
+/// Describes all operations, plus the faults that took effect, in order of start time.
 pub fn all(world: &World) -> Vec<Line> {
     let operations = world.history().iter().map(|operation| (operation.start, told(operation)));
     let mut lines: Vec<Line> = faults(world).chain(operations).collect();

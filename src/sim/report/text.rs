@@ -16,7 +16,7 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
 use crate::sim::world::fault::Action;
 
-/// The maximum length of the time axis and the space needed for the labels and notes alongside it, in columns.
+/// The maximum length of the time axis, and the space needed for the labels and notes beside it. Both are in columns.
 const AXIS: usize = 60;
 const BESIDE_AXIS: usize = 68;
 
@@ -42,7 +42,7 @@ pub fn short(ended: &Ended, setting: &Setting) -> String {
     );
     let picture = picture::draw(ended, width.saturating_sub(BESIDE_AXIS).clamp(AXIS / 2, AXIS) / 4 * 4);
     let mut rows: Vec<String> = picture.lines().map(|row| wrap::cut(row, width) + "\n").collect();
-    // The axis and the last two rows, which show the operations, are always kept.
+    // Always keep the axis and the last two rows, which show the operations.
     let room = failure::LINES_MAX.saturating_sub(head.lines().count() + tail.lines().count()).max(4);
     if rows.len() > room {
         let surplus = room - 3..rows.len() - 2;
@@ -100,7 +100,7 @@ pub fn render(ended: &Ended, setting: &Setting) -> String {
     text
 }
 
-/// Returns the verdict with its reasons, on one line.
+/// Returns the verdict and the reasons for it on one line.
 pub fn verdict(ended: &Ended) -> String {
     let name = ended.verdict.name().to_uppercase();
     match ended.verdict {

@@ -1,11 +1,11 @@
-//! Fits text to a given column width.
+//! Fits text into a given number of columns.
 
 use std::format;
 use std::string::String;
 
 /// The width of paragraph titles.
 const TITLE: usize = 12;
-/// The minimum text width. Narrower text is harder to read than overlong lines.
+/// The minimum text width. Narrower text would be harder to read than overlong lines.
 const ROOM_MIN: usize = 24;
 
 /// Formats `body` to the right of `head`, ending each line with a newline.
@@ -33,10 +33,10 @@ pub fn paragraph(title: &str, body: &str, width: usize) -> String {
     beside(&format!("{title:TITLE$}"), body, width)
 }
 
-/// Returns at most `most` lines of the text. An ellipsis marks where lines were omitted.
+/// Returns at most `most` lines of the text. An ellipsis marks any omission.
 pub fn first_lines(text: &str, most: usize) -> String {
     let Some((end, _)) = text.trim_end().match_indices('\n').nth(most.max(1) - 1) else { return text.into() };
-    // The ellipsis replaces the last word, so that the line does not get longer.
+    // The ellipsis replaces the last word so that the line does not grow.
     format!("{} …\n", text[..end].rsplit_once(' ').map_or("", |(kept, _)| kept))
 }
 

@@ -1,4 +1,4 @@
-//! [`AdversaryPlan`]: how often the adversary strikes, and what it may target.
+//! [`AdversaryPlan`]: how often the adversary strikes and what it may target.
 
 use std::vec::Vec;
 
@@ -11,6 +11,6 @@ pub struct AdversaryPlan {
     pub every: Duration,
     pub lasts_min: Duration,
     pub lasts_max: Duration,
-    /// The adversary's aims, with the fault kinds that it may use for each one.
+    /// The adversary's aims, each with the fault kinds that can serve it.
     pub aims: Vec<(Aim, Vec<FaultKind>)>,
 }

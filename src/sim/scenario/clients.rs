@@ -1,4 +1,4 @@
-//! The `[clients]` table in a scenario file, or several `[[clients]]` tables.
+//! A scenario file's `[clients]` table or `[[clients]]` tables.
 
 use core::fmt;
 use core::ops::Range;
@@ -36,14 +36,14 @@ const RETRY_MAX: u32 = 10;
 /// One or more client groups.
 pub(super) struct Groups(Vec<Group>);
 
-/// If the file does not configure any clients, a single group with default settings is used.
+/// A file that configures no clients gets a single group with default settings.
 impl Default for Groups {
     fn default() -> Groups {
         Groups(vec![Group::default()])
     }
 }
 
-/// Implemented by hand, because an untagged enum would lose the values' positions in the file.
+/// Implemented by hand because an untagged enum would lose the values' positions in the file.
 impl<'de> Deserialize<'de> for Groups {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Groups, D::Error> {
         struct Reader;
@@ -92,7 +92,7 @@ struct Group {
     value_bytes: Option<Spanned<Between<u32>>>,
     value_choice: Option<ValueChoice>,
     timeout: Option<Spanned<As<Duration>>>,
-    mix: Option<Spanned<TypedMix>>,
+    mix: Option<Spanned<Mix>>,
     nodes: Option<Spanned<Vec<Spanned<String>>>>,
     coordinators: Option<Coordinators>,
     #[schemars(extend("enum" = ["available", "quorum"]))]
@@ -133,26 +133,6 @@ enum Coordinators {
     Failover,
 }
 
-#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-struct TypedMix {
-    get: u32,
-    update: u32,
-    put: u32,
-    add: u32,
-    delete: u32,
-    recreate: u32,
-    stale: u32,
-    incr: u32,
-    sadd: u32,
-    srem: u32,
-    clash: u32,
-    expire: u32,
-    strong: u32,
-    getset: u32,
-    lock: u32,
-}
-
 /// Validates the groups and returns their plans.
 pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> {
     let mut written = BTreeSet::new();
@@ -170,7 +150,7 @@ pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> 
     groups.0.iter().map(listed).collect()
 }
 
-/// Rejects random-workload settings in a group that lists its operations explicitly.
+/// Rejects settings for a random workload if the group lists its operations explicitly.
 fn refuse_random(group: &Group, span: Range<usize>) -> Checked<()> {
     let random = [
         ("count", group.count.is_some()),
@@ -217,7 +197,7 @@ fn plan(group: &Group, stage: &Stage) -> Checked<ClientPlan> {
     }
     let stop = group.stop.as_ref().map_or(duration, value);
     if let Some(spanned) = group.stop.as_ref().filter(|_| stop <= start || stop > duration) {
-        let allowed = format!("a time after their start at {start}, within the {duration} run");
+        let allowed = format!("a time after the clients start at {start}, within the {duration} run");
         return refuse(spanned.span(), format!("clients cannot stop at {stop}"), allowed);
     }
     let timeout = group.timeout.as_ref().map_or(Duration::from_secs(3), value);
@@ -306,7 +286,7 @@ fn options(group: &Group, stage: &Stage) -> Checked<Options> {
     Ok(options)
 }
 
-/// Returns the zero-based indices of the nodes that the group sends requests to.
+/// Returns the zero-based indices of the nodes to which the group sends requests.
 fn nodes(names: &Option<Spanned<Vec<Spanned<String>>>>, stage: &Stage) -> Checked<Vec<usize>> {
     let Some(spanned) = names else { return Ok((0..stage.nodes.len()).collect()) };
     if spanned.get_ref().is_empty() {
@@ -353,46 +333,28 @@ fn value_bytes(bytes: &Option<Spanned<Between<u32>>>) -> Checked<(u32, u32)> {
     Ok((min, max))
 }
 
-fn mix(mix: &Option<Spanned<TypedMix>>) -> Checked<Mix> {
+fn mix(mix: &Option<Spanned<Mix>>) -> Checked<Mix> {
     let Some(spanned) = mix else {
         return Ok(Mix { get: 50, update: 25, put: 15, add: 5, delete: 5, ..Mix::default() });
     };
-    let &TypedMix {
-        get,
-        update,
-        put,
-        add,
-        delete,
-        recreate,
-        stale,
-        incr,
-        sadd,
-        srem,
-        clash,
-        expire,
-        strong,
-        getset,
-        lock,
-    } = spanned.get_ref();
-    let mix = Mix {
-        get,
-        update,
-        put,
-        add,
-        delete,
-        recreate,
-        stale,
-        incr,
-        sadd,
-        srem,
-        clash,
-        expire,
-        strong,
-        getset,
-        lock,
-    };
+    let mix = *spanned.get_ref();
     if mix.total() == 0 {
         return refuse(spanned.span(), "mix cannot be all zeros".into(), "at least one weight above 0");
     }
     Ok(mix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_can_set_every_knob() {
+        // A group's `timeout` is how long its clients wait, so it is not passed on to the nodes.
+        let names = || Options::NAMES.iter().copied().filter(|name| *name != "timeout");
+        let line = |name| format!("{name} = {}\n", if name == "sloppy" { "true" } else { "1" });
+        let group: Group =
+            toml::from_str(&names().map(line).collect::<String>()).expect("every knob is a key");
+        assert!(names().all(|name| knobs(&group).iter().any(|knob| knob.0 == name)));
+    }
 }

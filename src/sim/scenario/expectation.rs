@@ -1,4 +1,4 @@
-//! [`Expect`]: what a scenario expects of its runs, beyond what every run must achieve.
+//! [`Expect`]: what a scenario expects of its runs, beyond the checks that every run must pass.
 
 use std::vec::Vec;
 
@@ -30,7 +30,7 @@ pub struct Expect {
     pub stale_versions: Limits,
     /// Limits on the time from the acknowledgement of the first missed write to the start of the read, in nanoseconds.
     pub stale_time: Limits,
-    /// Whether a vacuous run is allowed, in which faults may have no effect and all operations may fail.
+    /// Whether to allow a vacuous run, in which a fault has no effect or no operation succeeds.
     pub idle: bool,
 }
 

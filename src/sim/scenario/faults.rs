@@ -30,7 +30,7 @@ const COUNT_MAX: u32 = 1_000_000;
 /// speed.
 const DRIFT_MAX: i32 = 1_000_000;
 
-/// A run's nodes and duration, against which the faults and clients in a scenario file are validated.
+/// A run's nodes and duration, used to validate the faults and clients in a scenario file.
 pub(super) struct Stage<'a> {
     pub nodes: &'a [Config],
     pub duration: Duration,
@@ -300,7 +300,7 @@ impl Stage<'_> {
         let links = links_between(&groups, count, it.one_way, it.partial);
         if links.is_empty() {
             let allowed = match it.partial {
-                true => "at least two groups, because a partial partition affects no other node",
+                true => "at least two groups, because a partial partition affects only the listed nodes",
                 false => "at least two sides; all nodes outside the groups form another side",
             };
             return refuse(span, "this partition does not separate any nodes".into(), allowed);
@@ -400,7 +400,7 @@ pub(super) fn rates(typed: &BTreeMap<Spanned<String>, typed::Rate>) -> Checked<V
 fn rate(kind: FaultKind, every: &Time, lasts: &Option<Spans>) -> Checked<Rate> {
     let often = value(every);
     if often < Duration::from_millis(100) {
-        return refuse(every.span(), format!("a fault every {often} is too frequent"), "100ms or more");
+        return refuse(every.span(), format!("one fault every {often} is too frequent"), "100ms or more");
     }
     let default = (Duration::from_millis(500), Duration::from_secs(3));
     let (lasts_min, lasts_max) = between("for", lasts, default)?;
@@ -454,7 +454,7 @@ fn aim(name: &Spanned<String>) -> Checked<Aim> {
 
 fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
     let found = FaultKind::DRAWN.into_iter().find(|kind| kind.name() == name.get_ref());
-    let unknown = || format!("unknown random fault {}", name.get_ref());
+    let unknown = || format!("unknown random fault kind {}", name.get_ref());
     let allowed = || FaultKind::DRAWN.map(FaultKind::name).join(", ");
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
 }
@@ -466,7 +466,7 @@ fn share(share: &Spanned<As<Ppm>>) -> Checked<Ppm> {
     Ok(value(share))
 }
 
-/// Parses a signed duration such as `+2s` or `-150ms`, and returns it in nanoseconds.
+/// Parses a signed duration such as `+2s` or `-150ms` and returns it in nanoseconds.
 fn signed(text: &Spanned<String>) -> Checked<i64> {
     let parsed = |text: &str| {
         let (sign, span) = text.split_at_checked(1)?;

@@ -105,7 +105,7 @@ pub(super) struct Network {
     pub bytes_per_second: Option<Spanned<u64>>,
 }
 
-/// The given fraction of frames is delayed by up to `by`.
+/// Delays the given fraction of frames by up to `by`.
 #[derive(Clone, Copy, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reordering {

@@ -1,10 +1,10 @@
-//! [`HealPlan`]: how often a running simulation is copied to check that the copy can recover.
+//! [`HealPlan`]: how often the simulator copies a running world and checks that the copy can recover.
 
 use core::hash::{Hash, Hasher};
 
 use crate::base::time::Duration;
 
-/// The maximum interval between successive copies of a running simulation. If it is zero, no copies are made.
+/// The maximum interval between successive copies of a running world. If the interval is zero, no copies are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealPlan {
     pub every: Duration,

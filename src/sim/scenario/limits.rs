@@ -71,7 +71,7 @@ mod tests {
     use std::string::ToString;
     use std::vec::Vec;
 
-    /// The scenario reference must describe each limit with the same wording as the code.
+    /// The scenario reference must use the same wording for each limit as the code.
     #[test]
     fn the_scenario_reference_lists_every_limit_with_its_range() {
         let number = |value: u64| {

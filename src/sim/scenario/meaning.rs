@@ -1,4 +1,4 @@
-//! Interprets a scenario file: applies defaults and validates it.
+//! Interprets a scenario file: applies defaults and validates the result.
 
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -137,7 +137,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     Ok((nodes, founders.into()))
 }
 
-/// Returns the error for a setting that the core rejects, pointing to the setting's position in the file.
+/// Returns the error for a setting that the core rejects. The error points to the setting's position in the file.
 fn misfit(cluster: &file::Cluster, error: ConfigError) -> Problem {
     let span = |name| match name {
         "r" => cluster.r.as_ref().map(Spanned::span),
@@ -183,8 +183,8 @@ fn network(network: &file::Network) -> Checked<NetworkPlan> {
     })
 }
 
-/// Returns the faults that implement the corruption, reordering and bandwidth limit configured in `[network]`. They
-/// affect all links for the whole run.
+/// Returns the faults that implement the corruption, reordering and bandwidth limit configured in `[network]`. These
+/// faults affect all links throughout the run.
 fn link_faults(network: &file::Network, nodes: usize) -> Checked<Vec<Fault>> {
     let all: Vec<usize> = (0..nodes).collect();
     let mut faults = Vec::new();

@@ -6,12 +6,12 @@ use crate::sim::world::fault::FaultKind;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rate {
     pub kind: FaultKind,
-    /// The mean time between faults of this kind on the same node or, if the faults affect links or pairs of nodes, in
-    /// the whole cluster.
+    /// The mean time between faults of this kind: per node, or cluster-wide for faults that affect links or pairs of
+    /// nodes.
     pub every: Duration,
     pub lasts_min: Duration,
     pub lasts_max: Duration,
-    /// The time after which faults may start. If `None`, faults may start as soon as the first clients start.
+    /// The time after which faults may start. If `None`, faults may start as soon as the first clients do.
     pub start: Option<Instant>,
     /// The time after which no more faults start. If `None`, no faults start during the last tenth of the run.
     pub stop: Option<Instant>,

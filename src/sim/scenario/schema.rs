@@ -1,6 +1,6 @@
-//! The JSON Schema for scenario files, for use in editors. It is generated from the types that the parser produces, so
-//! the schema and the parser always agree. The schema does not express rules that involve several keys, such as the
-//! rule that a fault must start before the end of the run.
+//! The JSON Schema for scenario files, for use in editors. The schema is generated from the parser's types, so it
+//! always agrees with the parser. It does not express rules that involve several keys (for example, that a fault must
+//! start before the run ends).
 
 use std::format;
 use std::string::String;

@@ -5,12 +5,12 @@
 //! workload and the faults. Values set in the file are kept, and the rest are generated randomly. The result is the
 //! text of an ordinary scenario file, which can be read, run and edited like any other.
 //!
-//! Sizes are drawn log-uniformly, because runs with 3 keys and runs with 3,000 keys reveal different bugs, whereas runs
-//! with 2,000 and 3,000 keys reveal the same ones. Most kinds of fault are absent from any single run, because runs
-//! that omit some kinds reach states that runs with every kind never do (Groce et al., "Swarm testing", 2012).
+//! Sizes are drawn log-uniformly, because 3 keys and 3,000 keys reveal different bugs, whereas 2,000 and 3,000 keys
+//! reveal the same ones. Each run omits most kinds of fault, which lets it reach states that never arise when every
+//! kind is enabled (Groce et al., "Swarm testing", 2012).
 //!
-//! Each value has its own random stream, named after its position in the file, so adding a new kind of value does not
-//! change the other values that a seed produces. Storms are an exception: one stream supplies all their client
+//! Each value has its own random stream, named after the value's position in the file, so adding a new kind of value
+//! does not change the other values that a seed produces. Storms are an exception: one stream supplies all their client
 //! settings, and another supplies all their faults.
 
 mod clients;
@@ -55,7 +55,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     if is_storm && !has_faults {
         storm::faults::draw(&mut draft, duration, &size);
     }
-    // A load spike costs many times as much as a storm.
+    // A load spike costs many times more to simulate than a storm.
     spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
     faults::draw(&mut draft, duration);
     Ok(draft.text())
@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn every_seed_generates_a_valid_scenario() {
-        for seed in 0..2_000 {
+        // The nightly tests use a release build.
+        for seed in 0..if cfg!(debug_assertions) { 300 } else { 20_000 } {
             let text = drawn("draw = true", seed);
             if let Err(problem) = Scenario::read(&text, "drawn") {
                 panic!("seed {seed}: {}\n{text}", problem.render("drawn", &text));
@@ -132,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_with_draw_true_are_randomised() {
+    fn only_files_that_enable_draw_are_randomised() {
         assert!(is_drawn("draw = true"));
         assert!(!is_drawn("draw = false") && !is_drawn("[run]\ndraw = true") && !is_drawn("draw = "));
     }

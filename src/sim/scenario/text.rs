@@ -74,7 +74,7 @@ impl<T: Text> JsonSchema for As<T> {
         if let Some(pattern) = T::PATTERN {
             text.insert("pattern".into(), pattern.into());
         }
-        // Editors apply the pattern only to strings, not to integers.
+        // Editors apply the pattern to strings but not to integers.
         if T::from_number(1).is_some() {
             text.insert("type".into(), std::vec!["string", "integer"].into());
         }

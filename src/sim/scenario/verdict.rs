@@ -54,8 +54,8 @@ impl Verdict {
         }
     }
 
-    /// Returns the verdict's severity rank; higher is worse. `Nondeterminism` ranks highest, because it casts doubt on
-    /// every other verdict.
+    /// Returns the verdict's severity; higher is worse. `Nondeterminism` ranks highest, because it casts doubt on every
+    /// other verdict.
     pub fn severity(self) -> u8 {
         match self {
             Verdict::Pass => 0,

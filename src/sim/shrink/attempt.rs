@@ -28,8 +28,7 @@ pub struct Seen {
 }
 
 impl Seen {
-    /// Returns the details of a run that exhibits `failure`, or `None` if it does not or if a different check failed
-    /// first.
+    /// Returns the details of a run, or `None` if the run does not exhibit `failure` or a different check failed first.
     pub fn of(ended: &Ended, failure: &Failure) -> Option<Seen> {
         let all = Failure::all(ended);
         let is_main = all.first().is_some_and(|(first, _)| first.check == failure.check);
@@ -38,7 +37,7 @@ impl Seen {
     }
 }
 
-/// A run that passed, or that failed in a different way.
+/// A run that either passed or failed in a different way.
 pub struct Miss {
     /// A number that identifies the plan, the timing and the seed.
     pub identity: u64,
@@ -50,13 +49,13 @@ pub struct Miss {
 #[derive(Default)]
 pub struct Tried {
     pub misses: Vec<Miss>,
-    /// The plan with the timing and seed that reproduce the failure.
+    /// The plan, including the timing and seed that reproduce the failure.
     pub found: Option<(Plan, Seen)>,
 }
 
-/// Runs a plan unchanged, then with calm timing, and then with timing drawn from successive seeds. Stops starting new
-/// runs once `budget` events have been spent. `missed` contains the event counts of earlier misses, which are not
-/// rerun.
+/// Runs a plan unchanged, then with calm timing, and then with timing drawn from successive seeds. Starts no further
+/// runs once `budget` events have been processed. `missed` contains the event counts of earlier misses; those runs are
+/// not repeated.
 pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.
@@ -86,8 +85,8 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
             spent += events;
             continue;
         };
-        // Timing choices made in healed copies are not listed. If the failure depends on them, the plan keeps its
-        // random timing.
+        // Timing choices made in healed copies are not listed. If the failure depends on those choices, the plan keeps
+        // its random timing.
         let made = ended.world.timing().made();
         let is_enough = ended.heals.effort().0 == 0 || Seen::of(&run(seed, Some(&made)), failure).is_some();
         let timing = if is_enough { Some(made.into()) } else { timing.map(Arc::from) };

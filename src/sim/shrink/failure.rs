@@ -18,7 +18,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Returns all failures of a run, each with the first finding that exhibits it. The primary failure comes first.
+    /// Returns all failures in a run, each with the first finding that exhibits it. The primary failure comes first.
     /// The list is empty unless the verdict is `safety` or `liveness`.
     pub fn all(ended: &Ended) -> Vec<(Failure, Option<Finding>)> {
         let verdict = ended.verdict;

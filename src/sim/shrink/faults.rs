@@ -1,4 +1,4 @@
-//! Converts a run's faults into scenario file entries.
+//! Converts a run's faults into entries for a scenario file.
 
 use std::format;
 use std::string::{String, ToString};
@@ -17,8 +17,8 @@ use crate::sim::world::network::LinkFault;
 
 type Entry = (&'static str, Value);
 
-/// Returns the scenario file entry for a fault that started at `at`. `duration` is when the run's clients stopped.
-/// Returns `None` if the fault had not started by then.
+/// Returns the scenario file entry for a fault that started at `at`. `duration` is the time at which the run's clients
+/// stopped. Returns `None` if the fault had not started by then.
 pub fn entry(fault: &Fault, at: Instant, duration: Duration, nodes: usize) -> Option<Value> {
     let left = (Instant::ZERO + duration).since(at);
     let lasts = fault.lasts.map(|lasts| lasts.min(left)).filter(|lasts| *lasts > Duration::ZERO);

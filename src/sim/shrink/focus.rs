@@ -1,7 +1,7 @@
 //! [`Focus`]: proposes plans that keep only a few of a large plan's operations.
 //!
 //! Most failures can be reproduced with only a few operations, and the finding usually suggests which ones. A good
-//! guess saves a lot of time, because removing operations chunk by chunk requires many long runs at first.
+//! guess saves a lot of time, because removing operations chunk by chunk initially requires many long runs.
 
 use std::collections::BTreeSet;
 use std::vec::Vec;
@@ -14,14 +14,14 @@ use super::rewrite;
 use crate::base::time::Duration;
 use crate::sim::judge::check::finding::Finding;
 
-/// The maximum number of operations for which a variant with [crowded](rewrite::crowded) memtables is also tried.
+/// A plan with at most this many operations is also tried with [crowded](rewrite::crowded) memtables.
 const CROWDED_MAX: usize = 64;
-/// How long the failed run's timing is kept beyond the end of a shorter run.
+/// How far past the end of a shortened run the failed run's timing is kept.
 const TIMED_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Focus {
-    /// Variants of the plan with healed copies disabled: one truncated at the finding, and one at the end of the failed
-    /// run.
+    /// Variants of the plan with healed copies disabled: one truncated at the time of the finding and the other at the
+    /// end of the failed run.
     bases: Vec<Plan>,
     /// The proposals, smallest first.
     proposals: Vec<Proposal>,
@@ -107,7 +107,7 @@ fn sizes(all: usize) -> impl Iterator<Item = usize> {
     (0..).map(|power| 4usize.pow(power)).take_while(move |size| size * 2 <= all).chain([all])
 }
 
-/// Returns all operations of a plan, sorted by time.
+/// Returns all operations in a plan, sorted by time.
 fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
     let mut all = Vec::new();
     let mut first = 0;

@@ -1,8 +1,8 @@
-//! Converts a run into a [`Plan`], which lists all of its operations and faults.
+//! Converts a run into a [`Plan`], which lists all of the run's operations and faults.
 //!
-//! The plan also lists the run's timing, so it reproduces the run, with three exceptions: the adversary's faults may be
-//! ordered differently relative to simultaneous events, retries may go to different nodes, and healed copies have
-//! different latencies.
+//! The plan also lists the run's timing and therefore reproduces the run, with three exceptions: the adversary's faults
+//! may be ordered differently relative to simultaneous events, retries may go to different nodes, and healed copies
+//! have different latencies.
 
 use std::collections::BTreeMap;
 use std::string::{String, ToString};
@@ -17,6 +17,7 @@ use super::plan::{Plan, set_span};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
+use crate::node::consistency::Options;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::history;
 use crate::sim::scenario::Scenario;
@@ -24,18 +25,17 @@ use crate::sim::world::World;
 use crate::sim::world::operation::{End, Kind, Operation};
 use crate::sim::world::timing::Timing;
 
-/// The client group settings that also apply to listed operations.
-const KEPT: [&str; 11] =
-    ["timeout", "consistency", "r", "w", "pr", "pw", "dw", "zones", "sloppy", "sessions", "retry"];
+/// The client group settings, besides the consistency knobs, that also apply to listed operations.
+const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 
-/// Returns the scenario, modified so that its runs record their timing. Recording does not affect the runs.
+/// Returns a copy of the scenario that records the timing of each run. Recording does not affect a run.
 pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
     let timing = if scenario.timing.is_known() { scenario.timing.clone() } else { Timing::recorded() };
     Arc::new(Scenario { timing, ..scenario.clone() })
 }
 
 /// Returns the plan for a run of `scenario`. `text` is the contents of the scenario file, and `failure` is the run's
-/// failure. The run is repeated unless it was [`recording`].
+/// failure. Repeats the run if its timing was not recorded (see [`recording`]).
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
     if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
@@ -60,7 +60,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     }
     table.get_mut("run").and_then(Value::as_table_mut).and_then(|run| run.remove("timing"));
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
-        // These settings are removed, because the world's list of faults already covers their effects.
+        // Remove these settings, because the world's list of faults already covers their effects.
         for fault in ["corruption", "reordering", "bytes_per_second"] {
             network.remove(fault);
         }
@@ -68,7 +68,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     let scenario = world.scenario();
     table.insert("name".into(), scenario.name.0.clone().into());
     let faults = world.faults().iter().zip(world.effects()).filter_map(|(fault, effect)| {
-        // The adversary's faults started when a target was found, not at their scheduled times.
+        // A targeted fault starts when the adversary finds a target, not at its scheduled time.
         let at = if fault.aim.is_some() { effect.began? } else { fault.at };
         faults::entry(fault, at, scenario.duration, scenario.nodes.len())
     });
@@ -76,7 +76,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     let mut groups: Vec<Table> = Vec::new();
     for (index, operations) in operations(world).into_iter().enumerate() {
         let mut group = clients.get(index).and_then(Value::as_table).cloned().unwrap_or_default();
-        group.retain(|key, _| KEPT.contains(&key));
+        group.retain(|key, _| KEPT.contains(&key) || Options::NAMES.contains(&key));
         group.insert("operations".into(), Value::Array(operations));
         groups.push(group);
     }
@@ -87,7 +87,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
 }
 
 /// Drops all expectations that are unrelated to the failure. Also permits runs in which faults have no effect or all
-/// operations fail, because the smallest run may be one of them.
+/// operations fail, because the smallest failing run may be of that kind.
 fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
@@ -121,8 +121,8 @@ fn operations(world: &World) -> Vec<Vec<Value>> {
     listed
 }
 
-/// Returns the name of the context that an operation carries. `told` contains the context of the last response for each
-/// key and client. The function also records the context that this operation returned.
+/// Returns the name of the context that an operation carries, and records the context that it returned in `told`, which
+/// holds the latest response context for each client and key.
 fn context(operation: &Operation, told: &mut BTreeMap<(u32, Bytes), Bytes>) -> Option<&'static str> {
     let place = (operation.client, operation.key.clone());
     let name = match &operation.context {
@@ -170,7 +170,7 @@ mod tests {
 
     /// The run includes faults and every kind of operation and context.
     #[test]
-    fn a_listed_run_reproduces_the_same_history() {
+    fn the_plan_for_a_run_reproduces_its_history() {
         let mix = "mix = { get = 5, update = 5, put = 5, add = 2, delete = 2, recreate = 2, stale = 2, incr = 2, \
                    sadd = 4, srem = 3, clash = 2, expire = 3, strong = 4 }";
         let text = include_str!("../../../tests/sim/small.toml")

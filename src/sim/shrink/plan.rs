@@ -1,7 +1,7 @@
 //! [`Plan`]: the contents of a scenario file that lists every operation and every fault of a run.
 //!
 //! Each attempt serialises the plan as a scenario file and runs it. Only the timing is passed directly, because a long
-//! run makes hundreds of thousands of choices.
+//! run involves hundreds of thousands of timing choices.
 
 use std::format;
 use std::string::{String, ToString};
@@ -20,8 +20,8 @@ const ORDER: [&str; 23] = [
     "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes", "again",
 ];
 
-/// The tables whose settings can be removed. Cluster and client request settings are kept, because they determine what
-/// the cluster promises.
+/// The tables whose settings can be removed. Settings for the cluster and for client requests are kept, because they
+/// determine what the cluster promises.
 const REMOVABLE: [&str; 6] = ["limits", "storage", "network", "disk", "clocks", "expect"];
 
 /// A removable part of a plan.
@@ -75,8 +75,8 @@ impl Plan {
         (0..self.choices().len()).map(Part::Choice).collect()
     }
 
-    /// Returns the plan with only the parts for which `is_kept` returns true. Discarded operations are never copied,
-    /// because there may be tens of thousands of them.
+    /// Returns a copy of the plan with only the parts for which `is_kept` returns true. Discarded operations are never
+    /// copied, because there may be tens of thousands of them.
     pub fn keeping(&self, is_kept: &dyn Fn(&Part) -> bool) -> Plan {
         let others = |table: &Table, but: &str| -> Table {
             let others = table.iter().filter(|(key, _)| *key != but);

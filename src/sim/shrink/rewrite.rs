@@ -1,5 +1,5 @@
-//! Functions that return a simplified copy of a plan. Operations and faults that no longer apply, such as faults on a
-//! removed node, are dropped.
+//! Functions that return a simplified copy of a plan. They drop operations and faults that no longer apply, such as
+//! faults on a removed node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -34,7 +34,7 @@ pub fn until(plan: &Plan, end: Duration) -> Plan {
 }
 
 /// Shortens pauses (periods in which nothing starts or ends) to at most `longest`. If `only` is set, shortens only the
-/// pause with that index. Otherwise, shortens all pauses except the one before the first operation or fault.
+/// pause with that index. Otherwise, shortens every pause except the one before the first operation or fault.
 pub fn with_pauses(plan: &Plan, longest: Duration, only: Option<usize>) -> Plan {
     let moments = moments(plan);
     let (mut before, mut shown) = (0, 0);
@@ -61,7 +61,7 @@ pub fn rounded(plan: &Plan, unit: Duration) -> Plan {
     rounded
 }
 
-/// Keeps only the first `nodes` nodes. Operations sent to a removed node are redirected to one of the remaining nodes.
+/// Keeps only the first `nodes` nodes. Operations addressed to removed nodes are redirected to the remaining ones.
 pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     let mut plan = plan.clone();
     let number = |name: &Value| name.as_str()?.strip_prefix('n')?.parse::<usize>().ok();
@@ -96,14 +96,14 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     plan
 }
 
-/// Drops client groups that have no operations. Renumbers clients and put values consecutively. If `keys` is true, also
-/// renumbers the keys.
+/// Drops client groups that have no operations. Renumbers the clients and the put values consecutively. If `keys` is
+/// true, also renumbers the keys.
 pub fn renamed(plan: &Plan, keys: bool) -> Plan {
     let mut plan = plan.clone();
     if let Some(groups) = plan.table.get_mut("clients").and_then(Value::as_array_mut) {
         let is_idle =
             |group: &Value| group.get("operations").and_then(Value::as_array).is_none_or(Vec::is_empty);
-        // One group is always kept, because a scenario with no groups would get random clients.
+        // Always keep one group, because a scenario with no groups would get random clients.
         let last = groups.iter().rposition(|group| !is_idle(group)).unwrap_or_default();
         let mut index = 0..;
         groups.retain(|group| index.next() == Some(last) || !is_idle(group));

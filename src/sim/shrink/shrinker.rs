@@ -1,8 +1,8 @@
-//! [`Shrinker`]: tries smaller plans, and continues with each plan that still fails in the same way.
+//! [`Shrinker`]: tries smaller plans and adopts each one that still fails in the same way.
 //!
 //! The search starts with a few operations on the affected key, because small runs are fast. It then proceeds in
-//! rounds. Each round ends the run earlier, removes faults and operations, shortens pauses, removes nodes and settings,
-//! and makes the plan easier to read. Parts are removed in progressively smaller chunks, down to a single part (Zeller,
+//! rounds. Each round shortens the run, removes faults and operations, shortens pauses, removes nodes and settings, and
+//! makes the plan easier to read. Parts are removed in progressively smaller chunks, down to a single part (Zeller,
 //! Hildebrandt: "Simplifying and Isolating Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal:
 //! removing any single part makes the failure disappear.
 //!
@@ -20,8 +20,8 @@ use super::plan::{Part, Plan};
 use super::rewrite;
 use crate::base::time::Duration;
 
-/// The event budgets that a step's candidates share for reruns with different timings. There is one each for focusing
-/// on a few operations, for removing parts, and for changing only times and names.
+/// The event budgets for reruns with different timings: one each for focusing on a few operations, removing parts, and
+/// changing only times and names. The candidates of a step share its budget.
 const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
@@ -65,8 +65,8 @@ impl<'a> Shrinker<'a> {
         Shrinker { failure, best, seen, missed, runs: 0, met, search, tell }
     }
 
-    /// Finds the initial plan: part of the listed run or, failing that, the whole run. Returns false if even the whole
-    /// run does not fail in the same way.
+    /// Finds the initial plan: part of the listed run if possible, otherwise the whole run. Returns false if even the
+    /// whole run does not fail in the same way.
     pub fn begin(&mut self, listed: &Plan) -> Progress<bool> {
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
@@ -147,8 +147,8 @@ impl<'a> Shrinker<'a> {
         Ok(self.adopt(focus.count(), budget, &|number| focus.plan(number))?.is_some())
     }
 
-    /// Tries ending the run shortly after the failure, and running without healed copies of the world. A failure found
-    /// in such a copy may also show up at the end of the run.
+    /// Tries to end the run shortly after the failure. Also tries to disable healed copies of the world, because a
+    /// failure found in a copy may also show up at the end of the run.
     fn end_earlier(&mut self) -> Progress<()> {
         let duration = self.best.duration().0;
         let found = self.seen.finding.as_ref().and_then(|finding| finding.at);

@@ -2,7 +2,7 @@
 //!
 //! Both clocks have an offset and a drift drawn from the seed. The monotonic clock starts at an arbitrary value and
 //! runs slightly fast or slow; the wall clock is off by at most the scenario's limit. These differences expose code
-//! that compares readings from two nodes, or from both clocks of one node.
+//! that compares readings from two nodes, or from a node's two clocks.
 //!
 //! A clock fault is an offset, a jump, a drift or a freeze, and affects one of the two clocks. A monotonic clock never
 //! goes backwards.
@@ -23,7 +23,7 @@ const MONO_OFFSET_MAX: Duration = Duration::from_secs(1_000_000);
 pub struct ClockPlan {
     /// The maximum offset of a wall clock, in either direction.
     pub offset: Duration,
-    /// The maximum drift of either clock, whether fast or slow, in parts per million. Must not exceed [`DRIFT_MAX`].
+    /// The maximum drift of either clock in either direction, in parts per million. Must not exceed [`DRIFT_MAX`].
     pub drift: u32,
 }
 
@@ -64,15 +64,15 @@ pub enum Which {
 pub enum ClockFault {
     /// The clock is off by this many nanoseconds until the fault ends.
     Offset(i64),
-    /// The clock is permanently set forward or back by this many nanoseconds.
+    /// The clock jumps forward or back by this many nanoseconds. The jump is permanent.
     Jump(i64),
     /// The clock runs fast by this many parts per million. When the fault ends, the clock keeps the time it has gained.
     Drift(i32),
-    /// The clock stops, and resumes from the same reading when the fault ends.
+    /// The clock stops. When the fault ends, it resumes from the same reading.
     Freeze,
 }
 
-/// A linear function that maps virtual time to the reading of a constant-rate clock.
+/// A linear function that maps virtual time to the reading of a clock running at a constant rate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Line {
     since: Instant,

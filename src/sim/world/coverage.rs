@@ -1,7 +1,7 @@
 //! [`Coverage`]: a record of which facts occurred together with which kinds of fault.
 //!
 //! Many bugs appear only when two rare conditions coincide. A fact and a fault in the same run may be far apart in
-//! time, so they count as a pair only if the fact occurred while the fault was active, or shortly afterwards.
+//! time, so they count as a pair only if the fact occurred during or shortly after the fault.
 
 use std::vec::Vec;
 
@@ -9,7 +9,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::world::fault::{Effect, Fault, FaultKind};
 
-/// The period after a fault during which facts are still attributed to it.
+/// The period after a fault ends during which facts are still attributed to it.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// A set of fault kinds, with one bit per kind.
@@ -17,7 +17,7 @@ type Kinds = u32;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Coverage {
-    /// The fault kinds that each fact has coincided with, indexed by [`Fact`].
+    /// The fault kinds with which each fact has coincided, indexed by [`Fact`].
     met: Vec<Kinds>,
     /// The kinds of the active and recently ended faults, and the time until which this set is valid.
     now: Kinds,
@@ -48,7 +48,7 @@ impl Coverage {
         (self.now, self.until) = (0, Instant(u64::MAX));
         for (fault, effect) in faults.iter().zip(effects) {
             let Some(began) = effect.began.filter(|_| !effect.refused) else { continue };
-            // A crash is instantaneous, but the downtime that follows may have a duration.
+            // A crash is instantaneous, but it may be followed by a period of downtime.
             let lasts =
                 fault.action.ends() || fault.action.kind() == FaultKind::Crash && fault.lasts.is_some();
             let over = effect.ended.or((!lasts).then_some(began)).map(|ended| ended + AFTERMATH);

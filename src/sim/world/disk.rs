@@ -1,8 +1,8 @@
 //! The simulated disk: what a node wrote, and how much of it survives a power failure.
 //!
 //! Each file has two versions: the one that readers see, and the one that the last successful sync made durable. A
-//! power failure reverts the file to its durable version. The directory is stored as its durable entries plus a list of
-//! later changes that are not yet durable. Clones of a disk share the chunks of its files, so cloning copies no data.
+//! power failure reverts the file to its durable version. The directory consists of its durable entries plus a list of
+//! unsynced changes. Clones of a disk share file chunks, so cloning copies no data.
 
 mod content;
 pub mod durable;
@@ -27,12 +27,12 @@ pub enum Unsynced {
     /// Each unsynced sector and each unsynced directory change survives with 50% probability. A lost sector that
     /// precedes a surviving sector reads as zeros.
     Torn,
-    /// All data survives, because only the process was killed and the operating system keeps running. Unsynced data may
-    /// still be lost in a later power failure.
+    /// All data survives, because only the process was killed and the operating system is still running. Unsynced data
+    /// may still be lost in a later power failure.
     Kept,
 }
 
-/// The work that a disk has performed, which is charged as virtual time.
+/// The work that a disk has performed. The simulator charges virtual time for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Cost {
     pub reads: u64,
@@ -42,8 +42,7 @@ pub struct Cost {
     pub syncs: u64,
 }
 
-/// A sync in progress. It covers everything written to its target before the sync started, and nothing written
-/// afterwards.
+/// A sync in progress. It covers only what was written to its target before the sync started.
 #[derive(Clone, Debug, Hash)]
 pub struct SyncMark {
     /// The disk's epoch when the sync began. Each power failure and each disk replacement starts a new epoch.
@@ -58,8 +57,8 @@ enum Covers {
         inode: u64,
         content: Content,
     },
-    /// A directory sync, with the number of directory changes (counted from the disk's creation) that are durable once
-    /// it completes.
+    /// A directory sync, with the number of directory changes (since the disk was created) that will be durable once
+    /// the sync completes.
     Names(u64),
 }
 
@@ -92,7 +91,7 @@ pub struct SimDisk {
     cost: Cost,
     /// How many more mutating operations will succeed, or `None` if there is no limit.
     operations_left: Option<u64>,
-    /// Whether the limit on mutating operations was exceeded. If so, every operation fails.
+    /// Whether the limit on mutating operations has been exceeded. If so, every operation fails.
     failing: bool,
     /// The target whose next sync will fail.
     failing_sync: Option<SyncTarget>,
@@ -130,7 +129,7 @@ impl SimDisk {
         self.failing = false;
     }
 
-    /// Returns whether the limit set by [`SimDisk::fail_after`] was exceeded.
+    /// Returns whether the limit set by [`SimDisk::fail_after`] has been exceeded.
     pub fn is_failing(&self) -> bool {
         self.failing
     }
@@ -158,7 +157,7 @@ impl SimDisk {
         self.failing_read = Some(FailingRead { file, offset, times });
     }
 
-    /// Returns the list of faults that have taken effect since it was last cleared. It may contain duplicates.
+    /// Returns the faults that have taken effect since the list was last cleared. The list may contain duplicates.
     pub fn met(&mut self) -> &mut Vec<usize> {
         &mut self.faulty.met
     }
@@ -189,8 +188,8 @@ impl SimDisk {
         usize::try_from(free).unwrap_or(usize::MAX).min(wanted)
     }
 
-    /// Writes `bytes` at `offset` into both the visible and durable versions of `file`, like a misdirected write. Bytes
-    /// beyond the end of the file are dropped.
+    /// Writes `bytes` at `offset` to both the visible and durable versions of `file`, as a misdirected write would.
+    /// Bytes beyond the end of the file are dropped.
     pub fn misdirect(&mut self, file: FileName, offset: u64, bytes: &[u8]) {
         for (at, byte) in (offset..).zip(bytes) {
             let mut there = [0u8];
@@ -202,7 +201,7 @@ impl SimDisk {
         }
     }
 
-    /// Flips one bit in both the visible and the durable version of the file. Returns false if the bit does not exist.
+    /// Flips one bit in both the visible and durable versions of the file. Returns false if the bit does not exist.
     pub fn flip_bit(&mut self, file: FileName, bit: u64) -> bool {
         let Some(inode) = self.names.get(&file).and_then(|inode| self.inodes.get_mut(inode)) else {
             return false;
@@ -217,8 +216,7 @@ impl SimDisk {
         *self = SimDisk { epoch: self.epoch + 1, ..SimDisk::default() };
     }
 
-    /// Returns a replacement for this disk, with the contents of `copy`. Syncs in progress have no effect on the
-    /// replacement.
+    /// Returns a replacement disk with the contents of `copy`. Syncs in progress do not affect the replacement.
     pub fn replaced_by(&self, copy: SimDisk) -> SimDisk {
         SimDisk { epoch: self.epoch.max(copy.epoch) + 1, faulty: Faulty::default(), ..copy }
     }
@@ -273,7 +271,7 @@ impl SimDisk {
         }
     }
 
-    /// Simulates a crash of the host or, with [`Unsynced::Kept`], only of the process.
+    /// Simulates a host crash or, with [`Unsynced::Kept`], only a process crash.
     pub fn crash(&mut self, unsynced: Unsynced, rng: &mut Stream) {
         self.operations_left = None;
         self.failing = false;
@@ -374,7 +372,7 @@ impl SimDisk {
         self.name_changes.push(change);
     }
 
-    /// Drops files that have no directory entry now and could not have one after a crash.
+    /// Drops files that have no directory entry and could not regain one in a crash.
     fn forget_unnamed(&mut self) {
         let changes = self.name_changes.iter().flatten().filter_map(|(_, inode)| inode.as_ref());
         let named: std::collections::BTreeSet<u64> =

@@ -22,11 +22,11 @@ pub enum Event {
     Garbled { from: u32, to: u32, sum: u64, frame: Arc<[u8]> },
     /// A host's processor is ready for the next input in its queue.
     Ready { node: u32, boot: u32 },
-    /// A node's deadline may have been reached.
+    /// A node's deadline may be due.
     Wake { node: u32, boot: u32 },
     /// A sync completes.
     Synced { node: u32, boot: u32, sync: u64 },
-    /// A job runs its next slice.
+    /// The next slice of a job runs.
     Slice { node: u32, boot: u32, job: JobId },
     /// A client starts its next operation.
     Issue { client: u32 },
@@ -41,13 +41,13 @@ pub enum Event {
     Fault { index: usize },
     /// One of the adversary's faults starts waiting for a target.
     Aim { index: usize },
-    /// A node marked to crash does so if it has not already, or the world retries a node's clean shutdown.
+    /// The world forces a pending crash or retries a node's clean shutdown.
     Strike { index: usize },
     /// A fault ends.
     Heal { index: usize },
     /// An operator reissues an order that no node has accepted.
     Order { index: usize },
-    /// The world saves a copy of a disk for a later fault to restore.
+    /// The world saves a copy of a disk so that a later fault can restore it.
     Copy { index: usize },
     /// The supervisor restarts a node that stopped because of a disk problem.
     Supervise { node: u32, boot: u32 },

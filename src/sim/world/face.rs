@@ -1,7 +1,8 @@
 //! The only file in the simulator that refers to the concrete types of a node and its store.
 //!
 //! The world drives a node through [`Core::open`], [`Core::step`], [`Core::next_wake`] and [`Core::close`]. The other
-//! methods are read-only. Judges and reports call them to compare each node's view with the actual state.
+//! methods are read-only. Judges and reports call them to compare each node's view with the actual state. The world
+//! calls a few to label frames, to record observations for the judge, and to act as an operator.
 
 use std::vec::Vec;
 
@@ -54,7 +55,7 @@ impl Core {
     }
 }
 
-/// Read-only methods for judges and reports.
+/// Read-only methods.
 impl Core {
     /// Returns the invariant that the node violates, if any.
     pub fn violated(&self) -> Option<Broken> {
@@ -85,7 +86,7 @@ impl Core {
         self.0.look().replicas_of(slot)
     }
 
-    /// Returns the slots for which this node has data.
+    /// Returns the slots for which this node holds data.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.0.look().slots()
     }
@@ -100,7 +101,7 @@ impl Core {
         self.0.look().hints()
     }
 
-    /// Returns whether this node may still have writes to hand over to the cluster that it has joined.
+    /// Returns whether this node may still have writes to hand over to the cluster it has joined.
     pub fn hands_over(&self) -> bool {
         self.0.look().hands_over()
     }
@@ -110,7 +111,7 @@ impl Core {
         self.0.look().keeps_hint(key)
     }
 
-    /// Returns whether this node believes that its newest data for a key is on disk.
+    /// Returns whether this node believes that its latest data for a key is durable.
     pub fn is_durable(&self, key: &[u8]) -> bool {
         self.0.look().is_durable(key)
     }
@@ -173,7 +174,7 @@ impl Core {
         self.0.look().appended()
     }
 
-    /// Returns this node's view of the cluster, and what it is waiting for.
+    /// Returns this node's view of the cluster and what the node is waiting for.
     pub fn outlook(&self) -> Outlook {
         self.0.look().outlook()
     }
@@ -197,13 +198,13 @@ impl Reader {
         self.node.store().load(key, &mut self.disk).map_err(|_| Rejection::Damaged)
     }
 
-    /// Returns the number of hints in the store, including those that the node is unaware of.
+    /// Returns the number of hints in the store, including those unknown to the node.
     pub fn hints(&mut self) -> u64 {
         hint_store::count(self.node.store(), &mut self.disk) as u64
     }
 }
 
-/// Returns the node that owns a disk, according to the identity stored on it.
+/// Returns the node that owns a disk, according to the identity stored on the disk.
 pub fn owner(mut disk: SimDisk) -> Option<NodeId> {
     identity::read(&mut disk).ok().flatten().map(|identity| identity.node)
 }
@@ -233,7 +234,7 @@ impl Remains {
         self.store.appended()
     }
 
-    /// Returns the floor on the disk. When it next starts, the node applies this floor to all its complete slots.
+    /// Returns the floor stored on disk. When it next starts, the node applies this floor to all its complete slots.
     pub fn floor(&self) -> u32 {
         self.store.floor_series()
     }
@@ -248,7 +249,7 @@ impl Remains {
         self.store.load(key, &mut self.disk).ok()
     }
 
-    /// Merges all readable hints for `key` that are addressed to any of `targets`, and returns the result.
+    /// Returns the result of merging all readable hints for `key` that are addressed to any of `targets`.
     pub fn load_hints(&mut self, key: &[u8], targets: &[NodeId]) -> Siblings {
         hint_store::load_readable(&mut self.store, key, targets, &mut self.disk)
     }
@@ -272,7 +273,7 @@ pub struct DurableLog(LogTail);
 pub struct Logged<'a> {
     pub position: Position,
     pub key: &'a [u8],
-    /// The target of the hint that was written or deleted, or `None` if the write is to the node's own data.
+    /// The target of the hint that was written or deleted, or `None` for a write to the node's own data.
     pub hint_for: Option<NodeId>,
     /// The clock of the stored siblings, or `None` if the key or the hint was deleted.
     pub clock: Option<Clock>,

@@ -1,8 +1,8 @@
 //! Faults and their effects. The [`handlers`](crate::sim::world::handlers) inject and heal them.
 //!
-//! A fault is *effective* if it changed something: a partition dropped a frame, a crash hit a running node, a pause
-//! delayed an input. A run in which a declared fault had no effect did not test what it was meant to test, so its
-//! verdict is `vacuous`.
+//! A fault is *effective* if it changed something: for example, a partition dropped a frame, a crash hit a running
+//! node, or a pause delayed an input. A run in which a declared fault had no effect did not test what it was meant to,
+//! so its verdict is `vacuous`.
 
 mod aim;
 mod kind;
@@ -27,18 +27,18 @@ pub struct Fault {
     /// The duration of the fault, or of the downtime that it causes. If unset, the fault lasts until the clients stop.
     pub lasts: Option<Duration>,
     pub action: Action,
-    /// Whether this fault was drawn from the seed because of a rate, a swarm or the adversary. All other faults are
-    /// declared in the scenario.
+    /// Whether this fault was drawn from the seed for a rate, a swarm or the adversary. All other faults are declared
+    /// in the scenario.
     pub drawn: bool,
-    /// The kind of target that the adversary is looking for, or `None` if the fault does not come from the adversary.
-    /// Until an aimed fault starts, the target in `action` is meaningless.
+    /// The kind of target that the adversary is looking for, or `None` if this is not one of the adversary's faults.
+    /// Until a targeted fault starts, the target in `action` is meaningless.
     pub aim: Option<Aim>,
 }
 
 /// The point in a node's execution at which a crash occurs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Moment {
-    /// Just before a sync with pending data completes. A crash at this moment exposes promises the node made too early.
+    /// Just before a sync of pending data completes. A crash at this moment exposes premature promises.
     #[default]
     Sync,
     /// Between two steps of the node.
@@ -74,7 +74,7 @@ pub enum Action {
     Swap { nodes: (usize, usize) },
     /// A node crashes and restarts with an empty disk.
     Wipe { node: usize },
-    /// A node crashes and restarts with a copy of its disk that is `age` old.
+    /// A node crashes and restarts with a copy of its disk taken `age` earlier.
     Restore { node: usize, age: Duration },
     /// A node shuts down cleanly, as in the real runtime, and its process exits.
     Stop { node: usize },
@@ -84,7 +84,7 @@ pub enum Action {
     Replicas { n: u8 },
     /// An operator tells a node to roll back the layout change in progress.
     Abort { node: usize },
-    /// An operator tells a node to continue without the missing members, even though they are the majority.
+    /// An operator tells a node to continue without the missing members, even though they form a majority.
     Force { node: usize },
 }
 
@@ -130,7 +130,7 @@ impl Action {
         }
     }
 
-    /// Aims the action at one node. A partition then isolates this node, and a crash cuts the node's power immediately.
+    /// Directs the action at one node: a partition isolates the node, and a crash cuts its power immediately.
     pub fn aim_at(&mut self, target: usize, nodes: usize) {
         match self {
             Action::Partition { links, sides: ends, .. } => {
@@ -140,7 +140,7 @@ impl Action {
             }
             Action::Crash { node, lose, on } => {
                 (*node, *on) = (target, Moment::Now);
-                // Killing only the process would lose no data, so the power is cut instead.
+                // Killing only the process would lose no data, so cut the power instead.
                 *lose = if *lose == Unsynced::Kept { Unsynced::Lost } else { *lose };
             }
             Action::Restart { node }
@@ -169,15 +169,14 @@ impl Action {
     }
 
     /// Returns whether `node` may look unhealthy to other nodes because of this fault. A link fault may affect every
-    /// node, because any node may be late to receive information that should have crossed the link.
+    /// node, because it can delay information bound for any of them.
     fn disturbs(&self, node: usize) -> bool {
         matches!(self, Action::Partition { .. } | Action::Link { .. }) || self.hosts().contains(&Some(node))
     }
 
     /// Returns whether the judge audits earlier promises before this fault starts. Always true for a fault that may
-    /// change data on disk. That includes read errors, because a node replaces data that it cannot read, and no replica
-    /// has a copy of an unreadable hint. Also true for a stop, which makes everything durable and would mask a
-    /// premature promise.
+    /// change data on disk. That includes read errors, because a node replaces data that it cannot read, and hints have
+    /// no replicas. Also true for a stop, which makes everything durable and would mask a premature promise.
     pub fn changes_disks(&self) -> bool {
         !matches!(
             self,
@@ -192,8 +191,8 @@ impl Action {
         )
     }
 
-    /// Returns whether anything is undone when the fault ends. False for a crash or a stop: the node's restart is
-    /// scheduled separately, once the node is down.
+    /// Returns whether anything needs to be undone when the fault ends. False for a crash or a stop: the node's restart
+    /// is scheduled separately, once the node is down.
     pub fn ends(&self) -> bool {
         match self {
             Action::Crash { .. }
@@ -227,14 +226,15 @@ pub fn spans(faults: &[Fault], effects: &[Effect], now: Instant) -> impl Iterato
     faults.iter().zip(effects).filter_map(move |(fault, effect)| span(fault, effect, now))
 }
 
-/// Returns the last time a fault disturbed `node`: `now` if one is still active, or zero if there has been none.
+/// Returns the time at which a fault last disturbed `node`: `now` if one is still active, or zero if there has been
+/// none.
 pub fn disturbed(faults: &[Fault], effects: &[Effect], node: usize, now: Instant) -> Instant {
     let disturbing = faults.iter().zip(effects).filter(|(fault, _)| fault.action.disturbs(node));
     let spans = disturbing.filter_map(|(fault, effect)| span(fault, effect, now));
     spans.map(|(_, ended)| ended).max().unwrap_or_default()
 }
 
-/// Returns the time at which `node` may have become too impaired to keep up with events, or `now` for a healthy node.
+/// Returns the time from which `node` may have been too impaired to keep up with events, or `now` if it is healthy.
 /// Successive faults on the node count as one impairment if the gaps between them are at most `close`. The last fault
 /// counts only if it ended at most `close` before `now`.
 pub fn ill_since(
@@ -304,7 +304,7 @@ mod tests {
         assert_eq!(
             ill(spans, 65),
             40,
-            "the last two faults are close together, the first is far earlier, and the second hit another node"
+            "the last two faults are close together; the first is too old, and the second hit another node"
         );
         assert_eq!(ill(spans, 66), 66, "the node had time to catch up");
         assert_eq!(

@@ -9,6 +9,7 @@
 //! | `disks` | faults that change, replace or swap the contents of disks |
 //! | `faults` | the start and end of every fault, and the calm phase |
 //! | `stale` | frames from superseded processes, which must have no effect |
+//! | `watch` | observations of nodes and their messages, for the judge |
 
 mod clients;
 mod disks;
@@ -17,6 +18,7 @@ mod frames;
 mod hosts;
 mod processes;
 mod stale;
+mod watch;
 
 pub use disks::Destruction;
 
@@ -29,7 +31,7 @@ impl World {
         let current = |world: &World, node: u32, boot: u32| world.hosts[node as usize].boot == boot;
         match event {
             Event::Start { node } => {
-                // In a very short run, the calm phase may have started the node before this event.
+                // In a very short run, the node may already have started because the calm phase has begun.
                 if !self.hosts[node as usize].is_up() {
                     self.start(node as usize);
                 }

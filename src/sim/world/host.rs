@@ -34,7 +34,7 @@ const CPU_MAX: Duration = Duration::from_micros(6);
 const DISK_CALL: Duration = Duration::from_nanos(500);
 /// The time to read or append one byte, in nanoseconds (1 GB/s).
 const DISK_BYTE: u64 = 1;
-/// The ratio of a slow sync's latency to a normal sync's.
+/// How many times longer a slow sync takes than a normal one.
 const SLOW_SYNC_FACTOR: u64 = 20;
 /// The approximate number of bytes that a job reads and writes in one time slice.
 const SLICE: u32 = 64 << 10;
@@ -44,11 +44,11 @@ const SLICE: u32 = 64 << 10;
 pub struct DiskPlan {
     pub sync_min: Duration,
     pub sync_max: Duration,
-    /// The probability that a sync is slow and takes 20 times as long as usual.
+    /// The probability that a sync takes 20 times as long as usual.
     pub slow: Ppm,
 }
 
-/// A sync in progress, and the node or job that requested it.
+/// A sync in progress and the node or job that requested it.
 #[derive(Clone, Debug, Hash)]
 struct Sync {
     target: SyncTarget,
@@ -69,7 +69,7 @@ pub enum Then {
     Input(Input),
     /// The job resumes after this delay.
     Slice(JobId, Duration),
-    /// A sync starts after the delay `after`. On a healthy disk, its duration is `takes`.
+    /// A sync starts once `after` has elapsed. On a healthy disk, its duration is `takes`.
     Sync { sync: u64, after: Duration, takes: Duration },
 }
 
@@ -78,11 +78,11 @@ pub enum Then {
 pub struct Doom {
     pub fault: usize,
     pub moment: Moment,
-    /// The number of steps, or job slices, until the crash strikes.
+    /// The number of steps or job slices until the crash strikes.
     pub left: u64,
 }
 
-/// A step's start time, and its duration on a healthy host.
+/// A step's start time and its duration on a healthy host.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Step {
     began: Instant,
@@ -100,7 +100,7 @@ pub struct Host {
     pub busy_until: Instant,
     /// The inputs waiting for the processor.
     pub inbox: VecDeque<Input>,
-    /// The number of consecutive steps in the current batch. In each, the node was told that another step would follow.
+    /// The number of steps in the current batch, at each of which the host told the node that more input would follow.
     batched: u8,
     /// The time of the scheduled wake-up, if any.
     pub wake_at: Option<Instant>,
@@ -117,7 +117,7 @@ pub struct Host {
     pub hurt: bool,
     /// Whether a fault has changed the data on the disk. Such a change explains missing data.
     pub harmed: bool,
-    /// Whether the disk was replaced with an empty disk or an old copy, and the node has not started since.
+    /// Whether the disk has been replaced with an empty disk or an old copy since the node last started.
     pub has_new_disk: bool,
     /// The time at which the node last started from a newly replaced disk.
     pub replaced: Option<Instant>,
@@ -207,7 +207,7 @@ impl Host {
         self.impairments.pauses() || self.busy_until > now || !self.inbox.is_empty()
     }
 
-    /// Appends the faults that have taken effect since the last call to `into`, possibly with duplicates.
+    /// Appends to `into` the faults that have taken effect since the last call. A fault may appear more than once.
     pub fn take_met(&mut self, into: &mut Vec<usize>) {
         self.hurt |= !self.disk.met().is_empty();
         into.append(self.disk.met());
@@ -258,8 +258,7 @@ impl Host {
         self.node.as_ref()?.next_wake().and_then(|mono| self.clock.when(mono))
     }
 
-    /// Returns whether a sync of the node's manifest is in progress. Its completion makes a flush or compaction
-    /// durable.
+    /// Returns whether a sync of the node's manifest is in progress. Such a sync makes a flush or compaction durable.
     pub fn syncs_manifest(&self) -> bool {
         let of_manifest =
             |target| matches!(target, SyncTarget::File(FileName { kind: FileKind::Manifest, .. }));
@@ -286,8 +285,8 @@ impl Host {
         self.disk.crash(unsynced, &mut self.torn);
     }
 
-    /// Returns the number of bytes that would be lost if the power failed now. Removed files that would reappear do not
-    /// reduce this number.
+    /// Returns the number of bytes that would be lost if the power failed now. Removed files that would reappear are
+    /// not subtracted.
     pub fn unsynced(&self) -> u64 {
         let mut now = self.disk.clone();
         let mut then = self.disk.clone();
@@ -303,24 +302,24 @@ impl Host {
         self.remains_of(self.disk.clone())
     }
 
-    /// Returns the node that owns this host's disk, according to the identity stored on it.
+    /// Returns the node that owns this host's disk, according to the identity stored on the disk.
     pub fn owner(&self) -> Option<NodeId> {
         face::owner(self.without_power(self.disk.clone()).1)
     }
 
-    /// Returns whether a cleanly closed store would remain on this host's disk if the power failed now.
+    /// Returns whether a power failure now would leave a cleanly closed store on this host's disk.
     pub fn is_closed(&self) -> bool {
         let (config, disk) = self.without_power(self.disk.clone());
         Remains::is_closed(config, disk)
     }
 
-    /// Returns the store that would remain on `disk` if this host lost power. Transient errors are ignored.
+    /// Returns the store that would remain on `disk` if this host lost power. Ignores transient errors.
     pub fn remains_of(&self, disk: SimDisk) -> Option<Remains> {
         let (config, disk) = self.without_power(disk);
         Remains::open(config, disk)
     }
 
-    /// Returns the store that would remain on `disk` if only the process died, so that unsynced data survived.
+    /// Returns the store that would remain on `disk` if only the process died, leaving unsynced data intact.
     pub fn store_on(&self, mut disk: SimDisk) -> Option<Remains> {
         disk.end_faults();
         disk.fail_after(None);
@@ -330,7 +329,7 @@ impl Host {
     fn without_power(&self, mut disk: SimDisk) -> (storage::Config, SimDisk) {
         disk.end_faults();
         disk.crash(Unsynced::Lost, &mut self.torn.clone());
-        // The store is only read, so it needs no reserved space.
+        // Nothing writes to this store, so it needs no reserved space.
         (storage::Config { reserve_bytes: 0, ..self.config.storage.clone() }, disk)
     }
 
@@ -343,7 +342,7 @@ impl Host {
         self.impairments.forget();
         self.turn = None;
         self.wake_at = None;
-        // Clear the disk operation limit, which applied only to the process that was due to crash.
+        // Clear the limit on disk operations, which applied only to the process that was due to crash.
         self.doomed = None;
         self.disk.fail_after(None);
     }

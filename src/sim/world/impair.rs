@@ -10,13 +10,13 @@ use crate::storage::JobId;
 pub enum Impairment {
     /// The process is suspended, like a virtual machine during live migration. The disk keeps working.
     Pause,
-    /// Computation is slowed down by this factor.
+    /// Computation is slower by this factor.
     Slow(u32),
     /// At most this many inputs may be queued. Excess frames are dropped, and excess client requests are refused.
     Queue(u32),
     /// All syncs hang.
     Stall,
-    /// Every disk operation is slowed down by this factor.
+    /// Every disk operation is slower by this factor.
     Lag(u32),
 }
 
@@ -32,7 +32,7 @@ impl Impairment {
     }
 }
 
-/// A host's active impairments, and the work suspended until they end.
+/// A host's active impairments and the work suspended until they end.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Impairments {
     active: Vec<(usize, Impairment)>,
@@ -59,8 +59,8 @@ impl Impairments {
         self.syncs.clear();
     }
 
-    /// Returns whether the process is paused. Call this only for work that a pause would delay, because it marks the
-    /// fault as effective.
+    /// Returns whether the process is paused. This method marks the fault as effective, so call it only for work that a
+    /// pause would delay.
     pub fn pauses(&mut self) -> bool {
         self.meet(|what| matches!(what, Impairment::Pause))
     }
@@ -70,8 +70,8 @@ impl Impairments {
         self.active.iter().any(|(_, what)| *what == Impairment::Pause)
     }
 
-    /// Returns whether syncs are stalled. Call this only for a sync that a stall would delay, because it marks the
-    /// fault as effective.
+    /// Returns whether syncs are stalled. This method marks the fault as effective, so call it only for a sync that a
+    /// stall would delay.
     pub fn stalls(&mut self) -> bool {
         self.meet(|what| matches!(what, Impairment::Stall))
     }
@@ -86,16 +86,15 @@ impl Impairments {
         self.meet(|what| matches!(what, Impairment::Queue(limit) if waiting >= *limit as usize))
     }
 
-    /// Returns how long a computation takes on this host if it takes `span` on a healthy one. If several impairments
-    /// slow the host down, only the worst applies: compounding three factors of a thousand would stall the host for
-    /// hours.
+    /// Scales `span`, the duration of a computation on a healthy host, to this host. If several impairments slow the
+    /// host down, only the worst applies: compounding three 1000x slowdowns would stall the host for hours.
     pub fn computing(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         self.meet(|what| matches!(what, Impairment::Slow(by) if { factor = factor.max(*by); true }));
         span.saturating_mul(factor.into())
     }
 
-    /// Returns how long a disk operation takes on this host if it takes `span` on a healthy one.
+    /// Scales `span`, the duration of a disk operation on a healthy host, to this host.
     pub fn disk(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         let any = span > Duration::ZERO;
@@ -107,7 +106,7 @@ impl Impairments {
         &mut self.met
     }
 
-    /// Returns whether any active impairment satisfies `is_it`. Each match marks its fault as effective.
+    /// Returns whether any active impairment satisfies `is_it`, and marks each matching fault as effective.
     fn meet(&mut self, mut is_it: impl FnMut(&Impairment) -> bool) -> bool {
         let before = self.met.len();
         self.met.extend(self.active.iter().filter(|(_, what)| is_it(what)).map(|(fault, _)| *fault));

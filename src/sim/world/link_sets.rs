@@ -1,11 +1,11 @@
-//! Sets of directed links, and their notation in reports. Nodes are numbered from 0.
+//! Sets of directed links and their notation in reports. Nodes are numbered from 0.
 
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-/// Returns the links to cut to separate the groups from each other and, unless the cut is `partial`, from all other
-/// nodes. A `one_way` cut blocks only frames from a group to the groups listed after it and to nodes outside the
+/// Returns the links that must be cut to separate the groups from each other and, unless the cut is `partial`, from all
+/// other nodes. A `one_way` cut blocks only frames from a group to the groups listed after it and to nodes outside the
 /// groups.
 pub fn links_between(
     groups: &[Vec<usize>],

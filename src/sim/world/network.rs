@@ -1,9 +1,8 @@
 //! The network between nodes: latency, loss, duplication, reordering and cuts.
 //!
-//! Each directed link has a separate random stream for each purpose. For every frame, one number is drawn from each
-//! stream, regardless of what happens to it. Changing one rate therefore does not change any other draw: if more frames
-//! are lost, the surviving frames keep their latencies. Frames can overtake each other because each frame has its own
-//! latency.
+//! Each directed link has a separate random stream for each purpose. Every frame consumes one number from each stream,
+//! whatever its fate. Changing one rate therefore does not change any other draw: if more frames are lost, the
+//! surviving frames keep their latencies. Each frame has its own latency, so frames can overtake one another.
 
 mod disturb;
 mod shape;
@@ -103,8 +102,7 @@ pub struct Counts {
     pub offered: u64,
     pub lost: u64,
     pub duplicated: u64,
-    /// The number of frames dropped because their link was cut, either when they were sent or while they were in
-    /// flight.
+    /// The number of frames dropped by a cut, either at send time or in flight.
     pub cut: u64,
 }
 
@@ -113,7 +111,7 @@ pub struct Network {
     plan: NetworkPlan,
     seed: u64,
     nodes: usize,
-    /// The links that have carried a frame. A thousand-node cluster has a million links, but uses only a few of them.
+    /// The links that have carried a frame. A thousand-node cluster has a million links but uses only a few of them.
     links: BTreeMap<u64, Box<Link>>,
     cuts: Vec<Cut>,
     disturbances: Vec<Disturbance>,
@@ -280,8 +278,8 @@ impl Network {
     }
 }
 
-/// Returns the ID used to seed a link's random streams. It is independent of the node count, so adding a node does not
-/// change the draws for existing links.
+/// Returns the ID used to seed a link's random streams. The ID is independent of the node count, so adding a node does
+/// not change the draws for existing links.
 fn entity(from: usize, to: usize) -> u64 {
     ((from as u64) << 32) | to as u64
 }
@@ -319,14 +317,14 @@ mod tests {
     }
 
     #[test]
-    fn an_additional_node_does_not_change_the_draws_of_other_links() {
+    fn adding_a_node_does_not_change_the_draws_for_existing_links() {
         let mut three = Network::new(PLAN, 3, 42);
         let mut four = Network::new(PLAN, 4, 42);
         assert!((0..100).all(|_| three.send(2, 1, NOW, 9) == four.send(2, 1, NOW, 9)));
     }
 
     #[test]
-    fn a_cut_blocks_one_direction_until_its_own_fault_heals() {
+    fn a_cut_blocks_one_direction_until_its_own_fault_is_healed() {
         let mut network = Network::new(PLAN, 2, 1);
         network.cut(7, &[(0, 1)], NOW, None);
         network.cut(8, &[(0, 1)], NOW, None);
@@ -412,7 +410,7 @@ mod tests {
                     (what, fate) => panic!("{what:?}: {fate:?}"),
                 }
             }
-            // The first frame finds the link idle. The bandwidth limit also slows this frame, but the delay does not
+            // The first frame finds the link idle. The bandwidth limit slows this frame too, but the delay does not
             // count as an effect.
             let slack = usize::from(matches!(what, LinkFault::Bandwidth(_)));
             assert_eq!(effective(&mut network) + slack, changed, "{what:?}");

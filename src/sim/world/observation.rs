@@ -29,7 +29,7 @@ pub enum Observation {
         dot: Dot,
         /// The number of replicas that have the write on disk, according to the coordinator.
         durable: u8,
-        /// The number of stand-ins that have the write on disk as a hint and whose acknowledgements count.
+        /// The number of stand-ins that have the write on disk as a hint and count towards the quorum.
         hints: u8,
         /// The key's replicas, according to the coordinator's placement.
         replicas: Vec<NodeId>,
@@ -48,15 +48,15 @@ pub enum Observation {
     RegisterAnswered { replica: usize, proposer: usize, op: OpId, answer: RegisterAnswer },
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
-    /// A disk was too damaged for its node to start, and was replaced with an empty disk.
+    /// A disk was replaced with an empty one because the damage prevented its node from starting.
     Replaced { host: usize },
-    /// A node started to rewrite a damaged table, which entitles it to new actors.
+    /// A node started to rewrite a damaged table and is therefore entitled to new actors.
     RewriteStarted { host: usize },
-    /// A replica acknowledged a write but could not report what the write replaces, because its data is incomplete.
+    /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
     BlindAck,
     /// A node founded a cluster.
     Founded,
-    /// A node raised its floor or renumbered a key. Either makes the dots of two clusters incomparable.
+    /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.
     SeriesUsed,
     /// A node left its cluster for another one with the same name.
     Yielded,

@@ -142,7 +142,7 @@ pub enum Class {
     Unknown,
 }
 
-/// The window of virtual time in which a value expires. The exact time depends on the nodes' clocks, which are
+/// The window of virtual time within which a value expires. The exact time depends on the nodes' clocks, which are
 /// inaccurate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lifetime {
@@ -176,12 +176,12 @@ pub struct Operation {
     pub context: Option<Bytes>,
     /// The client's ID for the write, shared by all attempts.
     pub request: Option<RequestId>,
-    /// The time window in which the value of a put expires.
+    /// The window within which the value of a put expires.
     pub lifetime: Option<Lifetime>,
     /// The coordinator, numbered from 1.
     pub node: u32,
     /// The time at which the operation was due. Latency is measured from this time. In an open loop, the operation
-    /// starts later if its client is still waiting for an earlier response.
+    /// starts late if its client is still waiting for an earlier response.
     pub due: Instant,
     pub start: Instant,
     pub end: Option<Instant>,

@@ -56,7 +56,7 @@ impl<E> Queue<E> {
         self.heap.peek().map(|entry| entry.sequence)
     }
 
-    /// Returns the next event and its time without removing it from the queue.
+    /// Returns the next event and its time, leaving the event in the queue.
     pub fn peek(&self) -> Option<(Instant, &E)> {
         self.heap.peek().map(|entry| (entry.at, &entry.event))
     }
@@ -95,13 +95,12 @@ impl<E> PartialEq for Entry<E> {
 impl<E> Eq for Entry<E> {}
 
 impl<E> Queue<E> {
-    /// Returns all events in the order they will occur.
+    /// Returns all events in chronological order.
     pub fn in_order(&self) -> impl Iterator<Item = (Instant, &E)> {
         self.sorted().into_iter().map(|entry| (entry.at, &entry.event))
     }
 
-    /// Returns the entries in the order their events will occur. The heap itself may store equal sets of entries in
-    /// different orders.
+    /// Returns the entries in chronological order. Two heaps with the same entries may store them in different orders.
     fn sorted(&self) -> Vec<&Entry<E>> {
         let mut entries: Vec<&Entry<E>> = self.heap.iter().collect();
         entries.sort_unstable_by_key(|entry| entry.key());

@@ -12,7 +12,7 @@ use std::vec::Vec;
 use crate::base::time::{Duration, Instant};
 use crate::node::message::Message;
 
-/// The maximum difference between the time of a listed choice and the time of the event it applies to.
+/// The maximum difference between the time of a listed choice and that of the event it applies to.
 pub const NEAR: Duration = Duration::from_millis(5);
 
 /// The frame kinds, followed by the node-local choice kinds.
@@ -100,7 +100,7 @@ pub struct Choice {
     pub course: Course,
 }
 
-/// The source of a world's choices. By default, they are drawn from the seed.
+/// The source of a world's timing choices. By default, they are drawn from the seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timing {
     /// The listed choices, sorted by subject and then by time.
@@ -136,8 +136,8 @@ impl Timing {
         self.listed.is_some() || self.drawn.is_some()
     }
 
-    /// Returns the course of something that starts now. `drawn` is the course drawn from the seed, and `shortest` is
-    /// the duration of a calm course.
+    /// Returns the course of a frame, sync, request or response that starts now. `drawn` is the course drawn from the
+    /// seed, and `shortest` is the duration of a calm course.
     #[inline]
     pub fn choose(&mut self, subject: Subject, now: Instant, drawn: Course, shortest: Duration) -> Course {
         if self.listed.is_some() {
@@ -166,8 +166,8 @@ impl Timing {
         Some(listed[place].course)
     }
 
-    /// Returns the recorded choices, or the listed choices that have been used. Listing them in a scenario reproduces
-    /// the run.
+    /// Returns the recorded choices, or the listed choices that have been used. A scenario that lists these choices
+    /// reproduces the run.
     pub fn made(&self) -> Vec<Choice> {
         let listed = self.listed.iter().flat_map(|listed| listed.iter().zip(&self.used));
         let used = listed.filter(|(_, is_used)| **is_used).map(|(choice, _)| choice);

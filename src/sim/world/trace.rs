@@ -1,4 +1,4 @@
-//! The trace hash, which is equal for two runs only if all their events are identical.
+//! The trace hash. Two runs have the same hash only if all their events are identical.
 
 use core::hash::Hash;
 

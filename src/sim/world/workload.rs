@@ -3,8 +3,8 @@
 //!
 //! A client draws each operation from its own random streams when the operation starts, so adding a client does not
 //! affect the others. Alternatively, a scenario can list the operations in a [`script`]. No two puts write the same
-//! value, so a checker can trace every plain value that a client reads back to the put that wrote it. A group's
-//! [`plan`] specifies what its clients do.
+//! value, so whenever a client reads a plain value, a checker can identify the put that wrote it. A group's [`plan`]
+//! specifies what its clients do.
 //!
 //! The first letter of a key indicates its type: `k` for plain values, `e` for plain values that expire, `c` for
 //! counters, `s` for sets, and `m` for whatever type the first writer uses. Register keys start with one of the
@@ -36,7 +36,7 @@ use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 use self::plan::{ClientPlan, Coordinators, Pace, is_expiring};
 use self::script::{Carried, Listed};
 
-/// Bounds on request and response latency. Clients are close to the nodes, and messages between them are never lost.
+/// Bounds on request and response latency. Clients are close to the nodes, and requests and responses are never lost.
 pub const LATENCY_MIN: Duration = Duration::from_micros(50);
 const LATENCY_MAX: Duration = Duration::from_micros(200);
 
@@ -47,7 +47,7 @@ const DOWN: Ppm = Ppm(250_000);
 /// The fraction of set additions that re-add an existing member.
 const ANEW: Ppm = Ppm(250_000);
 
-/// The next operation of an action in progress, and the operations that follow it.
+/// The remaining operations of an action in progress.
 #[derive(Clone, Debug, Hash)]
 struct Next {
     kind: Kind,
@@ -88,7 +88,7 @@ pub struct Open {
     pub started: Instant,
     /// The request, or `None` once it has reached the node.
     pub request: Option<Request>,
-    /// The remaining operations of the same action, which are performed once a response arrives. Plain writes carry the
+    /// The action's remaining operations, which the client performs once a response arrives. Plain writes carry the
     /// context of the preceding response.
     then: &'static [Kind],
     /// The number of retries left, if the request has an ID.
@@ -121,7 +121,7 @@ pub struct Client {
     turns: u64,
     /// The client's current node, for clients that switch nodes only on failure.
     home: Option<usize>,
-    /// The time at which the next action is due. In an open loop, the action may start later.
+    /// The time at which the next action is due. In an open loop, the action may start late.
     due: Instant,
     /// For sessions: the context of everything the client has seen for each key. For listed operations without
     /// sessions: the context of the client's last response for each key. Copies of a world share this map until one of
@@ -130,7 +130,7 @@ pub struct Client {
     next: Option<Next>,
     /// For writes with stale contexts: the context of the client's last write to each key.
     written: Arc<BTreeMap<Bytes, Bytes>>,
-    /// One member of each set, taken from the client's last read of that set.
+    /// One member of each set, as returned by the client's last read of that set.
     members: BTreeMap<Bytes, Bytes>,
     pub open: Option<Open>,
     /// Whether a timeout check is scheduled.
@@ -247,7 +247,7 @@ impl Client {
     }
 
     /// Completes the open operation and prepares the action's next operation, if any. A write with an unknown outcome
-    /// is retried if it has a request ID and retries remain.
+    /// is retried if it has a request ID and has not used up its retries.
     pub fn end(&mut self, plan: &ClientPlan, cluster: ClusterId, operation: &Operation, end: &End) -> Open {
         let open = self.open.take().expect("only an open operation can complete");
         if plan.coordinators == Coordinators::Failover && end.class() != Class::Ok {
@@ -345,7 +345,7 @@ impl Client {
         Arc::make_mut(&mut self.seen).insert(key.clone(), token);
     }
 
-    /// Returns the listed operation that is due, and switches the client to that operation's node.
+    /// Returns the listed operation that is due and switches the client to that operation's node.
     fn follow(&mut self, plan: &ClientPlan, listed: &Listed) -> Next {
         self.turns += 1;
         self.home = Some(listed.node);
@@ -431,7 +431,7 @@ impl Client {
         let (kind, context, then): (_, _, &[Kind]) = match self.edits.below(8) {
             0 | 1 => (Kind::Get, None, &[]),
             2 => (Kind::Put, None, &[]),
-            // This put requires a missing value; the next two writes require an unchanged one.
+            // This put requires the key to be absent; the next two writes require it to be unchanged.
             3 => (Kind::Put, Some(Bytes::default()), &[]),
             4 => (Kind::Get, None, &[Kind::Put]),
             5 => (Kind::Get, None, &[Kind::Delete]),
@@ -450,7 +450,7 @@ impl Client {
         lifetime.unwrap_or_else(|| Duration::from_millis(10 << self.edits.below(11)))
     }
 
-    /// Returns a random node from the plan other than `than`. If there is no other node, returns `than`.
+    /// Picks one of the plan's nodes at random, excluding `than`. If there is no other node, returns `than`.
     fn another(&mut self, plan: &ClientPlan, than: usize) -> usize {
         let count = plan.nodes.len();
         match plan.nodes.iter().position(|node| *node == than) {
@@ -506,7 +506,8 @@ impl Client {
     }
 }
 
-/// Returns a register's key, which consists of one of the strong prefixes, a letter for its use, and a number.
+/// Returns a register's key, which consists of one of the strong prefixes, a letter for the register's purpose, and a
+/// number.
 fn register_key(plan: &ClientPlan, letter: &str, number: u64) -> Bytes {
     let prefixes: Vec<&str> = plan.strong.all().collect();
     let prefix = prefixes[(number % prefixes.len() as u64) as usize];
@@ -540,9 +541,9 @@ fn number(text: &[u8]) -> i64 {
 }
 
 /// Returns an exponentially distributed interval between actions, so that the actions form a Poisson process. Von
-/// Neumann's method ("Various Techniques Used in Connection with Random Digits", 1951) needs only comparisons. It
-/// avoids logarithms, which different machines may round differently. The method works because a descending run of
-/// draws has an odd length with exactly the right probability.
+/// Neumann's method ("Various Techniques Used in Connection with Random Digits", 1951) needs only comparisons and so
+/// avoids logarithms, whose rounding may vary between machines. The method works because a descending run of draws has
+/// an odd length with exactly the right probability.
 fn exponential(draws: &mut Stream, mean: Duration) -> Duration {
     for whole in 0.. {
         let first = draws.next();

@@ -1,4 +1,4 @@
-//! The k-way merge behind flushes, compactions and scans. There are only a few sources (the memtables, the tables of
+//! The k-way merge used by flushes, compactions and scans. There are only a few sources (the memtables, the tables of
 //! level 0, and one run for each deeper level), so a linear search for the smallest key is fast enough.
 
 use alloc::boxed::Box;

@@ -1,15 +1,15 @@
-//! Chooses the next compaction, as a pure function of the levels.
+//! Chooses the next compaction. The choice is a pure function of the levels.
 //!
 //! This is leveled compaction. Target level sizes are computed from the last level upwards. (RocksDB calls this
-//! "dynamic level bytes".) The last level holds almost all of the data. The target size of each remaining level is a
-//! tenth of the size of the next level, so obsolete entries take up at most about a ninth of the space, regardless of
-//! the amount of data. A level whose target size would be smaller than a tenth of a full level 0 stays empty.
+//! "dynamic level bytes".) The last level holds almost all of the data. The target size of each level above it is a
+//! tenth of the size of the level below, so obsolete entries take up at most about a ninth of the space, however much
+//! data there is. A level whose target size would be smaller than a tenth of a full level 0 stays empty.
 //!
-//! If a level is too large, one of its tables is compacted into the next level. The table with the least overlap is
-//! chosen, because overlapping data has to be rewritten. A table with no overlap is moved without being rewritten.
-//! Deletes can also trigger a compaction: many deletes in one table slow down scans, and the data shadowed by old
-//! deletes still occupies disk space. Tables with dense or old deletes therefore move down until the deletes can be
-//! dropped (Sarkar et al., "Lethe", SIGMOD 2020).
+//! If a level is too large, one of its tables is compacted into the next level. The engine chooses the table with the
+//! least overlap, because overlapping data has to be rewritten. A table with no overlap is moved without being
+//! rewritten. Deletes can also trigger a compaction: a table with many deletes slows down scans, and the data shadowed
+//! by old deletes still occupies disk space. Tables with dense or old deletes therefore move down until the deletes can
+//! be dropped (Sarkar et al., "Lethe", SIGMOD 2020).
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -23,7 +23,7 @@ use crate::storage::table::TableMeta;
 /// A table counts as delete-heavy if at least one in this many entries is a delete.
 const DENSE: u64 = 10;
 
-/// A compaction: the tables to merge, and their target level.
+/// A compaction: the tables to merge and their target level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Choice {
     /// The newer tables, sorted newest first if they come from level 0, and by key otherwise.
@@ -148,7 +148,7 @@ fn within_level0(
     is_due.then(|| Choice { upper, lower: Vec::new(), from: 0, into: 0, is_last: false })
 }
 
-/// Returns a compaction of the single table in `level` that causes the least rewriting relative to its size.
+/// Returns a compaction of the table in `level` that requires the least rewriting relative to its size.
 fn least_overlap(
     levels: &Levels,
     level: u8,
@@ -216,9 +216,9 @@ mod tests {
     }
 
     #[test]
-    fn all_level_0_tables_are_picked_with_the_tables_they_overlap() {
-        // The last level contains 4200 bytes, which is more than 3 * 1050, the size of a full level 0, so level 0 is
-        // compacted into the second-to-last level.
+    fn all_level_0_tables_are_picked_along_with_overlapping_tables() {
+        // The last level contains 4200 bytes, more than a full level 0 (3 * 1050), so level 0 is compacted into the
+        // second-to-last level.
         let choice = pick(&example(), &config(3), &BTreeSet::new());
         assert_eq!(numbers(choice), Some((0, alloc::vec![7, 6, 5], 5, alloc::vec![])));
         let large = Config { memtable_bytes: 4200, ..config(3) };
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_level_compacts_the_table_with_the_least_overlap() {
+    fn the_table_with_the_least_overlap_is_picked_from_an_oversized_level() {
         let mut tables =
             alloc::vec![(5, table(11, "a", "f")), (5, table(12, "g", "h")), (5, table(13, "k", "q")),];
         // The last level contains 21 tables of 1050 bytes, so the target size of the second-to-last level is 2205

@@ -14,8 +14,8 @@ use crate::storage::table::TableMeta;
 
 impl Engine {
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
-    /// manifest sync are in flight at a time. If a log sync can start, this function first freezes the memtable if it
-    /// is full, and appends the current write group to the log. An error means that the disk has failed.
+    /// manifest sync are in flight at a time. If a log sync can start, this function first freezes a full memtable and
+    /// appends the current write group to the log. An error means that the disk has failed.
     pub fn poll_sync(&mut self, disk: &mut dyn Disk) -> Result<Option<SyncRequest>, Poisoned> {
         match self.status {
             EngineStatus::Open => {}
@@ -70,8 +70,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Applies all manifest edits that have become durable, so that reads use the new tables, and removes obsolete
-    /// files.
+    /// Applies all newly durable manifest edits and removes obsolete files. Reads then use the new tables.
     fn install(&mut self, disk: &mut dyn Disk) {
         while let Some(pending) = self.pending.pop_front() {
             if pending.number > self.manifest.durable() {
@@ -98,8 +97,8 @@ impl Engine {
         }
     }
 
-    /// Pauses or resumes the jobs that write files. While they are paused, the engine hands out none of them. The
-    /// caller decides how long the pause lasts, because the engine has no clock.
+    /// Pauses or resumes the jobs that write files. During a pause, the engine hands out no such jobs. The caller
+    /// decides how long the pause lasts, because the engine has no clock.
     pub fn pause_jobs(&mut self, paused: bool) {
         self.jobs_paused = paused;
     }
@@ -170,14 +169,14 @@ impl Engine {
     }
 
     /// Returns how many file numbers to reserve for a merge that reads `bytes` bytes. The result is about twice the
-    /// number of tables that the input would fill, which is normally enough. If not, the last table grows beyond
-    /// `table_bytes`.
+    /// number of tables that the input would fill, which is normally enough. If the numbers run out, the last table
+    /// grows beyond `table_bytes`.
     pub(super) fn outputs(&self, bytes: u64) -> u64 {
         2 * (bytes / self.config.table_bytes) + 2
     }
 
-    /// Returns the next compaction. If no compaction is due, the engine caches that result to avoid repeating the
-    /// search after every node step.
+    /// Returns the next compaction. If none is due, the engine caches that result to avoid repeating the search after
+    /// every node step.
     pub(super) fn pick(&mut self) -> Option<Choice> {
         if self.settled {
             return None;
@@ -302,7 +301,7 @@ impl Engine {
         Ok(JobFate::Full)
     }
 
-    /// Removes the tables with these numbers. Most of them were never written. A file that cannot be removed now is
+    /// Removes the tables with these numbers. Most of the numbers were never used. A file that cannot be removed now is
     /// removed when the store is next opened.
     fn remove_tables(&mut self, numbers: core::ops::Range<u64>, disk: &mut dyn Disk) {
         for number in numbers {
@@ -310,9 +309,8 @@ impl Engine {
         }
     }
 
-    /// Appends an edit to the manifest. The tables it adds are already durable, and it takes effect once it is durable
-    /// itself. If the disk is full, falls back on the reserved space; if that is not enough, leaves the manifest
-    /// unchanged.
+    /// Appends an edit to the manifest. The edit takes effect once it is durable; the tables that it adds are already
+    /// durable. If the disk is full, the reserve is used. If the reserve is too small, the manifest is left unchanged.
     fn append_edit(
         &mut self,
         is_flush: bool,

@@ -1,9 +1,9 @@
-//! On-disk damage: which keys it affects, and how it is repaired.
+//! On-disk damage: which keys it affects and how it is repaired.
 //!
 //! If a block cannot be read or fails its checksum, the engine retries once. If the retry also fails, the keys in the
 //! block become unknown: reads that need the block fail instead of returning "not found". Everything else continues to
-//! work. The engine reports the affected key ranges, and the node fetches their entries from other replicas and passes
-//! them to the engine. A repair then rewrites the table without the damaged blocks.
+//! work. The engine reports the affected key ranges, and the node supplies the entries for these ranges from other
+//! replicas. A repair then rewrites the table without the damaged blocks.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -23,7 +23,7 @@ use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
 use crate::storage::table::{KeyRange, TableMeta};
 
-/// The maximum number of bytes read to probe whether a damaged block is readable. Almost all blocks are smaller.
+/// The maximum number of bytes to read when testing whether a damaged block is readable. Almost all blocks are smaller.
 const PROBE_MAX: u64 = 1 << 20;
 
 impl Engine {
@@ -75,7 +75,7 @@ impl Engine {
     /// restart, and newer tables could then move below the damaged table.
     pub(super) fn note_damage(&mut self, found: impl IntoIterator<Item = ReadError>, disk: &mut dyn Disk) {
         for ReadError { file, offset } in found {
-            // Damage is ignored if the table was removed while a job was reading it.
+            // Ignore the damage if the table was removed while a job was reading it.
             if self.levels.tables().any(|table| table.number == file.number)
                 && self.damaged.insert((file.number, offset))
             {
@@ -95,16 +95,16 @@ impl Engine {
         };
         match self.manifest.append(&edit, disk) {
             Ok(_) => self.unrecorded.clear(),
-            // This damage will be recorded along with the next damage found, or forgotten if the node restarts first.
+            // This damage will be recorded with the next damage found, or forgotten if the node restarts first.
             Err(DiskError::Full) => {}
             Err(why) => drop(self.poison(Operation::Append(self.manifest.file()), why)),
         }
     }
 
     /// Rereads the damaged blocks and returns how many have become readable. (The cause may have been transient, such
-    /// as a loose cable or a controller reset.) Must be called before the blocks are replaced with data from other
-    /// replicas, because the blocks may contain data that the other replicas lack. Skips tables that a repair is about
-    /// to replace. The manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
+    /// as a loose cable or a controller reset.) Must be called before the blocks are repaired from other replicas,
+    /// which may lack some of the blocks' data. Skips tables that a repair is about to replace. The manifest continues
+    /// to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages { disk, cache: None, read: 0 };
         let is_replaced = |table: u64| {
@@ -122,7 +122,7 @@ impl Engine {
                 block.is_none_or(|block| pages.fetch(table.file(), block.handle).is_ok())
             }));
         }
-        // If a table's index has become readable, it narrows down the unknown keys, so the list of suspects must be
+        // If an index has become readable, the range of unknown keys shrinks, so the list of suspects must be
         // recomputed.
         self.suspects = None;
         for place in &whole {
@@ -133,8 +133,8 @@ impl Engine {
         whole.len()
     }
 
-    /// Returns whether any of the damage may be transient, that is, whether a block cannot be read at all. A readable
-    /// block with the wrong contents is corrupt on disk. Call [`Engine::look_again`] first.
+    /// Returns whether any of the damage may be transient, that is, whether any block is completely unreadable. A
+    /// readable block with the wrong contents is corrupt on disk. Call [`Engine::look_again`] first.
     pub fn may_pass(&self, disk: &mut dyn Disk) -> bool {
         self.damaged.iter().any(|(number, offset)| {
             let Some(table) = self.levels.tables().find(|table| table.number == *number) else {
@@ -145,14 +145,14 @@ impl Engine {
         })
     }
 
-    /// Rewrites the table of `suspect`, replacing its damaged blocks with `entries`. The entries must include all data
-    /// that the other replicas store for keys in the suspect ranges. After the repair, keys in these ranges that are
-    /// missing from `entries` read as absent, even if an older table contains them; otherwise, deleted keys could
-    /// reappear. Newer writes take precedence over the entries.
+    /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must
+    /// include all data that the other replicas store for keys in the suspect ranges. After the repair, keys in these
+    /// ranges that are missing from `entries` read as absent, even if an older table contains them; otherwise, deleted
+    /// keys could reappear. Newer writes take precedence over the entries.
     ///
     /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The lost data may
-    /// include writes that this node had numbered and that no other replica has, so the caller must ensure that the
-    /// node does not reuse their numbers.
+    /// include writes that this node numbered but that no other replica has, so the caller must ensure that the node
+    /// does not reuse their numbers.
     pub fn repair(
         &mut self,
         suspect: &Suspect,

@@ -1,7 +1,7 @@
 //! Jobs: long-running work, represented as plain values. A driver runs a job in short time slices, either on a thread
-//! pool or at one slice per simulated event. This lets the simulator crash a node, or clone the whole simulated world,
-//! between any two slices. A job does not touch the engine's state: it reads tables or a frozen memtable, and writes
-//! files whose numbers were reserved for it.
+//! pool or, in the simulator, one slice per event. The simulator can therefore crash a node or clone the whole world
+//! between any two slices. A job does not touch the engine's state: it reads tables or a frozen memtable and writes
+//! only to file numbers reserved for it.
 
 pub mod progress;
 mod scrub;
@@ -37,7 +37,7 @@ impl Job {
     }
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
-    /// merge, it just moves them to another level.
+    /// merge, the job simply moves the tables to another level.
     pub(super) fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> Job {
         Job(Task::Write(Box::new(WriteJob::compact(config, choice, numbers))))
     }

@@ -2,7 +2,7 @@
 //! silently. If damage to one copy goes unnoticed until the other copies have been lost, the data is gone
 //! (Bairavasundaram et al., "An Analysis of Data Corruption in the Storage Stack", FAST 2008).
 //!
-//! A damaged filter only slows down reads, so the engine rewrites such a table without help from other replicas.
+//! A damaged filter only slows down reads, so the engine rewrites the affected table without help from other replicas.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -78,7 +78,7 @@ impl WriteJob {
     }
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
-    /// merge, it moves them unchanged, which requires only a manifest edit.
+    /// merge, the job moves the tables unchanged, which requires only a manifest edit.
     pub fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> WriteJob {
         let newest = choice.tables().map(|table| table.newest).max().unwrap_or(0);
         let upper = choice.upper.iter().map(|table| Run::new(alloc::vec![table.clone()]));

@@ -19,8 +19,8 @@ use crate::base::codec::Malformed;
 
 /// The maximum distance between two restart points, in entries.
 const RESTART_INTERVAL: u32 = 16;
-/// The distance, in bytes, after which the next entry is a restart point. A search scans linearly from a restart point,
-/// and each long entry costs a cache miss.
+/// The number of bytes after which the next entry becomes a restart point. A search scans linearly from a restart
+/// point, and each long entry costs a cache miss.
 const RESTART_BYTES: usize = 384;
 const ENTRY_HEADER: usize = 8;
 const DELETED: u32 = u32::MAX;
@@ -63,7 +63,7 @@ impl BlockBuilder {
         self.bytes.is_empty()
     }
 
-    /// Returns the block's size in bytes if it were finished now.
+    /// Returns the size, in bytes, that the block would have if it were finished now.
     pub fn len(&self) -> usize {
         self.bytes.len() + 4 * self.restarts.len() + 4
     }
@@ -151,7 +151,7 @@ impl BlockCursor {
         Ok(())
     }
 
-    /// Parses the next entry, which follows a key of `previous` bytes.
+    /// Parses the next entry. `previous` is the length of the preceding key.
     #[inline]
     fn next_entry(&self, previous: usize) -> Result<BlockEntry, Malformed> {
         let at = self.next;
@@ -177,8 +177,9 @@ impl BlockCursor {
         }
         self.next = if low == 0 { 0 } else { self.restart(low - 1)? };
         self.key.clear();
-        // Skipped keys are never reconstructed. It is enough to know how many bytes the previous key has in common with
-        // the target: a key that shares more bytes than that with the previous key is also less than the target.
+        // The search never reconstructs skipped keys. It tracks only the length of the prefix that the previous key
+        // shares with the target. A key that shares a longer prefix than that with the previous key is also less than
+        // the target.
         let (mut matched, mut previous) = (0, 0);
         while self.next < self.restarts_at {
             let BlockEntry { shared, rest, end, .. } = self.next_entry(previous)?;

@@ -1,14 +1,14 @@
-//! A table's Bloom filter (Bloom 1970). It uses 10 bits per key, and rules out most keys that are not in the table. The
+//! A table's Bloom filter (Bloom 1970). It uses 10 bits per key and rules out most keys that are not in the table. The
 //! 7 probes for a key are computed by double hashing (Kirsch and Mitzenmacher, "Less Hashing, Same Performance", 2006).
 //!
-//! The encoded filter consists of one byte for the number of probes, followed by the bits.
+//! The encoded filter consists of a one-byte probe count followed by the bit array.
 
 use alloc::vec::Vec;
 
 use crate::base::checksum::checksum;
 
 const BITS_PER_KEY: usize = 10;
-/// The number of probes per key: ln 2 times the bits per key, rounded.
+/// The number of probes per key: bits per key multiplied by ln 2, then rounded.
 const PROBES: u8 = 7;
 /// The hash seed. It is part of the on-disk format, because a different seed would set different bits.
 const SEED: u64 = 0x6b76_666c_7472;
@@ -31,7 +31,7 @@ pub fn build(hashes: &[u64]) -> Vec<u8> {
     filter
 }
 
-/// Returns whether the table may contain a key with this hash. There are no false negatives.
+/// Returns whether the table may contain a key with the given hash. There are no false negatives.
 pub fn may_contain(filter: &[u8], hash: u64) -> bool {
     let Some((probe_count, bits)) = filter.split_first() else { return true };
     probes(hash, *probe_count, bits.len() as u64 * 8)

@@ -6,10 +6,9 @@
 //!
 //! Each part has a [`Handle`], which is stored in another part or in the manifest. The manifest points to the footer,
 //! the footer to the filter and the index, and the index to the data blocks. A handle also contains the checksum of its
-//! target. A block that was never written, was written to the wrong place or belongs to an older file is therefore
-//! detected as reliably as a flipped bit. (For the same reason, ZFS stores a block's checksum in the block pointer; see
-//! Bonwick and Moore, "ZFS: The Last Word in File Systems".) The trade-off is that a table cannot be read without the
-//! manifest.
+//! target. Lost writes, misdirected writes and stale blocks from older files are therefore detected as reliably as bit
+//! flips. (For the same reason, ZFS stores a block's checksum in the block pointer; see Bonwick and Moore, "ZFS: The
+//! Last Word in File Systems".) The trade-off is that a table cannot be read without the manifest.
 
 pub mod block;
 pub mod filter;
@@ -25,9 +24,9 @@ use crate::disk::{FileKind, FileName};
 
 /// The format version of table files, stored in the footer.
 ///
-/// Since version 2, each part of a table records whether it is compressed.
+/// As of version 2, each part of a table records whether it is compressed.
 pub const TABLE_VERSION: u16 = 2;
-/// The maximum length of a block, filter or index, in bytes. A handle that specifies a greater length is damaged.
+/// The maximum length of a block, filter or index, in bytes. A handle with a greater length is treated as damaged.
 const BLOCK_MAX: u32 = 64 << 20;
 
 /// The position and checksum of one part of a table.
@@ -49,7 +48,7 @@ pub struct Footer {
     pub index: Handle,
 }
 
-/// The keys from `first` to `last`, inclusive.
+/// The keys from `first` to `last` inclusive.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyRange {
     pub first: Bytes,

@@ -28,7 +28,7 @@ pub fn pack(mut bytes: Vec<u8>, compress: bool) -> Vec<u8> {
     bytes
 }
 
-/// Decodes part of a table from its on-disk form. Allocates at most [`BLOCK_MAX`] bytes.
+/// Decodes a table part from its on-disk form. Allocates at most [`BLOCK_MAX`] bytes.
 pub fn unpack(mut stored: Vec<u8>) -> Result<Vec<u8>, Malformed> {
     match stored.pop() {
         Some(PLAIN) => Ok(stored),

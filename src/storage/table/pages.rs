@@ -1,4 +1,4 @@
-//! [`Pages`]: reads and verifies the parts of tables.
+//! [`Pages`]: reads and verifies table parts.
 
 use alloc::vec::Vec;
 
@@ -11,8 +11,8 @@ use crate::storage::error::ReadError;
 use crate::storage::frame::context;
 use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta, filter, pack};
 
-/// Access to the parts of all tables. Client reads go through the cache. Jobs bypass it, because they read each block
-/// only once and would evict blocks that clients need.
+/// Provides access to the parts of any table. Client reads go through the cache. Jobs bypass the cache, because they
+/// read each block only once and would evict blocks that clients need.
 pub struct Pages<'a> {
     pub disk: &'a mut dyn Disk,
     pub cache: Option<&'a mut Cache>,
@@ -93,8 +93,8 @@ impl Pages<'_> {
         Ok(filter::may_contain(&self.filter(table.file(), footer.filter), hash))
     }
 
-    /// Returns the filter that a handle points to. Replaces a damaged filter with one that rules out no keys. Reads of
-    /// the table are then slower, but still find all keys. The replacement is cached, so the damage is reported only
+    /// Returns the filter that a handle points to. Replaces a damaged filter with one that matches every key. Reads
+    /// from the table are then slower but still correct. The replacement is cached, so the damage is reported only
     /// once.
     fn filter(&mut self, file: FileName, handle: Handle) -> Bytes {
         let id = (file.number, handle.offset);

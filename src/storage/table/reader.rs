@@ -12,8 +12,8 @@ use crate::storage::table::block::BlockCursor;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::{Footer, Handle, KeyRange, TableMeta};
 
-/// Returns a block cursor positioned at the entry for `key`, which is either a value or a delete, or `None` if the
-/// table has no such entry. `hash` is the key's [hash](super::filter::hash).
+/// Returns a block cursor positioned at the entry for `key` (a value or a delete), or `None` if the table has no such
+/// entry. `hash` is the key's [hash](super::filter::hash).
 pub fn find(
     table: &TableMeta,
     key: &[u8],
@@ -102,7 +102,7 @@ impl TableCursor {
         self.enter(table, &[], pages)
     }
 
-    /// Loads the data block that `index` points to, and seeks to its first entry at or after `target`. Such an entry
+    /// Loads the data block that `index` points to and seeks to its first entry at or after `target`. Such an entry
     /// exists, because the index contains the last key of each block.
     fn enter(&mut self, table: &TableMeta, target: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
         self.block = None;

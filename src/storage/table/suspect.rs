@@ -1,4 +1,4 @@
-//! [`Suspect`]: a damaged table, and the keys whose state is unknown because of the damage.
+//! [`Suspect`]: a damaged table and the keys whose state is unknown as a result.
 
 use alloc::vec::Vec;
 
@@ -11,15 +11,15 @@ use crate::storage::table::{KeyRange, TableMeta, reader};
 pub struct Suspect {
     /// The table's file number.
     pub table: u64,
-    /// The keys whose state is unknown, as sorted, non-overlapping ranges. The bounds are stored keys, including the
-    /// node's prefix.
+    /// The keys whose state is unknown, as sorted, non-overlapping ranges. The bounds are storage keys, so they include
+    /// the prefix that the node adds.
     pub ranges: Vec<KeyRange>,
-    /// The offsets of the damaged blocks, in bytes. The table may contain other, undetected damage.
+    /// The offsets of the damaged blocks, in bytes. The table may also have undetected damage.
     places: Vec<u64>,
 }
 
 impl Suspect {
-    /// Creates a suspect for a table with damaged blocks at these offsets.
+    /// Creates a suspect for a table with damaged blocks at the given offsets.
     pub(in crate::storage) fn new(table: &TableMeta, places: Vec<u64>, pages: &mut Pages) -> Suspect {
         Suspect { table: table.number, ranges: unknown(table, &places, pages), places }
     }

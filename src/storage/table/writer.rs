@@ -25,8 +25,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts a table in a file that does not exist yet. Each block is about `block_bytes` long. If `compress` is set,
-    /// blocks are compressed whenever that saves enough space.
+    /// Starts writing a table to a new file. Each block is about `block_bytes` long. If `compress` is set, blocks are
+    /// compressed whenever that saves enough space.
     pub fn new(number: u64, block_bytes: u32, compress: bool) -> Writer {
         Writer {
             file: FileName::new(FileKind::Table, number),
@@ -62,7 +62,7 @@ impl Writer {
     }
 
     fn finish_block(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        assert!(!self.block.is_empty(), "a finished block must have entries");
+        assert!(!self.block.is_empty(), "a finished block must not be empty");
         let last_key = self.block.last_key().to_vec();
         let bytes = self.block.finish();
         let handle = self.write(bytes, self.compress, disk)?;
@@ -74,7 +74,7 @@ impl Writer {
         let bytes = pack::pack(bytes, compress);
         assert!(
             bytes.len() <= BLOCK_MAX as usize,
-            "tables must be split well before a part reaches the limit"
+            "a table must be split well before any part reaches the size limit"
         );
         let offset = disk.append(self.file, &bytes)?;
         if offset != self.len {

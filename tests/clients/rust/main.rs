@@ -1,5 +1,5 @@
-//! The `redis` crate's cluster client, used as in its documentation. If KV_KILL_PID is set, the check kills the node
-//! with that process ID. The client must then recover automatically.
+//! The `redis` crate's cluster client, used as documented. If KV_KILL_PID is set, the check kills the node with that
+//! process ID. The client must then recover automatically.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -37,7 +37,7 @@ async fn siblings(client: &mut ClusterConnection, cart: &str) -> RedisResult<()>
     let context = write(client, cart, &merged, &context).await?;
     assert_eq!(read(client, cart).await?.1, ["bread,eggs,milk".to_string()].into());
 
-    // The context makes the read wait for the client's own write, although a reply from any single replica would
+    // The context makes the read wait for the client's own write, even though a reply from any single replica would
     // satisfy `R one`.
     let mut get = cmd("KV.GET");
     get.arg(cart).arg("CONTEXT").arg(context).arg("R").arg("one");

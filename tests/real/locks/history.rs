@@ -1,4 +1,4 @@
-//! The history of the lock, and its verification with the independent linearizability checker in `todc-utils`.
+//! Checks the lock's history with the independent linearizability checker in `todc-utils`.
 
 use std::time::Instant;
 
@@ -6,7 +6,7 @@ use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
-/// The minimum number of operations in a part of the history. The checker's memory grows with the square of this number.
+/// The minimum number of operations in each part of the history. The checker's memory use is quadratic in this number.
 const PART: usize = 500;
 
 /// An operation on the lock, with its result. A result of `None` means that the outcome is unknown.
@@ -14,7 +14,7 @@ const PART: usize = 500;
 pub enum Act {
     Acquire(String, Option<bool>),
     Release(String, Option<bool>),
-    /// A read that returned this holder.
+    /// A read and the holder that it returned.
     Read(Option<String>),
 }
 
@@ -55,9 +55,9 @@ impl Specification for Lock {
     }
 }
 
-/// Returns whether the history is linearizable. It is checked in parts, each of which ends with a successful
-/// acquisition that overlaps no other completed operation. An operation of unknown outcome belongs to every part that
-/// starts before `horizon` returns for its start.
+/// Returns whether the history is linearizable. The history is checked in parts, each of which ends with a successful
+/// acquisition that overlaps no other completed operation. An operation with an unknown outcome belongs to every part
+/// that it could affect, up to the time `horizon(start)`.
 pub fn is_linearizable(mut records: Vec<Record>, horizon: impl Fn(Instant) -> Instant) -> bool {
     records.sort_by_key(|record| record.start);
     let (known, unknown): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.end.is_some());
@@ -74,7 +74,8 @@ pub fn is_linearizable(mut records: Vec<Record>, horizon: impl Fn(Instant) -> In
         let part = &known[std::mem::replace(&mut first, at)..=at];
         let open =
             unknown.iter().filter(|one| Some(one.start) <= latest && horizon(one.start) >= part[0].start);
-        // Each operation of unknown outcome can double the search, and almost none took effect without leaving a trace.
+        // Each operation with an unknown outcome can double the search space, and those that take effect usually leave
+        // a trace.
         let seen = open.clone().filter(|one| part.iter().any(|other| other.act.holder() == one.act.holder()));
         is_part_linearizable(part.iter().chain(seen)) || is_part_linearizable(part.iter().chain(open))
     })

@@ -84,7 +84,7 @@ fn a_delete_removes_observed_increments_and_keeps_concurrent_ones() {
     edit(&mut a, by(1), &top(Update::Count(1)));
     let both = merged(&a, &deleted);
     assert_eq!(shown(&both), counter(1));
-    // Later increments are added to the merged value, even if they come from the actor whose part was deleted.
+    // Later increments, even those from the actor whose part was deleted, are added to the merged value.
     let mut next = both.clone();
     assert_eq!(edit(&mut next, by(1), &top(Update::Count(3))), 4);
     let mut restarted = deleted.clone();
@@ -113,7 +113,7 @@ fn an_add_wins_over_a_concurrent_removal_and_a_removal_leaves_no_part() {
 }
 
 #[test]
-fn a_register_returns_the_last_write_and_the_next_write_replaces_everything() {
+fn a_register_returns_the_last_write_and_a_new_write_replaces_all_values() {
     let mut a = Siblings::default();
     edit(&mut a, by(1), &top(Update::Assign(Bytes::from("first"))));
     let mut b = a.clone();
@@ -207,7 +207,7 @@ fn adds(members: &[&str]) -> Vec<Edit> {
     members.iter().map(|&member| Edit { field: None, update: Update::Add(Bytes::from(member)) }).collect()
 }
 
-/// Regression: the first attempt to add the members survived only on a partitioned replica. The second attempt was
+/// Regression: the first attempt to add some members survived only on an isolated replica. The second attempt was
 /// acknowledged, and one of the members was then removed.
 #[test]
 fn a_member_added_by_two_attempts_does_not_reappear_after_its_removal() {
@@ -237,7 +237,7 @@ fn an_attempt_that_replaced_an_unseen_addition_is_kept() {
 
 /// The first coordinator applied the increment and was then cut off, so the client retried through another coordinator.
 #[test]
-fn an_increment_applied_by_two_actors_counts_once() {
+fn an_increment_applied_by_two_actors_is_counted_once() {
     let mut a = Siblings::default();
     edit(&mut a, request(by(1), 1), &top(Update::Count(5)));
     let mut b = Siblings::default();
@@ -275,8 +275,8 @@ fn edits() -> impl Strategy<Value = Edit> {
         bytes().prop_map(Update::TakeOut),
         bytes().prop_map(Update::Assign),
     ];
-    // Each field is named after the first letter of its type, except for `any`, which replicas may create with
-    // different types.
+    // Each field's name is the first letter of its type, except for `any`, which replicas may create with different
+    // types.
     let field = |update: &Update| match update {
         Update::Count(_) => "c",
         Update::Add(_) | Update::TakeOut(_) => "s",
@@ -370,16 +370,15 @@ proptest! {
         prop_assert_eq!(shown(&all), if asked.is_empty() { None } else { counter(sum) });
     }
 
-    /// A member remains as long as at least one request that added it has not been undone. A removal undoes every
-    /// request whose part was known to the removal's coordinator, and every request whose part had been replaced by
-    /// such a part.
+    /// A member remains as long as at least one request that added it has not been undone. A removal undoes a request
+    /// if the removal's coordinator had seen either the request's part or a part that replaced it.
     #[test]
     fn no_member_disappears_unless_it_was_removed(
         acts in proptest::collection::vec((0usize..3, 0u64..5, any::<bool>(), 0usize..3), 0..40),
     ) {
         let member = Bytes::from("x");
         let mut replicas = [Siblings::default(), Siblings::default(), Siblings::default()];
-        // `adds` maps each addition to the requests represented by its part. `removals` maps each removal to the
+        // `adds` maps each addition to the requests that its part represents. `removals` maps each removal to the
         // requests that it undid.
         let mut adds: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();
         let mut removals: BTreeMap<Dot, BTreeSet<u64>> = BTreeMap::new();

@@ -1,10 +1,10 @@
-//! Selects the replicas from which a read requests a full copy. The others send only a fingerprint.
+//! Selects the replicas from which a read requests a full copy. The other replicas send only a fingerprint.
 //!
 //! Replicas usually agree, so one full copy is enough, and the other replicas confirm it with a 16-byte fingerprint. A
 //! coordinator that is itself a replica already has a full copy. Any other coordinator requests one from the first
 //! replica in preference order. If no copy arrives within the 99th percentile of recent response times, the coordinator
 //! also requests one from the next replica, so that a single slow replica does not delay the read ("speculative retry",
-//! as in Cassandra; see Dean and Barroso, "The Tail at Scale", 2013). For this second request, it prefers a replica
+//! as in Cassandra; see Dean and Barroso, "The Tail at Scale", 2013). If possible, the second request goes to a replica
 //! that has already sent its fingerprint and is therefore known to be fast.
 
 use alloc::sync::Arc;
@@ -19,8 +19,8 @@ use crate::node::replica::fingerprint::fingerprint;
 pub struct Copies {
     /// The first full copy to arrive.
     first: Option<Arc<Siblings>>,
-    /// The fingerprint of `first`, computed the first time it is needed for a comparison. Replicas send small values in
-    /// full, so reads of such values never need it.
+    /// The fingerprint of `first`, computed lazily when a comparison needs it. Reads of small values never need it,
+    /// because replicas send such values in full.
     fingerprint: Option<Option<u128>>,
     /// The replicas from which a full copy has been requested.
     asked: PerReplica<NodeId>,

@@ -7,7 +7,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::request::{Found, Outcome, Rejection, Sources};
 
-/// Returns the outcome of a read of `key` whose result is `stored`. Expired values are omitted.
+/// Returns the outcome of a read that found `stored` under `key`. Expired values are omitted.
 pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> Outcome {
     let rest = stored.without_expired(ctx.now.wall);
     let siblings = rest.as_ref().unwrap_or(stored);
@@ -34,8 +34,8 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> 
     Outcome::Found { values, is_deleted, context, sources }
 }
 
-/// Returns the outcome for a key that holds a value of a convergent type, or values of several types. Returns `None`
-/// for any other key.
+/// Returns the outcome for a key that holds either a value of a convergent type or values of several types. Returns
+/// `None` for any other key.
 fn typed(key: &[u8], siblings: &Siblings, sources: Sources, cluster: ClusterId) -> Option<Outcome> {
     let mut holds = siblings.holds_all().into_iter().rev();
     match (holds.next()?, holds.next()) {

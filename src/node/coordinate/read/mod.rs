@@ -1,17 +1,17 @@
-//! Coordinates reads: sends each read to every replica, and replies to the client once enough replicas have the result
+//! Coordinates reads: sends each read to every replica and replies to the client once enough replicas have the result
 //! *on disk*.
 //!
 //! Replicas reply only with data that is already on disk ([`Replica::on_fetch`]), so R replies are enough if they
-//! agree. If they differ, the coordinator merges the first replies that satisfy the quorum. It writes the merged result
-//! back to the replicas that were missing part of it, and replies to the client only once enough replicas have the full
-//! result on disk. Anything a quorum read returns is therefore durable on a quorum. Every later quorum read intersects
-//! that quorum, so reads never go back in time, even if the write that produced a returned value failed or its
-//! coordinator is gone. (CASSANDRA-2494 reports quorum reads that went back in time.)
+//! agree. If they differ, the coordinator merges the first replies that satisfy the quorum. It then writes the result
+//! back to any replicas that lack part of it and answers the client only once enough replicas have the full result on
+//! disk. Anything a quorum read returns is therefore durable on a quorum. Every later quorum read intersects that
+//! quorum, so reads never go back in time, even if the write that produced a returned value failed or its coordinator
+//! is gone. (CASSANDRA-2494 reports quorum reads that went back in time.)
 //!
-//! Writing the result back to stale replicas is called **read repair**. It follows causality, not the majority: one
-//! replica with newer versions overrules two replicas that agree. If later replies reveal more stale replicas, they are
-//! repaired after the client has received its result. Nodes that only keep hints are never repaired, because their
-//! disks would fill up with copies of every key that clients read.
+//! Writing the result back to stale replicas is called **read repair**. Read repair is based on causality, not on a
+//! majority vote: one replica with newer versions overrules two replicas that agree. If a later reply shows that a
+//! replica is stale, that replica is repaired after the client has received the result. Nodes that only keep hints are
+//! never repaired; otherwise, their disks would fill up with copies of every key that clients read.
 //!
 //! A read with a **sloppy** quorum also involves the nodes that keep hints for the key's replicas, because the hints
 //! may contain acknowledged writes that the replicas lack. If too few replicas respond in time, other nodes stand in
@@ -207,8 +207,8 @@ impl Reads {
                 early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
-            // Under a layout that this node has not seen yet, the replying node is no longer a replica of the slot. The
-            // read restarts once this node learns of that layout.
+            // The sender has stopped replicating the slot, under a layout that this node has not seen yet. The read
+            // restarts once this node learns of that layout.
             Held::Hints(_) => return ctx.fact(Fact::FetchLate),
         }
         self.advance(op, replica, ctx);
@@ -225,7 +225,7 @@ impl Reads {
         ctx.send(node, Message::Fetch { op, key: read.key.clone(), digest: false });
     }
 
-    /// Stops waiting for nodes that have not responded in time, but also resends the request to them in case a frame
+    /// Stops waiting for nodes that have not responded in time, but still resends the request to them in case a frame
     /// was lost.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op).filter(|read| !read.replied) else { return };
@@ -262,7 +262,7 @@ impl Reads {
         self.advance(op, replica, ctx);
     }
 
-    /// Advances a read after a new reply or acknowledgement.
+    /// Advances a read when a reply or acknowledgement arrives.
     fn advance(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.get_mut(&op) else { return };
         let behind = read.set_goal();
@@ -317,7 +317,7 @@ impl Reads {
         self.open.iter().take(among).find_map(|(&op, read)| read.replied.then_some((op, read.deadline)))
     }
 
-    /// Times out a read, and repairs any stale replicas that replied in time.
+    /// Times out a read and repairs any stale replicas that replied in time.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ReadExpired);
@@ -332,7 +332,7 @@ impl Reads {
         repair_replicas(&read, replica, ctx);
     }
 
-    /// Abandons all reads on shutdown, and returns an outcome for each waiting client.
+    /// Abandons all reads on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, read)| !read.replied);
         open.map(|(op, read)| (op, read.asker, Outcome::Rejected(Rejection::Stopping)))
@@ -415,7 +415,7 @@ fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, slop
     absent.iter().filter(|&&node| !ctx.usable(node)).for_each(|&node| tally.failed(node));
 }
 
-/// Asks other nodes to stand in for replicas that will not respond in time, if the remaining replicas cannot form a
+/// Asks other nodes to stand in for replicas that will not respond in time, unless the remaining replicas can form a
 /// quorum.
 fn ask_stand_ins(read: &mut Read, op: OpId, ctx: &mut Context) {
     if let Some(placement) = ctx.placement.filter(|_| read.consistency.sloppy) {
@@ -474,8 +474,8 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
     }
 }
 
-/// Resends the result to each replica that has not stored it in time, and marks the silent ones, so that other nodes
-/// can stand in for them.
+/// Resends the result to each replica that has not stored it in time. Marks the silent replicas so that other nodes can
+/// stand in for them.
 fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Context) {
     let Some(goal) = &read.goal else { return };
     for node in goal.unstored().filter(|&node| node != ctx.me()).collect::<PerReplica<NodeId>>() {
@@ -486,8 +486,8 @@ fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Conte
     }
 }
 
-/// Sends the data merged from all replies to each replica that was missing part of it, unless that replica has already
-/// been sent the same data.
+/// Sends the merged data to each replica that lacks part of it, unless that replica has already been sent the same
+/// data.
 fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
     let Some(merged) = &read.merged else { return };
     if read.answers.iter().all(|(_, held)| knows(held, merged)) {

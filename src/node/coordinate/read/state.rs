@@ -18,9 +18,9 @@ use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
 
-/// The number of equal parts into which a read's timeout is divided. With a sloppy quorum, a read waits until a replica
-/// has been silent for one such part, in case the replica was only briefly paused. This leaves the client enough time
-/// to try another node, which may be able to reach the replica.
+/// A read with a sloppy quorum gives up on a replica that has been silent for the timeout divided by this number. The
+/// delay allows for replicas that are only briefly paused. The rest of the timeout leaves the client time to try
+/// another node, which may be able to reach the replica.
 const PARTS_OF_TIMEOUT: u64 = 4;
 
 /// An in-flight read.
@@ -51,7 +51,7 @@ pub struct Read {
     pub replied: bool,
 }
 
-/// The result of a read, which is sent to the client once enough replicas have it on disk.
+/// A read's result, which is sent to the client once enough replicas have it on disk.
 #[derive(Clone, Debug, Hash)]
 pub struct Goal {
     pub siblings: Arc<Siblings>,
@@ -76,19 +76,19 @@ impl Goal {
 }
 
 impl Read {
-    /// Returns whether the client is still waiting for its reply, or the coordinator is still waiting for replies from
+    /// Returns whether the client is still waiting for its reply or the coordinator is still waiting for replies from
     /// other nodes.
     pub fn is_open(&self) -> bool {
         !self.replied || !self.tally.settled()
     }
 
-    /// Returns whether the read should give up on `replica`, which has been silent since the time `since`.
+    /// Returns whether the read should give up on `replica`, which went silent at `since`.
     pub fn gives_up(&self, replica: NodeId, since: Instant, now: Instant) -> bool {
         let is_long = now.since(since).saturating_mul(PARTS_OF_TIMEOUT) >= self.consistency.timeout;
         self.consistency.sloppy && is_long && self.tally.is_silent(replica)
     }
 
-    /// Records the data from a replica, or the hints from another node.
+    /// Records the data from a replica or the hints from another node.
     pub fn take(&mut self, node: NodeId, siblings: Arc<Siblings>) {
         self.tally.answered(node);
         if self.answers.iter().any(|known| known.0 == node) {
@@ -104,9 +104,9 @@ impl Read {
         }
     }
 
-    /// Sets the goal once enough nodes have replied, and returns the replicas it must now be sent to. The goal stays
-    /// fixed even if later replies contain more data; otherwise, a read might never complete while clients kept writing
-    /// to the key.
+    /// Sets the goal once enough nodes have replied, and returns the replicas that still need the result. The goal
+    /// stays fixed even if later replies contain more data; otherwise, a read might never complete while clients kept
+    /// writing to the key.
     pub fn set_goal(&mut self) -> PerReplica<NodeId> {
         if self.goal.is_none()
             && self.tally.shortfall().is_none()
@@ -134,7 +134,7 @@ impl Read {
         behind
     }
 
-    /// Returns the outcome if it is ready to send to the client.
+    /// Returns the outcome if it is ready to be sent to the client.
     pub fn outcome(&self, ctx: &Context) -> Option<Outcome> {
         match &self.goal {
             _ if self.replied => None,
@@ -142,7 +142,7 @@ impl Read {
                 Some(self.found(goal, ctx))
             }
             // The merged result exceeds the per-key limits (although no single reply does), so no replica can store it.
-            // The client receives it anyway, because only a client that has read the key can reconcile its siblings.
+            // The client receives the result anyway, because it cannot reconcile the siblings without reading them.
             Some(goal) if !goal.siblings.is_valid() => Some(self.found(goal, ctx)),
             Some(_) => None,
             None => (self.tally.is_hopeless() || self.tally.complete()).then(|| self.failed()),

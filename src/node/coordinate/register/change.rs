@@ -19,10 +19,10 @@ use crate::node::fact::Fact;
 use crate::node::replica::numbering::Numbering;
 use crate::node::request::{Alteration, Command, Expiry, Found, Outcome, Rejection, Request, Sources};
 
-/// Applies a request to `state`, and returns the outcome that the client receives if the resulting state is chosen.
+/// Applies a request to `state` and returns the outcome that the client receives if the resulting state is chosen.
 ///
 /// A value that has expired according to this node's clock is deleted first. A read that omits an expired value
-/// therefore also deletes it, and no later read returns it, regardless of the other nodes' clocks.
+/// therefore also deletes it, so no later read can return the value, regardless of the other nodes' clocks.
 pub fn apply(
     state: &mut Siblings,
     request: &Request,

@@ -7,9 +7,9 @@ use crate::base::recent::Recent;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::siblings::Siblings;
 
-/// The most recent states that this node proposed and got chosen. For each of these registers, a majority of the
-/// replicas have promised this node the next ballot. Unless another node proposes a change in the meantime, this node's
-/// next change can build on the state without requesting promises.
+/// Recently chosen states that this node proposed. For each cached register, a majority of the replicas have promised
+/// this node the next ballot. Unless another node proposes a change in the meantime, this node's next change can build
+/// on the state without requesting promises.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Hand(Recent<Bytes, Arc<Siblings>>);
 

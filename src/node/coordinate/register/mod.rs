@@ -1,17 +1,18 @@
 //! Coordinates reads and updates of registers, which are single-valued keys ([`quorum::register`]).
 //!
 //! Any node can propose a change. To keep proposers from interfering with each other, changes are forwarded to the
-//! register's *home*, its first replica that is responsive and not lagging. The home usually holds a promise for the
-//! register, so a change takes one round trip and one sync. If the home fails, the next replica takes over as soon as
-//! it receives a request: there is no election, and no lease to wait out.
+//! register's *home*: the first of its replicas that is responsive and not lagging. The home usually holds a promise
+//! for the register, so a change takes one round trip and one sync. If the home fails, the next replica takes over as
+//! soon as it receives a request: there is no election and no need to wait for a lease to expire.
 //!
 //! A node processes the requests for one register in rounds. Requests that arrive during a round wait for the next one,
 //! which processes them as a batch. As a result, even a heavily contended register needs only one sync per round.
 //!
-//! A node that has been outbid requests promises again and looks for its own proposal in the newest state that the
+//! When a node is outbid, it requests promises again and looks for its own proposal in the newest state that the
 //! replicas report. The state lists the changes it builds on, so the proposal is found even if other nodes have changed
 //! the register since. If the proposal is missing, the node retries the change in a new proposal. Another node may
-//! later complete the first proposal, but then the new one can no longer be chosen, so no change is applied twice.
+//! later complete the first proposal, but in that case the new proposal can no longer be chosen, so no change is
+//! applied twice.
 //!
 //! [`quorum::register`]: crate::quorum::register
 
@@ -47,10 +48,10 @@ use crate::quorum::register::{Poll, RegisterAnswer};
 use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
-/// The number of times an outbid read retries fetching the newest state before requesting promises.
+/// The number of times an outbid read refetches the newest state before requesting promises.
 const REPEATS_MAX: u32 = 2;
-/// The maximum backoff is the usual patience divided by this number, and doubles each time the round is outbid, up to
-/// [`DOUBLED_MAX`] times.
+/// The initial backoff limit is the usual resend timeout divided by this number. The limit doubles each time the round
+/// is outbid, up to [`DOUBLED_MAX`] times.
 const PAUSES_PER_PATIENCE: u64 = 16;
 const DOUBLED_MAX: u32 = 5;
 
@@ -106,7 +107,7 @@ impl Registers {
         }
         match self.apply(key, &state, replica, ctx) {
             Some(next) => self.propose(key, &state, next, ctx),
-            // The cached state may be stale, so it cannot prove that a condition has failed.
+            // The cached state may be stale, so it cannot prove that a condition is not met.
             None => self.ask(key, RoundPhase::Look, ctx),
         }
     }
@@ -134,7 +135,7 @@ impl Registers {
     fn ask_for_promises(&mut self, key: &Bytes, ctx: &mut Context) {
         let (Some(placement), Some(round)) = (ctx.placement, self.rounds.get_mut(key)) else { return };
         // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
-        // ballot must outrank them, so it adopts their versions.
+        // ballot must outrank those ballots, so it adopts their versions.
         let (newest, oldest) = placement.history().versions().max((round.outbid.newest, round.outbid.oldest));
         self.highest = self.highest.max(round.outbid.round).saturating_add(1);
         let (node, start) = (ctx.me(), ctx.identity.generation.chance);
@@ -276,8 +277,7 @@ impl Registers {
     /// Proposes the state that follows `base`, the newest state that the replicas reported with their promises.
     fn promised(&mut self, key: &Bytes, base: &Siblings, replica: &mut Replica, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
-        // Without a new proposal, an earlier one could still be chosen, even though it gave the tasks different
-        // outcomes.
+        // Unless this node proposes again, an earlier proposal with different outcomes could still be chosen.
         let mut is_settled = round.proposed.is_empty();
         let next = match round.fate(base) {
             Fate::Included(outcomes) => {
@@ -311,8 +311,8 @@ impl Registers {
         }
     }
 
-    /// Abandons the changes that this round has already proposed, because it is unknown whether any proposal was
-    /// chosen.
+    /// Abandons the changes that this round has already proposed, because this node cannot tell whether any proposal
+    /// was chosen.
     fn give_up_changes(&mut self, key: &Bytes, base: &Siblings, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         round.proposed.clear();
@@ -331,12 +331,12 @@ impl Registers {
         }
     }
 
-    /// Returns whether a client is still waiting on a register's current round.
+    /// Returns whether any client is still waiting for a register's current round.
     fn has_open_task(&self, key: &Bytes) -> bool {
         self.rounds.get(key).is_some_and(|round| round.tasks.iter().any(|op| self.tasks.contains_key(op)))
     }
 
-    /// Resumes a round after another proposer has outbid it.
+    /// Resumes a round that another proposer has outbid.
     fn disturbed(&mut self, key: &Bytes, ballot: RegisterBallot, ctx: &mut Context) {
         let Some(round) = self.rounds.get_mut(key) else { return };
         ctx.fact(Fact::RegisterOutbid);
@@ -399,7 +399,7 @@ impl Registers {
         ctx.clients.note_timeout();
         let key = &task.request.key;
         let Some(round) = self.rounds.get(key) else {
-            // No round could start, because the cluster has no layout in which the register could have a majority.
+            // No round could start, because a majority is undefined until the cluster has a layout.
             return answer(task.asker, Outcome::Rejected(Rejection::Forming), ctx);
         };
         answer(task.asker, failed(&task, &round.poll), ctx);
@@ -422,7 +422,7 @@ impl Registers {
         }
     }
 
-    /// Abandons all requests on shutdown, and returns an outcome for each waiting client.
+    /// Abandons all requests on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let rounds = core::mem::take(&mut self.rounds);
         self.questions.clear();
@@ -478,7 +478,7 @@ fn end(op: OpId, task: &RegisterTask, outcome: Outcome, ctx: &mut Context) {
     answer(task.asker, outcome, ctx);
 }
 
-/// Returns whether a change may have been chosen, or could still be chosen.
+/// Returns whether a change may have been chosen or could still be chosen.
 fn is_open_change(task: &RegisterTask) -> bool {
     task.is_sent && task.request.command.is_write()
 }

@@ -23,17 +23,17 @@ pub struct RegisterTask {
     pub request: Request,
     pub started: Instant,
     pub deadline: Instant,
-    /// Whether a state containing the change has been sent to the replicas. From then on, the outcome is unknown until
-    /// a state is chosen.
+    /// Whether a state containing the change has been sent to the replicas. If so, the outcome is unknown until a state
+    /// is chosen.
     pub is_sent: bool,
 }
 
 /// The current phase of a round.
 #[derive(Clone, Debug, Hash)]
 pub enum RoundPhase {
-    /// Queries the replicas for their accepted states, in case the round does not need to change anything.
+    /// Queries the replicas for their accepted states, which is enough if the round changes nothing.
     Look,
-    /// Asks the replicas to accept the newest state again, because they have reported different states.
+    /// Asks the replicas to accept the newest state again, because they disagree.
     Repeat(Arc<Siblings>),
     /// Asks the replicas to ignore lower ballots.
     Promise,
@@ -56,12 +56,12 @@ pub struct Round {
     /// The time at which to resend the query.
     pub late: Instant,
     pub poll: Poll,
-    /// The ballot that the replicas have promised, or are being asked to promise.
+    /// The ballot that the replicas have promised or are being asked to promise.
     pub ballot: RegisterBallot,
     /// The changes that the round has proposed. At most one of them ever takes effect.
     pub proposed: Vec<ProposedChange>,
-    /// The tasks' outcomes if they change nothing, or if a state that already includes their changes is chosen. A new
-    /// proposal carries its own outcomes.
+    /// The outcomes that apply if the tasks change nothing or if a state that already includes their changes is chosen.
+    /// A new proposal carries its own outcomes.
     pub outcomes: Vec<(OpId, Outcome)>,
     /// The number of times other proposers have outbid the round.
     pub disturbed: u32,
@@ -83,8 +83,8 @@ pub struct ProposedChange {
 pub enum Fate {
     /// The state includes one of the changes, with the given outcomes.
     Included(Vec<(OpId, Outcome)>),
-    /// The state includes none of the changes. Once a new change that builds on this state is chosen, none of the
-    /// earlier ones can take effect.
+    /// The state includes none of the changes. None of them can take effect once a new change based on this state is
+    /// chosen.
     Missing,
     /// It is impossible to tell whether the state includes any of the changes.
     Unclear,
@@ -141,7 +141,7 @@ impl Round {
         ctx.responses.write_patience(state.value_bytes())
     }
 
-    /// Returns the response-time statistics for the current phase's type of query.
+    /// Returns the response-time statistics for the type of query that the current phase sends.
     pub fn pace<'a>(&self, responses: &'a mut Responses) -> &'a mut Pace {
         if matches!(self.phase, RoundPhase::Look) { &mut responses.reads } else { &mut responses.writes }
     }

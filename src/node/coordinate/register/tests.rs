@@ -9,7 +9,7 @@ use crate::quorum::register::RegisterAsk;
 use crate::ring::layout::Member;
 use crate::ring::placement::Placement;
 
-/// The proposer on node 1. The test plays the part of replicas 1, 2 and 3.
+/// The proposer on node 1. The test plays the role of replicas 1, 2 and 3.
 struct Proposer {
     bench: Bench,
     registers: Registers,
@@ -176,7 +176,7 @@ fn a_proposal_that_another_node_has_built_on_is_recognised() {
 }
 
 /// Node 1 leaves the cluster before any other replica has accepted its proposal. The other replicas still agree on the
-/// state that preceded the proposal, and they form a majority under both layouts.
+/// state that preceded the proposal and form a majority under both layouts.
 #[test]
 fn a_proposal_is_retried_if_a_majority_agrees_on_an_earlier_state() {
     let mut proposer = Proposer::new();
@@ -266,8 +266,8 @@ fn a_read_reproposes_a_state_from_before_a_layout_change() {
 }
 
 /// A single proposal contains both a delete and a put-if-absent. Only replica 3 accepts the proposal. The delete then
-/// times out, so the put has to fail. But the proposal could still be chosen, and the put would then succeed after all.
-/// The proposer therefore first gets an older state accepted again.
+/// times out, so the put has to fail. However, the proposal could still be chosen, in which case the put would succeed
+/// after all. The proposer therefore first asks the replicas to accept an older state again.
 #[test]
 fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     let mut proposer = Proposer::new();

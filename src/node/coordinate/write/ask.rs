@@ -1,10 +1,10 @@
-//! Queries a key's other replicas before this node's first write to that key after a crash. The crash may have
+//! After a crash, this node queries a key's other replicas before it first writes to that key. The crash may have
 //! destroyed some of the node's own writes. A new write's clock would cover those lost writes, causing the other
 //! replicas to discard their copies ([`numbering`](crate::node::replica::numbering)).
 //!
-//! All other replicas must answer. After an ordinary crash, answers from a majority would include every acknowledged
-//! write. But the disk may instead have been restored from a copy taken while the node was running. Such a copy is
-//! indistinguishable from a disk after a crash, and the writes it is missing may exist on only one other replica.
+//! All other replicas must answer. After an ordinary crash, answers from a majority would cover every acknowledged
+//! write. However, the disk may instead have been restored from a copy taken while the node was running. Such a copy is
+//! indistinguishable from a disk after a crash, and the missing writes may exist on only one other replica.
 
 use alloc::collections::BTreeMap;
 
@@ -74,7 +74,7 @@ impl Questions {
     }
 
     /// Merges the data from a replica. Once all answers have arrived, or it is clear that some never will, returns the
-    /// write and how much this node now knows about its own earlier writes to the key.
+    /// write and indicates how certain this node is of its own earlier writes to the key.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -87,8 +87,8 @@ impl Questions {
         let at = question.waits_for.iter().position(|&asked| asked == node)?;
         question.waits_for.remove(at);
         ctx.responses.reads.note(node, question.started, ctx.now.mono);
-        // The answer confirms that the replica knows of no later run of this node; otherwise, it would have ignored the
-        // request.
+        // The answer confirms that the replica knows of no later incarnation of this node; otherwise, the replica would
+        // have ignored the request.
         replica.numbering.confirm(node);
         if let Held::Siblings(siblings) = held
             && replica.merge(&question.request.key, siblings, ctx).is_ok()
@@ -139,7 +139,7 @@ mod tests {
     use crate::ring::token::slot_of;
     use alloc::sync::Arc;
 
-    /// Asks the other replicas about a key before a write. Returns the bench, the questions, the requesting operation,
+    /// Asks the other replicas about a key before a write. Returns the bench, the outstanding queries, the operation,
     /// the key, and the other replicas.
     fn asked() -> (Bench, Questions, OpId, Bytes, [NodeId; 2]) {
         let (mut bench, mut questions) = (Bench::new(5), Questions::default());
@@ -187,7 +187,7 @@ mod tests {
         let refused = bench.act(|replica, ctx| questions.on_fetched(op, first, &Held::Refused, replica, ctx));
         assert_eq!(refused.map(|ended| ended.1), Some(Certainty::Alone));
         let (mut bench, mut questions, op, ..) = asked();
-        let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("it was open");
+        let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("the query was open");
         assert_eq!((late.1, questions.len()), (Certainty::Alone, 0));
     }
 }

@@ -2,17 +2,17 @@
 //! replies to the client once W is met, and keeps hints for the replicas that missed the write.
 //!
 //! **Who takes part.** With a *sloppy* quorum, the first N responsive nodes on the ring take part (Dynamo, section
-//! 4.6): another node stands in for each unresponsive replica, and counts towards W once it has the write on disk as a
+//! 4.6): another node stands in for each unresponsive replica and counts towards W once it has the write on disk as a
 //! hint. If no replica of the key can be reached, the node that the client contacted coordinates the write as one of
-//! the stand-ins, deriving the write's dot from the hints it keeps.
+//! the stand-ins and derives the write's dot from its own hints.
 //!
 //! **What a plain write replaces.** Like `SET` in Redis, a write without a context replaces every version that was
-//! acknowledged before the write began. The coordinator may be missing some of these versions, but each of them is on
-//! at least one node that also stores the new write. When such a node acknowledges the new write, it reports the
-//! versions that the new write does not cover ([`Siblings::beside`]). Before replying to the client, the coordinator
-//! therefore writes the value a second time, with a new dot, to replace these versions too. This second round replaces
-//! only versions reported in the first round. A version first reported after that had not been acknowledged when the
-//! write began, so it remains a sibling.
+//! acknowledged before the write began. The coordinator may be missing some of these versions, but each of them is
+//! stored on at least one node that also stores the new write. When such a node acknowledges the new write, it reports
+//! the versions that the new write does not cover ([`Siblings::beside`]). Before replying to the client, the
+//! coordinator therefore writes the value a second time, with a new dot, to replace these versions too. This second
+//! round replaces only versions reported in the first round. Any version that is first reported later had not been
+//! acknowledged when the write began, so it remains a sibling.
 
 pub mod ask;
 pub mod number;
@@ -56,8 +56,8 @@ pub struct Writes {
 }
 
 /// Returns whether this node has to coordinate a write itself even though it is not a replica of the key. This happens
-/// if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for other
-/// nodes that are down, so the writes in their hints could count as deleted.
+/// if no replica responds and the client accepts stand-ins. Only a member may stand in: a sweep does not wait for
+/// non-members that are down, so writes held in a non-member's hints could be treated as deleted.
 pub fn is_stand_in_write(route: &Route, consistency: &Consistency, ctx: &Context) -> bool {
     let mut replicas = route.placement.replicas(route.slot).iter();
     consistency.sloppy
@@ -88,8 +88,8 @@ impl Writes {
         self.begin_if_sure(asker, route, request, consistency, certainty, replica, ctx)
     }
 
-    /// Coordinates a write, first querying the other replicas if this node may be missing some of its own earlier
-    /// writes.
+    /// Coordinates a write. If this node might be missing some of its own earlier writes, it first queries the other
+    /// replicas.
     #[expect(clippy::too_many_arguments, reason = "the arguments of `begin`, and the certainty")]
     fn begin_if_sure(
         &mut self,
@@ -158,8 +158,8 @@ impl Writes {
         Ok(())
     }
 
-    /// Remembers the dot of a write if this node is about to keep a hint with that dot. If it keeps no such hint,
-    /// its hints for the key lack the dot, so the node's next write to the key must use a new actor.
+    /// Remembers the dot of a write if this node is about to keep a hint with that dot. If the node keeps no such hint,
+    /// the dot will be missing from its hints for the key, so its next write to the key must use a new actor.
     fn remember_as_stand_in(&self, op: OpId, replica: &mut Replica, ctx: &Context) {
         let Some(write) = self.open.get(&op) else { return };
         if write.tally.stands_in(ctx.me()) {
@@ -236,9 +236,9 @@ impl Writes {
         op
     }
 
-    /// Sends a write to the other nodes. If the write has a spare actor, it must reach this node's own disk first.
-    /// Otherwise, after a crash, the node might be missing a write that it had already sent. Its next write to the key
-    /// would then need another spare actor, or would wrongly claim to replace the lost write.
+    /// Sends a write to the other nodes. A write that uses a spare actor must reach this node's own disk first.
+    /// Otherwise, a crash could leave the node with no record of a write that it had already sent. The node's next
+    /// write to the key would then either need another spare actor or wrongly claim to replace the lost write.
     fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
         if write.source == Source::Hints || !write.dot.actor.is_spare() || write.dot.actor.node != ctx.me() {
             return self.spread(op, write, ctx);
@@ -259,7 +259,7 @@ impl Writes {
         }
     }
 
-    /// Sends a write to every replica, and to a stand-in for each unresponsive replica.
+    /// Sends a write to every replica and to a stand-in for each unresponsive replica.
     fn spread(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
         let placement = ctx.placement.expect("a write has a route");
         let (slot, me, counting) = (slot_of(&write.key), ctx.me(), write.tally.counting());
@@ -275,7 +275,7 @@ impl Writes {
         }
         let StandIns { pairs, alone } = standing;
         pairs.iter().for_each(|&(node, target)| write.tally.stand_in(node, target));
-        // The write does not wait for replicas without a stand-in. Otherwise, such writes would stay open until their
+        // The write does not wait for replicas that have no stand-in. Otherwise, writes would stay open until their
         // deadlines whenever a node was down.
         alone.iter().for_each(|&target| write.tally.excuse(target));
         ctx.out.facts.extend((!alone.is_empty()).then_some(Fact::StandInMissing));
@@ -299,8 +299,8 @@ impl Writes {
         self.open.insert(op, write);
     }
 
-    /// Redirects open writes to their keys' current replicas if the replica sets have changed. Acknowledgements from
-    /// before the change no longer count. A replica that already has the write simply acknowledges it again.
+    /// Redirects open writes to their keys' current replicas if the replica sets have changed. Acknowledgements
+    /// received before the change no longer count. A replica that already has the write simply acknowledges it again.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let open = self.open.iter().filter(|(_, write)| !write.replied);
@@ -371,7 +371,7 @@ impl Writes {
         self.advance(op, replica, ctx);
     }
 
-    /// Records that a stand-in has stored its hint, or has refused it.
+    /// Records that a stand-in has stored or refused its hint.
     pub fn on_hinted(
         &mut self,
         op: OpId,
@@ -476,7 +476,7 @@ impl Writes {
         let numbered = number_again(&first, replica, ctx);
         let Ok(Some((numbered, position))) = numbered else {
             // If a later write has overwritten the value, this write counts as successful. If this node cannot store
-            // the write again, the outcome is unknown.
+            // the second round, the outcome is unknown.
             let outcome = if numbered.is_ok() { first.written() } else { first.unknown() };
             reply(op, &mut first, outcome, ctx);
             self.open.insert(op, first);
@@ -520,7 +520,7 @@ impl Writes {
         self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
     }
 
-    /// Times out a write, and keeps a hint for each replica that has not acknowledged it.
+    /// Times out a write and keeps a hint for each replica that has not acknowledged it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         if let Some(ended) = self.questions.give_up(op, ctx) {
             return self.resume(ended, replica, ctx);
@@ -537,7 +537,7 @@ impl Writes {
         missing.into_iter().for_each(|target| keep_hint(target, &write.key, &write.siblings, ctx));
     }
 
-    /// Abandons all writes on shutdown, and returns an outcome for each waiting client.
+    /// Abandons all writes on shutdown and returns an outcome for each waiting client.
     pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, write)| !write.replied);
         let open = open.map(|(op, write)| (op, write.asker, write.unknown()));
@@ -582,7 +582,7 @@ fn kind(command: &Command) -> WriteKind {
     }
 }
 
-/// Sends the outcome to the client, or to the node that forwarded the write.
+/// Sends the outcome to the client or to the node that forwarded the write.
 fn reply(op: OpId, write: &mut WriteOp, outcome: Outcome, ctx: &mut Context) {
     assert!(!write.replied, "a write is answered only once");
     write.replied = true;
@@ -601,8 +601,7 @@ fn send_hint(node: NodeId, target: NodeId, op: OpId, write: &WriteOp, ctx: &mut 
     ctx.send(node, Message::Hint { op, target, key, siblings });
 }
 
-/// Records the nodes that have not responded in time. If too few nodes remain to meet W, asks other nodes to keep
-/// hints.
+/// Records which nodes have not responded in time. If too few nodes remain to meet W, asks other nodes to keep hints.
 fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     for (node, target) in write.tally.missing_stand_ins().collect::<Vec<_>>() {
         ctx.note_absent(node, write.started);
@@ -612,7 +611,7 @@ fn pass_over(op: OpId, write: &mut WriteOp, ctx: &mut Context) {
     }
     let me = ctx.me();
     let vacant = write.tally.vacant().filter(|&node| node != me);
-    // Every replica that has not responded is recorded, even if it needs no stand-in, so that later requests skip it.
+    // Record every replica that has not responded, even if it needs no stand-in, so that later requests skip it.
     let vacant: PerReplica<_> = vacant.map(|node| (node, ctx.note_absent(node, write.started))).collect();
     for (target, absence) in vacant {
         if !write.tally.expects_enough() && (absence != Absence::Late || ctx.responses.spend()) {
@@ -686,7 +685,7 @@ mod tests {
         let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
         let key = bench.key(false);
         let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        // All replicas are now responding again, and report that they had already stored a different value.
+        // All replicas are now responding again and report that they had already stored a different value.
         let replicas = bench.others(&key);
         bench.act(|replica, ctx| {
             replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));
@@ -715,7 +714,7 @@ mod tests {
         messages.collect()
     }
 
-    /// Has two stand-ins store a plain write. One of them reports that it keeps a hint for an earlier write, which the
+    /// Stores a plain write on two stand-ins. One of them reports that it keeps a hint for an earlier write, which the
     /// new write has to replace. Returns the siblings from both rounds of the new write.
     fn two_rounds(earlier: &Siblings) -> [Arc<Siblings>; 2] {
         let (mut bench, mut writes) = (Bench::new(5), Writes::default());
@@ -744,8 +743,8 @@ mod tests {
         assert_eq!(after.stamp, before.stamp, "the second round must not change the stamp");
     }
 
-    /// If a replica that missed the write keeps incrementing the counter, the other replicas need the total that the
-    /// write replaced.
+    /// If a replica that missed the write keeps incrementing the counter, the other replicas need to know the total
+    /// that the write replaced.
     #[test]
     fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
         let mut counter = Siblings::default();

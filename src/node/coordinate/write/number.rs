@@ -43,7 +43,7 @@ enum Basis {
 }
 
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
-/// numbered write, and the log position that must be durable for the write to survive a crash. Returns `None` if the
+/// numbered write and the log position that must be durable for the write to survive a crash. Returns `None` if the
 /// node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
@@ -72,8 +72,8 @@ fn store(
         return Ok(None);
     };
     if numbered.again {
-        // The write is not stored again, but it is resent to all replicas, because the first attempt may not have
-        // reached any other node.
+        // The write is not stored again but is resent to all replicas, because the first attempt may not have reached
+        // any other node.
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
@@ -99,12 +99,11 @@ pub fn number_hints(
     Ok(numbered.expect("a stand-in can always fall back to a new actor"))
 }
 
-/// Assigns a second dot to `first`, a plain write, and stores the write again, because nodes have reported versions
-/// that the first dot does not cover. Returns `None` if another write has since overwritten the value of `first` on
-/// this node.
+/// Assigns a second dot to the plain write `first` and stores the write again, because nodes have reported versions
+/// that the first dot does not cover. Returns `None` if the value of `first` has since been overwritten on this node.
 ///
 /// The stamp stays the same. A client may already have read and overwritten the value without seeing the second dot. In
-/// that case, this value and the client's new value become siblings, and the client's value must have the later stamp.
+/// that case, the old and new values become siblings, and the client's value must have the later stamp.
 pub fn number_again(
     first: &WriteOp,
     replica: &mut Replica,
@@ -115,7 +114,7 @@ pub fn number_again(
         Source::Hints => {
             let replicas = first.tally.replicas().nodes();
             let hints = hint_store::load_all(&mut replica.store, &first.key, replicas, ctx.disk);
-            // The hint with the first dot may have been handed off already, so its data is merged in again.
+            // The hint with the first dot may already have been handed off, so its data is merged in again.
             hints.map(|mut hints| {
                 hints.merge(&first.siblings);
                 hints
@@ -132,14 +131,14 @@ pub fn number_again(
         Source::Data => {
             let replicas = first.tally.replicas().nodes();
             // This node usually reuses the actor of the first dot. If another node assigned that dot, this node needs
-            // an actor of its own. This may have to be a spare actor, because the node has not asked the other replicas
+            // an actor of its own. This node may have to use a spare actor, because it has not asked the other replicas
             // about its earlier writes.
             unused(&siblings, || replica.numbering.actor(siblings.clock(), Certainty::Alone, replicas))
         }
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
     };
     let actor = actor.expect("a spare actor is always available");
-    let beside = first.beside.as_ref().expect("only a write that did not cover all versions is repeated");
+    let beside = first.beside.as_ref().expect("a write is repeated only if it missed some versions");
     siblings.join(beside);
     let mut met = beside.clock().clone();
     met.record(first.dot);
@@ -163,7 +162,7 @@ pub fn number_again(
     Ok(Some((Numbered { siblings, dot, context, result: 0, again: false }, position)))
 }
 
-/// Reports a failure of this node's own store, and returns the rejection for the client. Nothing was applied.
+/// Reports a failure of the local store and returns the rejection for the client. The write has had no effect.
 fn refuse(error: StoreError, ctx: &mut Context) -> Rejection {
     note_error(error, ctx);
     match error {
@@ -217,7 +216,7 @@ fn number<V: Value>(
         Command::Put { value, expiry, .. } => {
             let (mut siblings, dot) = before.after_put(write, seen.as_ref(), Some(value.clone()));
             if let Some(holds) = siblings.holds_parts() {
-                // The key would retain parts of a convergent type, because the write's context does not cover all of
+                // The key would retain parts of a convergent value, because the write's context does not cover all of
                 // them.
                 return Err(Rejection::Type { holds });
             }
@@ -262,9 +261,9 @@ fn repeated<V: Value>(
     Numbered { siblings, dot, context: seal(request, &seen, ctx), result, again: true }
 }
 
-/// Calls `choose` to pick the actor for a new write to a key, retrying if it happens to pick the actor of an old
-/// version. (After a sweep, a key's clock no longer contains the actors of old versions.) If a new write reused such an
-/// actor, its context would cover the old version, which the client may not have seen.
+/// Calls `choose` to pick the actor for a new write to a key, retrying if the chosen actor belongs to an old version.
+/// (After a sweep, a key's clock no longer contains the actors of old versions.) If a new write reused such an actor,
+/// the write's context would cover the old version, which the client may not have seen.
 fn unused<V: Value>(held: &SiblingsOf<V>, mut choose: impl FnMut() -> Option<Actor>) -> Option<Actor> {
     let is_taken = |actor: &Actor| !held.clock().names(*actor) && held.has_actor(*actor);
     let chosen = choose();
@@ -298,7 +297,7 @@ fn seen_by_client<V: Value>(
     if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
 }
 
-/// Returns the context token for a client that has seen `seen`, which includes its new write.
+/// Returns the context token for a client that has seen the writes in `seen`, including the client's new write.
 fn seal(request: &Request, seen: &Clock, ctx: &Context) -> Bytes {
     match request.command {
         Command::Edit { .. } => context::seal_typed(ctx.identity.cluster, &request.key, seen),
@@ -307,8 +306,8 @@ fn seal(request: &Request, seen: &Clock, ctx: &Context) -> Bytes {
 }
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
-/// the write. If the key was already over the limit, because another node has a higher limit or because replicas have
-/// merged their data, the write is still allowed as long as it does not increase the size.
+/// the write. A key may already be over the limit because another node has a higher limit or because replicas have
+/// merged their data. A write to such a key is allowed as long as the key does not grow.
 fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
@@ -328,8 +327,8 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
     if siblings.clock().is_valid() { Ok(()) } else { Err(Rejection::Actors { max: ACTORS_MAX as u32 }) }
 }
 
-/// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value of a
-/// counter, or zero for a set.
+/// Returns the result of a retried edit request. The retry changes nothing, so the result is the current value for a
+/// counter and zero for a set.
 fn current<V: Value>(siblings: &SiblingsOf<V>, command: &Command) -> i64 {
     match command {
         Command::Edit { edits } => edits.last().map_or(0, |edit| siblings.counted(edit)),

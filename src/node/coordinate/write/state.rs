@@ -1,4 +1,4 @@
-//! The state of one write: its dot and the nodes that have stored it.
+//! The state of one write: its dot and the nodes that have stored the write.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -40,13 +40,13 @@ pub struct WriteOp {
     pub source: Source,
     pub kind: WriteKind,
     pub tally: WriteTally,
-    /// The nodes that were queried for hints held for the key's replicas and have not yet replied.
+    /// The nodes that have not yet answered a query about the hints they hold for the key's replicas.
     pub keepers: Vec<NodeId>,
-    /// The replicas that have the write but have lost earlier data from the key's slot.
+    /// The replicas that have the write but have lost earlier data in the key's slot.
     pub forgetful: PerReplica<NodeId>,
-    /// Whether the write has stopped waiting for reports of versions that it does not cover.
+    /// Whether the write has stopped waiting for nodes to report the versions that it does not cover.
     pub is_hasty: bool,
-    /// Whether the write is held back from the other nodes until it is on this node's disk.
+    /// Whether the write is held back from the other nodes until it is durable on this node.
     pub is_held_back: bool,
     /// The versions that were already stored on the responding nodes and are not covered by the write.
     pub beside: Option<Siblings>,
@@ -60,7 +60,7 @@ pub enum Source {
     /// longer has, this node has lost data.
     Data,
     /// The hints that this node keeps. If the client has seen writes that are missing from these hints, those writes
-    /// may have been handed off and are not considered lost.
+    /// are not considered lost, because they may have been handed off.
     Hints,
 }
 
@@ -79,8 +79,7 @@ pub enum WriteKind {
 }
 
 impl WriteOp {
-    /// Returns whether the client is still waiting for its reply, or the coordinator is still waiting for an
-    /// acknowledgement.
+    /// Returns whether the client is still waiting for its reply or the coordinator for an acknowledgement.
     pub fn is_open(&self) -> bool {
         !self.replied || self.tally.missing().next().is_some()
     }
@@ -90,7 +89,7 @@ impl WriteOp {
         ctx.responses.write_patience(self.siblings.value_bytes())
     }
 
-    /// Returns whether enough nodes have stored the write, and enough of those have reported the versions it does not
+    /// Returns whether enough nodes have stored the write and enough have reported the versions that the write does not
     /// cover.
     pub fn is_met(&self) -> bool {
         let told = usize::from(self.tally.acks()).saturating_sub(self.forgetful.len());
@@ -99,7 +98,7 @@ impl WriteOp {
         is_told && self.keepers.is_empty() && self.tally.is_met()
     }
 
-    /// Records the versions that a node already stores and that the write does not cover.
+    /// Records a node's existing versions that the write does not cover.
     pub fn note_beside(&mut self, beside: Option<&Siblings>) {
         if let Some(beside) = beside {
             self.beside.get_or_insert_default().merge(beside);

@@ -1,12 +1,12 @@
 //! [`OpenFile`]: an open file and any content that has yet to be written to it.
 //!
 //! If a disk stops responding, a write blocks the calling thread. The node's own thread therefore rarely writes to a
-//! commit log: it appends to a buffer, and the thread that syncs the log first writes the buffered bytes to the file.
+//! commit log: it appends to a buffer, and the sync thread writes the buffered bytes to the file before syncing it.
 //! These bytes never need new space, because the log has already been extended with zeros. An append that does not fit
-//! in this space is written straight to the file, so that the caller finds out whether the disk is full.
+//! in this space is written straight to the file so that the caller finds out if the disk is full.
 //!
-//! The zeros also keep the file length unchanged for most syncs, so the file system does not have to commit its
-//! journal. This makes a sync up to twice as fast.
+//! The zeros also keep the file length unchanged across most syncs, which spares the file system a journal commit and
+//! makes a sync up to twice as fast.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -24,7 +24,7 @@ static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
 pub struct OpenFile {
     file: File,
     is_log: bool,
-    /// Held during each write to prevent writes from interleaving. Contains the buffered bytes being written. A thread
+    /// The lock that prevents writes from interleaving. It guards the buffered bytes that are being written. A thread
     /// that needs both locks takes this one first.
     writing: Mutex<Vec<u8>>,
     state: Mutex<State>,
@@ -34,11 +34,11 @@ pub struct OpenFile {
 struct State {
     /// The length of the content, including bytes still in memory.
     len: u64,
-    /// The length of the file on disk. If it is greater than `len`, the rest is zero padding.
+    /// The length of the file on disk. Anything beyond `len` is zero padding.
     room: u64,
     /// The buffered tail of the log, which no thread has started writing to the file yet.
     pending: Vec<u8>,
-    /// The error from a failed write of buffered bytes. Those bytes are lost, so every later sync must fail.
+    /// The error from a failed attempt to write buffered bytes. Those bytes are lost, so every later sync must fail.
     failure: Option<DiskError>,
     /// The number of appends and truncations since the file was opened.
     changes: u64,
@@ -91,7 +91,7 @@ impl OpenFile {
         Ok(offset)
     }
 
-    /// Appends `data` to a log's buffer, if the log file already has space for it.
+    /// Appends `data` to a log's buffer if the log file already has space for it.
     fn append_in_memory(&self, data: &[u8]) -> Option<u64> {
         if !self.is_log {
             return None;
@@ -161,7 +161,7 @@ impl OpenFile {
         }
         drop(writing);
         if is_durable {
-            // `fdatasync` persists changes to the file's length, but not to its timestamps.
+            // `fdatasync` persists changes to the file's length but not to its timestamps.
             self.file.sync_data().map_err(disk_error)?;
         }
         let mut state = lock(&self.state);
@@ -183,8 +183,8 @@ impl OpenFile {
         if is_extended {
             lock(&self.state).room = end;
         } else {
-            // Removes the zeros written before the error. If this fails too, recovery ignores them. An append that
-            // needs more space extends the file itself.
+            // Remove the zeros written before the error. If the truncation fails too, recovery ignores the zeros. An
+            // append that needs more space extends the file itself.
             let _ = self.file.set_len(room);
         }
     }

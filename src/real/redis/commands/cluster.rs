@@ -1,5 +1,5 @@
-//! Commands for cluster clients, which send each request to a node that has the key. Any node can serve any key, so a
-//! client with a stale view of the cluster incurs a little extra latency but is never redirected.
+//! Commands for cluster clients, which send each request to a node that stores the key. Any node can serve any key, so
+//! a client with a stale view of the cluster incurs slightly higher latency but is never redirected.
 
 use std::format;
 use std::string::{String, ToString};
@@ -69,7 +69,7 @@ fn show(reply: fn(Topology) -> Value) -> Action {
     }))
 }
 
-/// Returns an action that lists up to `max` keys in a slot, passes them to `reply`, and replies with the result.
+/// Returns an action that lists up to `max` keys in a slot and formats them with `reply`.
 fn list(slot: Slot, max: usize, reply: fn(Vec<Bytes>) -> Value) -> Action {
     Action::Task(Task::new(None, Vec::new(), async move |node: Handle| {
         let mut found = Vec::new();
@@ -97,8 +97,8 @@ fn slots(all: &Topology) -> Value {
     };
     let range = |range: &SlotRange| {
         let bounds = [range.first, range.last].map(|slot| Value::Integer(slot.into()));
-        // Clients may read from any replica in this list, so, as in Redis, unresponsive replicas are omitted, except
-        // for the first entry.
+        // Clients may read from any replica in this list, so unresponsive replicas other than the first are omitted, as
+        // in Redis.
         let (first, others) = range.replicas.split_at(range.replicas.len().min(1));
         let others = others.iter().filter(|&&place| all.members[place].responds);
         Value::Array(bounds.into_iter().chain(first.iter().chain(others).map(end)).collect())
@@ -106,7 +106,7 @@ fn slots(all: &Topology) -> Value {
     Value::Array(all.ranges.iter().map(range).collect())
 }
 
-/// Returns one shard per member, containing the slots for which that member is the first replica.
+/// Returns one shard per member. Each shard contains the slots for which that member is the first replica.
 fn shards(all: &Topology) -> Value {
     let shard = |(place, end): (usize, &ClientEnd)| {
         let slots = all.led_by(place).flat_map(|range| [range.first, range.last]);

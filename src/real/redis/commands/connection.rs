@@ -18,7 +18,7 @@ use crate::ring::strong::StrongPrefixes;
 pub const ONE_DATABASE: &str = "ERR DB index is out of range: there is only one database, number 0. Use key prefixes \
                                 to separate applications";
 
-const NO_TRACKING: &str = "UNSUPPORTED CLIENT TRACKING needs a server that sees every write, but here every node \
+const NO_TRACKING: &str = "UNSUPPORTED CLIENT TRACKING needs a server that sees every write, but every node \
                            accepts writes: turn off client-side caching in the client library";
 const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY OFF would hide failed writes: read the replies, or use a \
                               pipeline, which does not wait for each reply";
@@ -28,11 +28,11 @@ pub const TABLE: &[Spec] = &[
     Spec::new("ECHO", 2, "loading stale fast", NONE, |args| Ok(Action::Reply(Value::Bulk(Bytes::new(args[0]))))),
     Spec::new("HELLO", -1, "noscript loading stale fast no_auth", NONE, hello),
     Spec::new("AUTH", -2, "noscript loading stale fast no_auth", NONE, auth).differs(
-        "If the node has no password, it refuses every password, so that no client relies on protection that does not \
+        "If the node has no password, `AUTH` always fails, so that no client relies on protection that does not \
          exist.",
     ),
     Spec::new("ACL", -2, "noscript loading stale", NONE, acl)
-        .differs("Only `WHOAMI`, `LIST` and `USERS`. `node.toml` defines the users and their rights."),
+        .differs("Only `WHOAMI`, `LIST` and `USERS`. `node.toml` defines users and their rights."),
     Spec::new("SELECT", 2, "loading stale fast", NONE, select).differs("There is only one database, number 0."),
     Spec::new("CLIENT", -2, "noscript loading stale", NONE, client)
         .differs(
@@ -80,7 +80,7 @@ fn select(args: &[&[u8]]) -> Result<Action, String> {
     check_database(args[0]).map(|()| Action::okay())
 }
 
-/// Returns an error unless `number` refers to the only database.
+/// Returns an error unless `number` is 0, the only database.
 pub fn check_database(number: &[u8]) -> Result<(), String> {
     if integer(number)? == 0 { Ok(()) } else { Err(ONE_DATABASE.to_owned()) }
 }

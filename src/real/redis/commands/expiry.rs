@@ -21,7 +21,7 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, quoted, upper};
 
 const CLOCK: &str = "The responding node's clock determines whether a key has expired. `NX`, `XX`, `GT` and `LT` \
-                     compare before writing, so two concurrent clients can both succeed. Times after \
+                     are checked before the write, so two concurrent clients can both succeed. Times after \
                      the year 2554 are refused.";
 
 pub const TABLE: &[Spec] = &[
@@ -46,8 +46,8 @@ fn rest(until: WallTime) -> i64 {
     (millis(until) - millis(wall())).max(0)
 }
 
-/// Returns an action that passes a key's expiry time to `show`, and replies with the result. The reply is -1 if the key
-/// does not expire, and -2 if the key does not exist.
+/// Returns an action that replies with a key's expiry time, as converted by `show`. The reply is -1 if the key does not
+/// expire, and -2 if the key does not exist.
 fn show_time(key: &[u8], show: fn(WallTime) -> i64) -> Action {
     Action::look(
         key,
@@ -58,7 +58,7 @@ fn show_time(key: &[u8], show: fn(WallTime) -> i64) -> Action {
     )
 }
 
-/// The `EXPIRE` options. The expiry time is set only if all of their conditions are met.
+/// The `EXPIRE` options. The expiry time is set only if every specified condition is met.
 #[derive(Clone, Copy, Debug, Default)]
 struct Conditions {
     nx: bool,
@@ -109,7 +109,7 @@ fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
     Ok(limit(args[0], Some(until), move |old| conditions.allow(old, until)))
 }
 
-/// Returns an action that sets a key's expiry time to `until` if the key exists and its old expiry time meets
+/// Returns an action that sets a key's expiry time to `until` if the key exists and its current expiry time meets
 /// `condition`. The reply is 1 if the expiry time was set, and 0 otherwise.
 fn limit(
     key: &[u8],

@@ -160,7 +160,7 @@ pub const OWN: &[Spec] = &[
     Spec::new("KV.HSREM", -4, "write fast", ONE, |args| Ok(members(args, Update::TakeOut)))
         .own("key field member...", "Removes members from a set stored in a hash field."),
     Spec::new("KV.ASSIGN", 3, "write denyoom fast", ONE, assign)
-        .own("key value", "Like SET, but only the last of several concurrent writes is kept."),
+        .own("key value", "Like SET, but if writes are concurrent, the last writer wins."),
 ];
 
 fn members(args: &[&[u8]], update: fn(Bytes) -> Update) -> Action {

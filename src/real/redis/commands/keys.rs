@@ -32,12 +32,12 @@ pub const TABLE: &[Spec] = &[
         Ok(Action::look(args[0], Show::new(|held| Ok(Value::Simple(type_of(&held.content))))))
     }),
     Spec::new("COPY", -3, "write denyoom", TWO, copy)
-        .differs("Only with `REPLACE`: without it, the result would depend on whether the target exists."),
+        .differs("Requires `REPLACE`; otherwise, the result would depend on whether the target exists."),
     Spec::new("RENAME", 3, "write", TWO, rename).but("The value briefly exists under both keys."),
     Spec::new("OBJECT", -2, "readonly", (2, 2, 1), object)
         .differs("`IDLETIME` is the time since the last write; `ENCODING` is what Redis 7.2 would choose."),
     Spec::new("MEMORY", -2, "readonly", NONE, memory)
-        .differs("Only `USAGE`, which returns the size of the key and value in bytes."),
+        .differs("Supports only `USAGE`, which returns the size of the key and value in bytes."),
 ];
 
 fn delete(keys: &[&[u8]]) -> Result<Action, String> {
@@ -77,9 +77,11 @@ fn copy(args: &[&[u8]]) -> Result<Action, String> {
         return Err("ERR source and destination objects are the same".to_owned());
     }
     if !replaces {
-        return Err("UNSUPPORTED COPY without REPLACE needs one node that decides whether the key exists: \
+        return Err(
+            "UNSUPPORTED COPY without REPLACE needs a single node to decide whether the key exists: \
                     add REPLACE"
-            .to_owned());
+                .to_owned(),
+        );
     }
     let touches = vec![Touch::read(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {

@@ -1,4 +1,4 @@
-//! The commands. Each file contains one family of commands: a table listing them and the functions that implement them.
+//! The command implementations. Each file covers one command family and contains its table and handler functions.
 
 use std::string::String;
 use std::vec;
@@ -31,14 +31,14 @@ pub mod strings;
 
 /// The compatibility note for commands that return the number of changed fields or keys.
 const BOTH: &str = "The returned count comes from a single replica: if two clients make the same change at the same \
-                    moment, both can be told that they made it.";
+                    moment, both replies can count it.";
 
 fn edit(field: Option<&[u8]>, update: Update) -> Edit {
     Edit { field: field.map(Bytes::new), update }
 }
 
-/// Returns an action that applies `edits` to a key. Depending on `shape`, the reply is `OK` or the result of the edits.
-/// If the edits do not fit in one request, they are applied in several steps.
+/// Returns an action that applies `edits` to a key. Depending on `shape`, the reply is either `OK` or the result of the
+/// edits. If the edits do not fit in one request, they are applied in several steps.
 fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     if edits.len() <= EDITS_MAX {
         return Action::ask(shape, vec![request(key, Command::Edit { edits })]);

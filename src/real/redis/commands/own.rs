@@ -30,10 +30,10 @@ pub const TABLE: &[Spec] = &[
         .own("key [CONTEXT token] [read option...]", "Returns a context and all concurrent values."),
     Spec::new("KV.PUT", -3, "write denyoom fast", ONE, |args| kv::put(args[0], args[1], &args[2..])).own(
         "key value [CONTEXT token] [write option...]",
-        "Replaces what the context covers. Returns the new context, the dot, and how many nodes have the write.",
+        "Replaces the versions that the context covers. Returns the new context, the dot and acknowledgement counts.",
     ),
     Spec::new("KV.DEL", -2, "write fast", ONE, |args| kv::delete(args[0], &args[1..]))
-        .own("key [CONTEXT token] [write option...]", "Deletes what the context covers."),
+        .own("key [CONTEXT token] [write option...]", "Deletes the versions that the context covers."),
     Spec::strong("KV.CAS", -4, "write denyoom fast", ONE, kv::cas).own(
         "key revision value [write option...]",
         "Writes a key that begins with `strong:` if it still has this revision. Returns the new revision, or nil. \
@@ -44,7 +44,7 @@ pub const TABLE: &[Spec] = &[
         "Deletes a key that begins with `strong:` if it still has this revision. Returns the new revision, or nil.",
     ),
     table(Spec::new("KV.WITH", -3, "write", NONE, unreached))
-        .own("[option...] DO command...", "Runs any command with consistency options."),
+        .own("[option...] DO command...", "Runs any command with the given consistency options."),
     Spec::new("KV.DEFAULTS", -1, "fast", NONE, kv::defaults)
         .own("[option...] | RESET", "Sets options for subsequent commands on the connection."),
     Spec::new("KV.PEEK", 2, "readonly fast", ONE, look_at)
@@ -54,7 +54,7 @@ pub const TABLE: &[Spec] = &[
     })
     .own(
         CLUSTER_USAGE,
-        "Shows or changes cluster membership, or changes the number of replicas per key.",
+        "Shows or changes cluster membership, or sets the number of replicas per key.",
     ),
     Spec::new("KV.BACKUP", 1, "admin", NONE, |_| Ok(describe_files()))
         .own("", "Describes the node's current files so that `kvnode backup` can copy them."),
@@ -62,8 +62,8 @@ pub const TABLE: &[Spec] = &[
         .own("[command]", "Lists these commands, or shows how a command differs from its Redis counterpart."),
 ];
 
-/// Returns the spec of a command that wraps or describes another command. The outer command needs only the read right,
-/// because the right to run the inner command is checked separately.
+/// Returns the spec of a command that wraps or describes another command. The outer command needs only read access,
+/// because the inner command is authorised separately.
 const fn table(spec: Spec) -> Spec {
     Spec { run: Run::Table, right: Right::Read, ..spec }
 }
@@ -77,7 +77,7 @@ fn look_at(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, vec![Touch::read(&key)], async move |node| {
         match node.question(|ticket| Event::Peek { key, ticket }).await? {
             Answer::Peek(held) => peek::reply(*held).map_err(|why| reply::error(&Outcome::Rejected(why))),
-            other => unreachable!("the answer to KV.PEEK is not {other:?}"),
+            other => unreachable!("unexpected answer to KV.PEEK: {other:?}"),
         }
     })))
 }
@@ -103,7 +103,7 @@ fn question(event: impl FnOnce(Ticket) -> Event + Send + 'static) -> Action {
 fn text(answer: Answer) -> String {
     match answer {
         Answer::Info(text) => text,
-        other => unreachable!("the answer is a string, not {other:?}"),
+        other => unreachable!("expected a string, got {other:?}"),
     }
 }
 

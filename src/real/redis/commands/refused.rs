@@ -11,18 +11,18 @@ pub struct Refusal {
     pub instead: &'static str,
 }
 
-const ONE_TRUTH: &str =
-    "needs a single node to decide, but here every node accepts writes, so two clients could both succeed";
+const ONE_TRUTH: &str = "needs a single node to check its condition, but every node accepts writes, so two \
+                         clients could both succeed";
 
 pub const TABLE: &[Refusal] = &[
     Refusal {
         names: &["MSETNX", "HSETNX", "RENAMENX"],
         why: ONE_TRUTH,
-        instead: "write without the condition, or use SET with NX and a key that begins with strong:",
+        instead: "write without the condition, or use SET with NX on a key that begins with strong:",
     },
     Refusal {
         names: &["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"],
-        why: "runs a function, or a script in read-only mode",
+        why: "involves Redis functions or read-only scripts",
         instead: "use EVAL with a key that begins with strong:",
     },
     Refusal {
@@ -122,7 +122,7 @@ pub const TABLE: &[Refusal] = &[
             "XINFO",
             "XSETID",
         ],
-        why: "works on a stream, whose order a single node would have to decide",
+        why: "works on a stream, which needs a single node to order its entries",
         instead: "keep streams elsewhere",
     },
     Refusal {
@@ -138,7 +138,7 @@ pub const TABLE: &[Refusal] = &[
             "PUBSUB",
             "MONITOR",
         ],
-        why: "relies on messages between clients, which nodes do not forward",
+        why: "relies on client-to-client messages, which nodes do not forward",
         instead: "poll the keys, or use a separate messaging system",
     },
     Refusal {
@@ -157,7 +157,7 @@ pub const TABLE: &[Refusal] = &[
             "PFSELFTEST",
         ],
         why: "works on parts of a string, which cannot be merged",
-        instead: "use a set, whose size SCARD returns",
+        instead: "use a set and count its members with SCARD",
     },
     Refusal {
         names: &[
@@ -173,32 +173,32 @@ pub const TABLE: &[Refusal] = &[
             "HGETEX",
             "HSETEX",
         ],
-        why: "involves per-field expiry, but here only whole keys expire",
+        why: "involves per-field expiry, but only whole keys can expire",
         instead: "use one key per field, or EXPIRE the whole hash",
     },
     Refusal {
         names: &["SORT", "SORT_RO", "LCS"],
-        why: "processes many values at once",
+        why: "requires server-side processing of many values",
         instead: "read the values and process them in the client",
     },
     Refusal {
         names: &["MOVE", "SWAPDB"],
-        why: "needs several databases, but there is only one, number 0",
+        why: "needs several databases, but only database 0 exists",
         instead: "add a prefix to the keys",
     },
     Refusal {
         names: &["DUMP", "RESTORE", "RESTORE-ASKING", "MIGRATE"],
-        why: "moves values in the Redis file format",
+        why: "transfers values in the Redis serialisation format",
         instead: "read and write the values, or use KV.GET and KV.PUT",
     },
     Refusal {
         names: &["WAIT", "WAITAOF"],
         why: "waits for replicas after a write",
-        instead: "let the write itself wait: KV.WITH W all DO SET key value",
+        instead: "make the write itself wait: KV.WITH W all DO SET key value",
     },
     Refusal {
         names: &["SAVE", "BGSAVE", "BGREWRITEAOF", "LASTSAVE"],
-        why: "saves a snapshot, but here the log already contains every write",
+        why: "saves a snapshot, but the log already contains every write",
         instead: "omit the command; for a backup, run `kvnode backup`",
     },
     Refusal {
@@ -234,12 +234,12 @@ const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
     (
         "ACL",
         &["CAT", "DELUSER", "DRYRUN", "GENPASS", "GETUSER", "LOAD", "LOG", "SAVE", "SETUSER"],
-        "node.toml defines the users",
+        "users are defined in node.toml",
     ),
     (
         "CLIENT",
         &["CACHING", "GETREDIR", "KILL", "PAUSE", "TRACKINGINFO", "UNBLOCK", "UNPAUSE"],
-        "leave it out",
+        "omit the command",
     ),
     (
         "CLUSTER",
@@ -266,7 +266,7 @@ const SUBCOMMANDS: &[(&str, &[&str], &str)] = &[
         "use KV.CLUSTER to view and change membership",
     ),
     ("COMMAND", &["GETKEYSANDFLAGS"], "use COMMAND GETKEYS"),
-    ("CONFIG", &["REWRITE"], "change node.toml"),
+    ("CONFIG", &["REWRITE"], "edit node.toml"),
     ("MEMORY", &["DOCTOR", "MALLOC-STATS", "PURGE", "STATS"], "INFO shows how much memory the node uses"),
     ("OBJECT", &[], ""),
     ("SCRIPT", &["DEBUG"], "run the script in Redis"),

@@ -34,8 +34,7 @@ pub const TABLE: &[Spec] = &[
         .but("Returns everything in one call."),
     Spec::new("HSCAN", -3, "readonly", ONE, |args| scan_members(args, true))
         .but("Returns everything in one call."),
-    Spec::new("KEYS", 2, "readonly", NONE, keys)
-        .but("Lists keys across the entire cluster, up to a million."),
+    Spec::new("KEYS", 2, "readonly", NONE, keys).but("Lists up to a million keys from the entire cluster."),
     Spec::new("DBSIZE", 1, "readonly", NONE, |_| Ok(dbsize()))
         .but("Counts keys across the entire cluster by listing them, which can be slow."),
     Spec::new("RANDOMKEY", 1, "readonly", NONE, |_| Ok(randomkey())).but("Not all keys are equally likely."),
@@ -159,7 +158,7 @@ fn dbsize() -> Action {
     })
 }
 
-/// Returns an action that lists the first few keys starting from a random slot and replies with one of them.
+/// Returns an action that lists a few keys, starting from a random slot, and replies with one of them.
 fn randomkey() -> Action {
     over_all(async |node| {
         let slot = chance::pick((0..SLOTS).collect(), 1).pop().unwrap_or(0);
@@ -178,7 +177,7 @@ fn randomkey() -> Action {
 }
 
 /// The prefix of the error that `FLUSHDB` returns if it fails after deleting some of the keys.
-const SOME_DELETED: &str = "UNKNOWN some keys were deleted; the rest:";
+const SOME_DELETED: &str = "UNKNOWN some keys were deleted; for the rest:";
 
 fn flush(args: &[&[u8]]) -> Result<Action, String> {
     match args {

@@ -40,7 +40,7 @@ pub const TABLE: &[Spec] = &[
     })
     .differs(ONE_KEY),
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
-        .differs("`DEBUG` is not supported. Scripts always terminate, so `KILL` never finds one."),
+        .differs("`DEBUG` is not supported. Scripts always terminate, so `KILL` has nothing to stop."),
 ];
 
 /// Parses the key count, keys and arguments, then runs the script that `find` returns.
@@ -96,7 +96,7 @@ fn script(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, Vec::new(), async move |node| {
         let scripts = &node.server.scripts;
         let known = |hash: &Bytes| Value::Integer(scripts.find(hash).is_some().into());
-        // The script cache is shared by all users.
+        // All users share the script cache.
         let may_load = node.user.right >= Right::Write;
         if verb == "LOAD" && !may_load || verb == "FLUSH" && !(may_load && node.user.prefixes.is_empty()) {
             return Err(node.user.refusal(&std::format!("SCRIPT|{verb}")));

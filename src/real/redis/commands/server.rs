@@ -17,7 +17,7 @@ use crate::real::redis::{info, parameters};
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INFO", -1, "loading stale", NONE, info)
-        .differs("Returns some of the Redis sections, with additional lines, plus `Node`, `Durations` and `Facts`. \
+        .differs("Returns some of the Redis sections, with extra lines, as well as `Node`, `Durations` and `Facts`. \
                   Describes the first member of the process, unless an extra argument names another member."),
     Spec { run: Run::Table, ..Spec::new("COMMAND", -1, "loading stale", NONE, |_| Ok(Action::okay())) }
         .differs("Lists the supported commands, without categories, tips or key specifications."),
@@ -39,7 +39,7 @@ fn info(words: &[&[u8]]) -> Result<Action, String> {
         let node = node.members().into_iter().find(|&(id, _)| is_named(id)).map_or(node, |(_, named)| named);
         match node.question(|ticket| Event::Info { ticket }).await? {
             Answer::Info(text) => Ok(Value::bulk(&info::text(&text, &node.server, &wanted))),
-            other => unreachable!("the answer to INFO is a string, not {other:?}"),
+            other => unreachable!("unexpected answer to INFO: {other:?}"),
         }
     })))
 }

@@ -22,11 +22,12 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, integer, is};
 use crate::real::redis::{chance, reply};
 
-/// The maximum number of attempts that `SPOP` makes. It retries if another client has already removed a chosen member.
+/// The maximum number of attempts per `SPOP`. The command retries if another client has already removed a chosen
+/// member.
 const ATTEMPTS: usize = 4;
 
 const MERGED: &str = "An addition wins over a concurrent removal. The returned count comes from a single replica: \
-                      if two clients make the same change at the same moment, both can be told that they made it.";
+                      if two clients make the same change at the same moment, both replies can count it.";
 const SEVERAL: &str = "The keys are read separately, not atomically.";
 const STORE: &str = "The keys are read separately, and the result is written afterwards.";
 
@@ -110,7 +111,8 @@ fn spop(args: &[&[u8]]) -> Result<Action, String> {
     })))
 }
 
-/// Removes up to `count` random members and returns them. Members that another client removed first are not returned.
+/// Removes up to `count` random members and returns them. Members that another client has already removed are not
+/// returned.
 async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, String> {
     let mut taken = Vec::new();
     for _ in 0..ATTEMPTS {
@@ -151,8 +153,8 @@ fn smove(args: &[&[u8]]) -> Result<Action, String> {
             return Ok(Value::Integer(0));
         }
         if from != to {
-            // The member is added to the new set before it is removed from the old one, so a failure may leave it in
-            // both sets but can never lose it.
+            // The member is added to the new set before it is removed from the old one, so after a failure it may be in
+            // both sets, but it is never lost.
             node.edit(&to, vec![edit(None, Update::Add(member.clone()))]).await?;
             node.edit(&from, vec![edit(None, Update::TakeOut(member))]).await?;
         }

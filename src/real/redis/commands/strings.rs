@@ -46,7 +46,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("PSETEX", 4, "write denyoom", ONE, |args| setex(args, MILLIS, "psetex")),
     Spec::new("MGET", -2, "readonly fast", ALL, mget),
     Spec::new("MSET", -3, "write denyoom", (1, -1, 2), mset)
-        .but("Other clients can see some of the new values before the rest."),
+        .but("Other clients can see some of the new values before all have been written."),
     Spec::strong("GETSET", 3, "write denyoom fast", ONE, |args, strong| {
         Ok(exchange(args[0], args[1], Expiry::Never, strong))
     })
@@ -54,11 +54,11 @@ pub const TABLE: &[Spec] = &[
     Spec::strong("GETDEL", 2, "write fast", ONE, getdel).but(RACE),
     Spec::strong("APPEND", 3, "write denyoom fast", ONE, append).but(RACE),
     Spec::new("SETRANGE", 4, "write denyoom", ONE, setrange)
-        .differs("The string length is limited by `limits.value_max`. Otherwise, see `APPEND`."),
+        .differs("The string length is limited by `limits.value_max`. See also `APPEND`."),
     Spec::new("INCRBYFLOAT", 3, "write denyoom fast", ONE, incrbyfloat)
         .differs(
             "Sums are exact, whereas Redis may round the last few digits. Numbers can have up to 38 digits before \
-             the decimal point, and hexadecimal numbers must be integers. Otherwise, see `APPEND`.",
+             the decimal point, and hexadecimal numbers must be integers. See also `APPEND`.",
         ),
     Spec::new("STRLEN", 2, "readonly fast", ONE, |args| {
         Ok(show_text(args[0], |text| Value::Integer(text.len() as i64)))
@@ -130,8 +130,8 @@ pub fn condition(key: &[u8], strong: &StrongPrefixes) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "UNSUPPORTED a conditional write needs replicas that agree, but with the key '{}', two clients could both \
-         succeed: use a key that begins with {strong}",
+        "UNSUPPORTED a conditional write to '{}' is unsafe, because two clients could both succeed: \
+         use a key that begins with {strong}",
         quoted(key)
     ))
 }
@@ -146,7 +146,7 @@ fn mset(pairs: &[&[u8]]) -> Result<Action, String> {
     if !pairs.len().is_multiple_of(2) {
         return Err(wrong_number("mset"));
     }
-    // The requests run concurrently, so if a key is given more than once, only its last value is sent.
+    // If a key appears more than once, only its last value is sent, because the requests run concurrently.
     let mut seen = HashSet::new();
     let last = pairs.chunks(2).rev().filter(|pair| seen.insert(pair[0]));
     let mut puts: Vec<Request> = last.map(|pair| put(pair[0], pair[1], Expiry::Never)).collect();
@@ -176,9 +176,9 @@ fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end { &[] } else { &text[start as usize..=end as usize] }
 }
 
-/// Returns a read-modify-write action on a string. `step` takes the current string and returns the string to write (if
-/// any) and the reply. The write carries the context from the read. If the key is a register and another client
-/// modifies it concurrently, the action is retried.
+/// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the
+/// string to write (if any) and the reply. The write carries the context from the read. If the key is a register and
+/// another client modifies it concurrently, the action is retried.
 fn modify(
     key: &[u8],
     expiry: Expiry,

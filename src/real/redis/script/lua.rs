@@ -21,9 +21,9 @@ const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
 /// The maximum nesting depth of tables in a reply.
 const DEPTH_MAX: usize = 8;
-/// The functions removed from the base library because they could read files, write to the node's output, load bytecode
-/// (which Lua does not verify) or bypass the instruction limit. (The limit raises an error, which `pcall` would catch,
-/// and it does not apply to coroutines or finalizers.)
+/// These functions are removed from the base library because they could read files, write to the node's output, load
+/// bytecode (which Lua does not verify) or bypass the instruction limit. (Exceeding the limit raises an error that
+/// `pcall` could catch, and the limit does not apply to coroutines or finalisers.)
 const REMOVED: [&str; 9] =
     ["dofile", "loadfile", "load", "loadstring", "print", "pcall", "xpcall", "coroutine", "newproxy"];
 

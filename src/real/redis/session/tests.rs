@@ -137,14 +137,14 @@ fn a_full_inbox_causes_immediate_overloaded_errors() {
     bench.session.feed(b"DEL a b\r\n", 0);
     assert_eq!(
         bench.output(),
-        "-OVERLOADED too much work is waiting; try again later, or try another node\r\n"
+        "-OVERLOADED too much work is queued; try again later, or try another node\r\n"
     );
     assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must have been released");
     assert_eq!(bench.session.open, 0);
 }
 
-/// Two hundred pipelines of a hundred commands each exceed the inbox's capacity. Even so, no command is rejected, and
-/// each pipeline advances as its own responses arrive.
+/// Two hundred pipelines, each with a hundred commands, together exceed the inbox's capacity. Even so, no command is
+/// rejected, and each pipeline advances as its own responses arrive.
 #[test]
 fn many_deep_pipelines_complete_with_no_rejected_requests() {
     const COMMANDS: usize = 100;
@@ -259,7 +259,7 @@ fn an_error_indicates_whether_an_inherited_option_caused_it() {
 }
 
 #[test]
-fn a_protocol_error_closes_the_connection_after_earlier_replies() {
+fn a_protocol_error_closes_the_connection_once_earlier_replies_are_sent() {
     let mut bench = Bench::new();
     bench.session.feed(b"GET a\r\n*1\r\n:1\r\nPING\r\n", 0);
     assert!(bench.session.is_closing() && !bench.session.is_idle());
@@ -397,7 +397,8 @@ fn hello_with_an_invalid_name_does_not_change_the_dialect() {
     );
 }
 
-/// Returns a connection to a node with the users `default` (all rights) and `reader`. Each password is the user's name.
+/// Returns a connection to a node with the users `default` (all rights) and `reader`. Each user's password is the same
+/// as the username.
 fn guarded() -> Bench {
     let mut bench = Bench::new();
     let user = |name: &str, right| User {
@@ -413,7 +414,7 @@ fn guarded() -> Bench {
 }
 
 #[test]
-fn an_unauthenticated_client_can_only_send_handshake_commands() {
+fn an_unauthenticated_client_can_send_only_handshake_commands() {
     let mut bench = guarded();
     bench.session.feed(b"GET k\r\nPING\r\nACL WHOAMI\r\nKV.WITH R 1 DO GET k\r\nMULTI\r\n", 0);
     assert_eq!(bench.output(), "-NOAUTH Authentication required.\r\n".repeat(5));
@@ -527,7 +528,7 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     assert!(bench.asked().is_empty());
 }
 
-/// `WATCH` inside a transaction does not abort the transaction, regardless of the key.
+/// Whatever its key, a `WATCH` inside a transaction is rejected without aborting the transaction.
 #[tokio::test]
 async fn watch_is_refused_inside_a_transaction() {
     let mut bench = Bench::new();

@@ -29,7 +29,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(50);
 /// The minimum free space in the reply buffer before each read, in bytes.
 const READ_BYTES: usize = 16 << 10;
-/// The number of offsets in [`Run::filler`] at which a value can start.
+/// The number of possible starting offsets for a value in [`Run::filler`].
 const STARTS: usize = 4096;
 
 /// The state shared by all connections in a run.
@@ -79,8 +79,8 @@ impl Run {
         self.begin + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Wakes the connections whenever their requests are due, until the end of the run. This needs its own thread,
-    /// because the runtime's timers fire up to a millisecond late.
+    /// Wakes each connection when a request is due, until the run ends. This function needs its own thread, because the
+    /// runtime's timers fire up to a millisecond late.
     pub fn keep_time(&self) {
         let Some(rate) = self.rate else { return };
         for (number, tick) in (0..).zip(self.ticks.iter().cycle()) {
@@ -115,7 +115,8 @@ enum What {
 #[derive(Debug)]
 pub struct Connection {
     run: Arc<Run>,
-    /// The sequence number of the next request. Requests are numbered by due time across all connections.
+    /// The sequence number of the next request. Requests are numbered across all connections in the order in which they
+    /// are due.
     next: u64,
     /// The index of the node to connect to.
     node: usize,

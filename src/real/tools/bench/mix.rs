@@ -90,13 +90,13 @@ impl Requests {
         Requests { mix: None, keys, written: Arc::default(), ranks, draws: SmallRng::seed_from_u64(0) }
     }
 
-    /// Returns an infinite sequence of requests following `mix`.
+    /// Returns an infinite sequence of requests drawn from `mix`.
     pub fn endless(mix: Mix, keys: u64) -> Requests {
         Requests { mix: Some(mix), written: Arc::new(AtomicU64::new(keys)), ..Requests::load(keys) }
     }
 
-    /// Returns the sequence for the connection with this number. Each connection gets a different sequence, and
-    /// together they write each new key once.
+    /// Returns the sequence for connection `number`. Each connection gets a different sequence, and no new key is
+    /// inserted twice.
     pub fn of_connection(&self, number: u64) -> Requests {
         Requests { draws: SmallRng::seed_from_u64(number), ..self.clone() }
     }
@@ -157,8 +157,8 @@ mod tests {
     #[test]
     fn each_mix_has_the_expected_read_ratio_and_key_skew() {
         const DRAWS: usize = 20_000;
-        // Out of 1000 keys, the first ten receive about 40% of the requests under a Zipf distribution, and 1%
-        // otherwise.
+        // The first ten of 1000 keys receive about 40% of the requests under a Zipf distribution, and 1% under a
+        // uniform one.
         let shares = [
             (Mix::Set, 0..=0, 0..=2),
             (Mix::Get, 100..=100, 0..=2),

@@ -1,8 +1,8 @@
 //! `kvnode bench`: measures the throughput and latency of a running cluster, or of any Redis server.
 //!
 //! By default, each connection sends its next request as soon as it gets a reply (a closed loop). A slow server
-//! therefore throttles the benchmark, and the results omit the requests that it would have delayed. At a fixed rate,
-//! each request has a due time, and its latency is measured from that time.
+//! therefore throttles the benchmark, and the results omit the requests that the server would have delayed. At a fixed
+//! rate, each request has a due time, and its latency is measured from that time.
 
 pub mod connection;
 pub mod mix;
@@ -38,7 +38,7 @@ const LOADING: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The nodes to spread the connections across.
+    /// The nodes across which the connections are spread.
     pub nodes: Vec<Remote>,
     pub mix: Mix,
     pub connections: u64,

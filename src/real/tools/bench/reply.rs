@@ -45,7 +45,7 @@ mod tests {
             ("$0\r\n\r\n", Reply::Done),
             ("$-1\r\n", Reply::Missing),
             ("_\r\n", Reply::Missing),
-            ("-REJECTED w needs 2, 1 reachable\r\n", Reply::Error("REJECTED")),
+            ("-REJECTED w needs 2, but 1 can be reached\r\n", Reply::Error("REJECTED")),
         ];
         for (text, reply) in replies {
             for cut in 0..text.len() {

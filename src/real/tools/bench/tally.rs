@@ -23,7 +23,7 @@ pub struct Tally {
     pub errors: BTreeMap<String, u64>,
     /// The number of reads of missing keys.
     pub missing: u64,
-    /// The number of requests that were due but never sent, because too many were already outstanding.
+    /// The number of requests that were due but never sent because too many were already outstanding.
     pub unsent: u64,
 }
 
@@ -68,7 +68,7 @@ impl Tally {
         KINDS.into_iter().zip(&self.latencies).filter(|(_, latencies)| !latencies.is_empty())
     }
 
-    /// Returns the results of a run that took `seconds`, as fields of a JSON object.
+    /// Returns the results as fields of a JSON object. `seconds` is the duration of the run.
     pub fn json(&self, seconds: f64) -> Map<String, Value> {
         let latencies = self.kinds().map(|(name, all)| {
             let at = |quantile| all.value_at_quantile(quantile);
@@ -88,7 +88,7 @@ impl Tally {
         fields
     }
 
-    /// Returns the results of a run that took `seconds`, as a table.
+    /// Returns the results as a table. `seconds` is the duration of the run.
     pub fn text(&self, seconds: f64) -> String {
         let row = |name: &str, cells: [String; 8]| {
             format!("{name:<8}{}\n", cells.map(|cell| format!("{cell:>10}")).concat())

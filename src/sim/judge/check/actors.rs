@@ -1,6 +1,6 @@
 //! Actors: the number of actors in a clock does not grow over time. No matter how often a node is restarted, a key's
-//! clock contains at most two actors for that node: its regular actor, and the spare actor that the node uses while it
-//! cannot determine what it lost in a crash. Each table repair allows two more. Two groups of actors are not counted:
+//! clock contains at most two actors for that node: its regular actor and the spare actor that it uses while it cannot
+//! determine what it lost in a crash. Each table repair raises the limit by two. Two groups of actors are not counted:
 //! the actors that nodes use as stand-ins, and the actors of nodes whose disks have been damaged by a fault.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
 use crate::sim::judge::stable::host_of;
 
-/// The maximum number of actors that one life of a node may have in a clock.
+/// The maximum number of actors in a clock for each life of a node.
 const ACTORS_MAX: usize = 2;
 
 pub fn check(probe: &Probe, ghost: &Ghost) -> Check {

@@ -1,8 +1,8 @@
 //! Contexts: a context covers what its client has learned from responses, and nothing else. If a context covers more,
-//! the client's next write replaces values that the client never saw. If it covers less, the next write fails to
-//! replace a value that it should have replaced, and that value remains as a false sibling.
+//! the client's next write replaces values that the client never saw. If the context covers less, the next write fails
+//! to replace a value that the client did see, and that value remains as a false sibling.
 //!
-//! This rule is recursive, so the check needs only the history, and does not have to trust the node that issued the
+//! The rule is recursive, so the check needs only the history and does not have to trust the node that issued the
 //! context:
 //!
 //! - If a write carried a context, its response context covers exactly the write itself and whatever the carried
@@ -14,9 +14,9 @@
 //!   that produced the returned values.
 //!
 //! The history does not show which writes the replicas have seen, so the last two cases cannot be checked exactly. Even
-//! so, the context must cover neither writes that started after the response nor more dots of unknown origin than there
-//! were writes of unknown outcome. The [`visibility`](super::visibility) check verifies that a read returns the values
-//! that its context covers.
+//! so, the context must not cover writes that started after the response, and the context's dots of unknown origin must
+//! not outnumber the writes of unknown outcome. The [`visibility`](super::visibility) check verifies that a read
+//! returns the values that its context covers.
 
 use std::format;
 use std::string::String;

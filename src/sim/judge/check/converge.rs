@@ -10,7 +10,7 @@ use crate::base::id::{Names, NodeId};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::probe::{Key, Probe};
 
-/// Checks that all nodes are running, and that each key has `replicas` replicas, all with identical data.
+/// Checks that all nodes are running and that each key has `replicas` replicas, all with identical data.
 pub fn check(replicas: usize, probe: &Probe) -> Check {
     let mut findings = Findings::default();
     for down in &probe.down {

@@ -1,8 +1,8 @@
-//! [`Dense`] numbers the known writes to a key consecutively for each actor. A write is known if it was acknowledged or
-//! revealed by a read's context; later reads must observe both kinds.
+//! [`Dense`] assigns consecutive numbers to each actor's known writes to a key. A write is known if it was acknowledged
+//! or if a read's context revealed it; later reads must observe both kinds of write.
 //!
 //! The counters that nodes assign have gaps, at least after each restart, so a clock built from individual dots would
-//! have to store each dot separately. That would be slow, because the checks compare many such clocks.
+//! have to store each dot separately. Such a clock would be slow, and the checks compare many clocks.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -52,7 +52,7 @@ impl Dense {
         all
     }
 
-    /// Returns the number of known writes by the dot's actor, up to and including this dot.
+    /// Returns the number of known writes by the dot's actor, up to and including `dot`.
     fn count(&self, dot: Dot) -> u64 {
         let counters = self.0.get(&dot.actor);
         counters.map_or(0, |counters| counters.partition_point(|&counter| counter <= dot.counter) as u64)
@@ -109,9 +109,9 @@ mod tests {
         assert_eq!((found.entries(), found.cloud()), (&[dot(2)][..], &[dot(4)][..]));
     }
 
-    /// A read may miss a write of unknown outcome, unless an earlier read has revealed it.
+    /// A read may miss a write of unknown outcome unless an earlier read has revealed that write.
     #[test]
-    fn a_write_of_unknown_outcome_counts_once_a_read_has_observed_it() {
+    fn a_write_of_unknown_outcome_becomes_known_when_a_read_observes_it() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let both = sample.write(Kind::Put, None);

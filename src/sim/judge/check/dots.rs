@@ -1,7 +1,7 @@
-//! [`Dots`] determines which writes a clock covers, using only the history.
+//! [`Dots`] determines from the history alone which writes a clock covers.
 //!
 //! The response to an acknowledged write contains the write's dot. Dots that belong to no acknowledged write are
-//! *anonymous*: they belong to writes of unknown outcome.
+//! *anonymous*: they come from writes of unknown outcome.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -17,13 +17,13 @@ pub struct Dots<'a> {
     /// The acknowledged writes of each actor, sorted by counter. A dot acknowledged for several attempts of the same
     /// request appears only once.
     acknowledged: BTreeMap<Actor, Vec<Named<'a>>>,
-    /// The sorted start times of writes that may have a dot that no response reported: attempts with an unknown
-    /// outcome, and two-round writes.
+    /// The sorted start times of writes that may have an unreported dot: attempts with an unknown outcome, and
+    /// two-round writes.
     unknown: Vec<Instant>,
 }
 
-/// Returns how many dots with counters up to `counter` an actor has assigned, according to the history. `before`
-/// contains the actor's acknowledged writes with lower counters.
+/// Returns the number of dots that an actor has assigned up to `counter`, according to the history. `before` contains
+/// the actor's acknowledged writes with lower counters.
 fn assigned(before: &[Named], counter: u64) -> u64 {
     let in_series = |counter| Dot { counter, ..Dot::default() }.in_series();
     let (count, start) = in_series(counter);
@@ -39,7 +39,7 @@ struct Named<'a> {
     /// The start time of the request's first attempt.
     began: Instant,
     write: &'a Operation,
-    /// The index of the write that started last, among the actor's writes up to this counter.
+    /// The index of the actor's most recently started write among those up to this counter.
     latest: usize,
     /// The number of dots that the actor has assigned up to this dot, according to the history.
     assigned: u64,
@@ -94,7 +94,7 @@ impl<'a> Dots<'a> {
         clock.entries().iter().filter(|_| clock.floor() == 0).copied().chain(below)
     }
 
-    /// Returns the most recently started acknowledged write that `clock` covers, and its start time.
+    /// Among the acknowledged writes that `clock` covers, returns the one that started last, with its start time.
     pub fn latest(&self, clock: &Clock) -> Option<(Instant, &'a Operation)> {
         let entries = self.covered(clock).filter_map(|Dot { actor, counter }| {
             let of_actor = self.acknowledged.get(&actor)?;

@@ -9,17 +9,17 @@
 //!   versions. If such a write received no response, it may have replaced anything.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with that dot also replaces the
-//! acknowledged version. The acknowledged version may therefore also be missing if the contexts of later writes cover
-//! everything that a read of its value observed. It may also be missing if another request wrote to the key without a
-//! context, because such a write can replace a version that no client has read. This is a limitation of the check: such
-//! a write excuses the loss of more versions than it could have replaced.
+//! acknowledged version. The acknowledged version may therefore be missing if the contexts of later writes cover
+//! everything that a read of its value observed. The same applies if another request wrote to the key without a
+//! context, because such a write can replace a version that no client has read. This is a limitation of the check: the
+//! write excuses the loss of more versions than it could have replaced.
 //!
-//! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, the loss is counted but is not a finding,
-//! because a fault destroyed the last copy.
+//! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, a fault destroyed the last copy, so the
+//! loss is counted but not reported as a finding.
 //!
 //! Sweeps remove tombstones, so a tombstone may be absent if the floor of the replicas' clocks is above the delete's
-//! series. If a sweep removes a tombstone too early and the deleted value reappears, the
-//! [`visibility`](super::visibility) check detects it.
+//! series. If a sweep removes a tombstone too early, the [`visibility`](super::visibility) check detects any deleted
+//! value that reappears.
 //!
 //! Nodes delete expired values, so versions with an expiry may be absent. The [`visibility`](super::visibility) check
 //! detects values that disappear too early.
@@ -28,7 +28,7 @@
 //! [`types`](super::types) checks the values.
 //!
 //! Clocks are exact sets of writes, so "covers" has neither false positives nor false negatives. No two requests for a
-//! key may have the same dot.
+//! key may share a dot.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -47,7 +47,7 @@ use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The finding kind for two requests with the same dot, which not even a lost disk can explain.
+/// The kind of finding reported when two requests have the same dot. Not even a lost disk excuses a duplicate dot.
 const TWICE: &str = "same-dot";
 
 /// Checks the nodes' final data against the history.
@@ -107,7 +107,7 @@ fn check_key(
             if hinted.iter().any(|clock| clock.covers(dot)) {
                 continue;
             }
-            judge(write, "lost", &|| format!("lost; no replica knows {dot}"));
+            judge(write, "lost", &|| format!("lost; no replica has seen {dot}"));
         } else if !held.holds(dot) && !replaces_all && !is_swept && write.lifetime.is_none() {
             let known = known.get_or_insert_with(|| Known::of(cluster, key, &writes));
             if !known.to_another(dot) && !known.by_another_try(cluster, write, operations) {
@@ -123,10 +123,10 @@ fn check_key(
 struct Known {
     /// The union of the contexts that the writes carried.
     told: Clock,
-    /// The dot of each acknowledged write without a context, and the clock in its response context, which covers the
-    /// writes that the coordinator had seen.
+    /// For each acknowledged write without a context, its dot and the clock from its response context. The clock covers
+    /// the writes that the coordinator had seen.
     found: Vec<(Dot, Clock)>,
-    /// Whether there was a write with neither a context nor a response. Such a write may have replaced anything.
+    /// Whether any write had neither a context nor a response. Such a write may have replaced anything.
     anything: bool,
 }
 
@@ -156,7 +156,7 @@ impl Known {
             return false;
         }
         let is_read = |read: &&Operation| match &read.result {
-            // A delete has no value, so it cannot be identified by one.
+            // A delete has no value by which to identify it.
             End::Found { values, context, .. }
                 if read.end > Some(first) && write.put().is_none_or(|value| values.contains(value)) =>
             {
@@ -203,16 +203,16 @@ mod tests {
         sample.write(Kind::Put, None);
         sample.held = before;
         let check = checked(&sample);
-        assert!(!check.ok && check.detail.contains("no replica knows"), "{check:?}");
+        assert!(!check.ok && check.detail.contains("no replica has seen"), "{check:?}");
     }
 
     #[test]
-    fn a_write_with_a_covered_dot_but_no_version_is_lost() {
+    fn a_write_is_lost_if_its_dot_is_covered_but_its_version_is_missing() {
         let mut sample = Sample::default();
         let first = sample.write(Kind::Put, Some(&Clock::EMPTY));
         sample.write(Kind::Put, Some(&Clock::EMPTY));
         assert!(checked(&sample).ok);
-        // The store drops the first version, although the second write had not seen it.
+        // The store drops the first version even though the second write has not seen it.
         sample.replace_held(&first);
         let check = checked(&sample);
         assert!(!check.ok && check.detail.contains("could have seen"), "{check:?}");

@@ -1,5 +1,5 @@
-//! A [`Finding`] describes one broken promise. A [`Check`] contains a limited number of findings, and a summary that
-//! combines the first few of them.
+//! A [`Finding`] describes one broken promise. A [`Check`] contains a limited number of findings and a summary of the
+//! first few.
 
 use std::format;
 use std::string::String;
@@ -30,8 +30,8 @@ pub struct Finding {
     pub text: String,
 }
 
-/// An operation involved in a finding. A client runs one operation at a time, so the client and start time identify it
-/// uniquely.
+/// An operation involved in a finding. A client runs one operation at a time, so the client and start time uniquely
+/// identify an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Involved {
     pub client: u32,

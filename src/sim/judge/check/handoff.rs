@@ -1,10 +1,10 @@
 //! Sloppy quorums: what a read may miss, and for how long.
 //!
-//! A write may be acknowledged using hints on other nodes, which substitute for copies on the replicas. While a node
-//! that has such a write is down, cut off or slow, reads may miss the write. However, once all faults have ended and
-//! every node has learned through gossip which nodes hold hints, a read must again observe all acknowledged writes,
-//! even if no hint has been delivered yet. The same holds for a write without a context, which replaces the versions of
-//! all acknowledged writes.
+//! A write may be acknowledged once stand-ins have stored hints on behalf of the replicas. While a node holding such a
+//! write is down, cut off or slow, reads may miss the write. However, once all faults have ended and every node has
+//! learned through gossip which nodes hold hints, a read must again observe all acknowledged writes, even if no hint
+//! has been delivered yet. The same holds for a write without a context, which replaces the versions of all
+//! acknowledged writes.
 
 use std::vec::Vec;
 
@@ -25,9 +25,9 @@ pub fn check(world: &World, ghost: &Ghost) -> Check {
     check_calm(cluster, world.history(), n, within, &troubles, ghost)
 }
 
-/// Checks the operations that cannot have been affected by a fault: those that completed before the fault started, or
+/// Checks the operations that cannot have been affected by a fault: those that completed before the fault began or
 /// started more than `within` after it ended. `troubles` contains the start and end times of each fault, and `within`
-/// is the longest that gossip takes to reach all nodes.
+/// is the maximum time that gossip takes to reach all nodes.
 fn check_calm(
     cluster: ClusterId,
     history: &[Operation],

@@ -1,8 +1,8 @@
 //! Handover: when two clusters with the same name merge, the last write to each key survives.
 //!
-//! The other checks identify a write by its dot and compare dots with clocks. This does not work once a dissolved
-//! cluster has renumbered its writes, or if one cluster's floor can be mistaken for the other's. In such a run, this
-//! check replaces them. It is much weaker, because it compares only values.
+//! The other checks identify a write by its dot and compare dots with clocks. That approach fails if a dissolved
+//! cluster has renumbered its writes or if one cluster's floor can be mistaken for the other's. In such a run, the
+//! others are replaced by the handover check, which is much weaker because it compares only values.
 
 use std::format;
 

@@ -39,7 +39,7 @@ pub struct Answers<'a> {
     pub reads: Vec<(&'a Operation, Clock)>,
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
     /// so it replaces everything that its coordinator holds. Plain writes that are concurrent with another write are
-    /// omitted, because the other write may have replaced their versions before they completed.
+    /// omitted, because the other write may have replaced a plain write's version before the plain write completed.
     pub plain: Vec<(&'a Operation, Clock)>,
 }
 

@@ -1,10 +1,10 @@
-//! Consistency levels: with W, PW, DW and `zones`, a client specifies how many nodes must acknowledge a write, and how
+//! Consistency levels: with W, PW, DW and `zones`, a client specifies how many nodes must acknowledge a write and how
 //! many replicas must have the write on disk. Each acknowledgement must report at least these numbers. With R, PR and
 //! `zones`, a client specifies how many replicas must have a read's result on disk. Each read response must report at
-//! least this number.
+//! least that many.
 //!
 //! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
-//! on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
+//! stored on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
 
 use std::format;
 use std::string::String;
@@ -25,16 +25,17 @@ pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
     // Clients are numbered group by group.
     let groups = scenario.clients.iter().map(|plan| {
         // During a layout change, the requested zone count applies only to the newest layout. However, the coordinator
-        // counts the replicas that have the write separately for each layout and reports the smallest count, which may
-        // be less than the zone count. The zone count is therefore ignored.
+        // counts the write's copies separately for each layout and reports the smallest count, which may be less than
+        // the zone count. The zone count is therefore ignored.
         let zones = if scenario.changes_layout() { Some(0) } else { plan.options.zones };
         let options = Options { zones, ..plan.options.clone() };
         let asked = Asked::of(&options, &config);
         if !scenario.changes_layout() {
             return (plan.count, asked);
         }
-        // Also, one of these layouts may have no replica in the client's zone. A local quorum then requires nothing
-        // under that layout, so this check ignores local quorums, except in the required number of acknowledgements.
+        // In addition, one of these layouts may have no replica in the client's zone. A local quorum then requires
+        // nothing under that layout, so this check applies local quorums only to the required number of
+        // acknowledgements.
         let at_least = Asked::of(&without_local_quorums(&options, &config), &config);
         (plan.count, Asked { acks: asked.acks, ..at_least })
     });
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_does_not_replace_a_replica_if_only_replicas_count() {
+    fn a_hint_does_not_count_if_the_level_requires_replicas() {
         for clients in ["sloppy = false", "consistency = \"quorum\"", "pw = 2", "dw = 2"] {
             let clients = format!("[clients]\n{clients}");
             assert!(!checked(&clients, 0, (2, 1, 1)).ok, "{clients}");

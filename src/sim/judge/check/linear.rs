@@ -1,7 +1,7 @@
-//! Per-key linearizability: the operations on a key can be arranged in an order in which a single copy could have
-//! executed them with the same results, and in which each operation precedes every operation that started after it
-//! completed (Herlihy, Wing: "Linearizability: A Correctness Condition for Concurrent Objects", 1990). Linearizability
-//! is a local property, so keys are judged independently.
+//! Per-key linearizability: the operations on a key can be ordered so that a single copy would produce the same results
+//! and each operation precedes every operation that started after it completed (Herlihy, Wing: "Linearizability: A
+//! Correctness Condition for Concurrent Objects", 1990). Linearizability is a local property, so keys are judged
+//! independently.
 //!
 //! [`copy`] defines the behaviour of a single copy of an ordinary key, [`register`] that of a strong key, and
 //! [`search`] looks for such an order. An operation of unknown outcome may have taken effect at any time after its
@@ -36,7 +36,7 @@ const PLACES_MAX: usize = 4 << 20;
 /// The configuration limit for the register check, which is part of every run.
 const REGISTER_PLACES_MAX: usize = 1 << 18;
 
-/// Checks that every register is linearizable, regardless of what happens in the cluster.
+/// Checks that every register is linearizable. This must hold regardless of what happens in the cluster.
 pub fn of_registers(cluster: ClusterId, history: &[Operation]) -> Check {
     let judgement = judge_some(cluster, history, REGISTER_PLACES_MAX, |operation| operation.is_strong);
     let detail = judgement.check.detail.clone();
@@ -86,7 +86,7 @@ fn judge_some(
     Judgement::of(Guarantee::Linearizable, broken, undecided, looked_at)
 }
 
-/// Searches for a linearization of the operations on a key. Also returns the number of operations that it must include.
+/// Searches for a linearization of the operations on a key. Also returns the number of operations to be linearized.
 fn answer(cluster: ClusterId, operations: &[&Operation], places_max: usize) -> (Answer, usize) {
     if register::is_meant(operations) {
         let (mut register, spans) = register::read(cluster, operations);
@@ -116,7 +116,7 @@ fn first_without_order<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> 
 }
 
 fn unexplained(operation: &Operation) -> Finding {
-    let why = "no order of the operations begun before its end explains it";
+    let why = "no order of the operations that started before it ended explains this result";
     let text = match &operation.result {
         End::Found { values, .. } => {
             let values: Vec<String> = values.iter().map(|value| shown(value)).collect();
@@ -127,7 +127,7 @@ fn unexplained(operation: &Operation) -> Finding {
     Finding::new("no-order", text).by(operation)
 }
 
-/// Returns the prefix of a value, which in a simulation identifies the client that wrote it.
+/// Returns a value's prefix. In a simulation, the prefix identifies the client that wrote the value.
 fn shown(value: &[u8]) -> String {
     let text = value[..value.len().min(16)].escape_ascii().to_string();
     if value.len() > 16 { format!("{text}…") } else { text }
@@ -138,7 +138,7 @@ fn too_hard(key: &Bytes, answer: Answer) -> String {
         Answer::TooConcurrent { open } => {
             format!("{open} operations were in flight concurrently; the limit is {}", search::OPEN_MAX)
         }
-        _ => format!("more than {PLACES_MAX} configurations to search"),
+        _ => format!("the search exceeded {PLACES_MAX} configurations"),
     };
     format!("{}: {why}", key.escape_ascii())
 }

@@ -1,5 +1,5 @@
-//! Membership: news of every node failure and return reaches all nodes within the number of gossip rounds that the
-//! scenario allows. In addition, no running, reachable node is ever declared down.
+//! Membership: whenever a node fails or recovers, the news reaches all nodes within the number of gossip rounds that
+//! the scenario allows. In addition, no running, reachable node is ever declared down.
 
 use std::format;
 use std::string::String;
@@ -16,7 +16,7 @@ pub fn convictions(membership: &Membership, within: Duration) -> Check {
         let (by, node, well) = (wrong.by + 1, wrong.node + 1, wrong.undisturbed);
         findings.add(|| {
             let text = format!(
-                "n{by} declared n{node} down at {}, although it had been running undisturbed for {well}",
+                "n{by} declared n{node} down at {}, although n{node} had run undisturbed for {well}",
                 wrong.at
             );
             Finding::new("wrongly-down", text).on_host(wrong.by).on_host(wrong.node).at(wrong.at)
@@ -36,9 +36,8 @@ pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check
         match news.rounds(every) {
             None if !news.missed.is_empty() => findings.add(|| {
                 let (count, one) = (news.missed.len(), news.missed[0] + 1);
-                let text = format!(
-                    "{name} ended before all nodes learned of it; nodes that missed it: {count}, including n{one}"
-                );
+                let text =
+                    format!("{name} ended before n{one} learned of it; {count} of the nodes missed it");
                 finding("news-missed", text)
             }),
             None => findings.add(|| finding("news-lost", format!("{name} never reached all nodes"))),
@@ -49,7 +48,7 @@ pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check
             Some(rounds) => {
                 let after = news.first.unwrap_or(news.at).since(news.at);
                 told.push(format!(
-                    "{name} was noticed after {after}, and known to all nodes {rounds} rounds later"
+                    "{name} was noticed after {after} and was known to all nodes {rounds} rounds later"
                 ));
             }
         }
@@ -84,7 +83,7 @@ mod tests {
     fn news_that_spreads_quickly_enough_passes() {
         let check = check_of(failure());
         let told = "1000 nodes (log2: 10); \
-                    the failure of n7 was noticed after 50ns, and known to all nodes 4 rounds later";
+                    the failure of n7 was noticed after 50ns and was known to all nodes 4 rounds later";
         assert!(check.ok && check.detail == told, "{check:?}");
     }
 
@@ -94,7 +93,7 @@ mod tests {
             (News { all: None, ..failure() }, "never reached all nodes"),
             (
                 News { all: None, missed: std::vec![1], ..failure() },
-                "ended before all nodes learned of it; nodes that missed it: 1, including n2",
+                "ended before n2 learned of it; 1 of the nodes missed it",
             ),
             (News { all: Some(Instant(210)), ..failure() }, "took 6 rounds"),
         ] {

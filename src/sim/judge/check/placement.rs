@@ -45,7 +45,7 @@ fn holders(key: &Key) -> Vec<NodeId> {
     holds.map(|(node, _)| *node).collect()
 }
 
-/// Returns the number of distinct nodes and the number of zones they span. Nodes that share a host count as one.
+/// Counts the distinct nodes and the zones they span. Nodes that share a host count as one.
 fn spread(nodes: &[NodeId], sites: &BTreeMap<NodeId, Site>) -> (usize, usize) {
     let shared = |node| sites.get(node).filter(|site| site.host.is_some());
     let distinct: BTreeSet<_> = nodes.iter().map(|node| shared(node).ok_or(node)).collect();
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_spread_across_as_many_zones_as_possible_pass() {
+    fn a_placement_that_spans_as_many_zones_as_possible_passes() {
         assert!(placed(["a", "b", "c", "d"], |_| ()).ok);
         assert!(placed(["a", "b", "a", "b"], |_| ()).ok);
         assert!(placed(["a", "a", "a", "a"], |_| ()).ok);

@@ -39,8 +39,8 @@ pub fn held(history: &[Operation], probe: &Probe) -> Check {
         let puts = keys.get(name).into_iter().flatten().copied();
         for value in held.versions().iter().filter_map(|version| version.value.as_ref()) {
             values += 1;
-            // Stored values are usually recent and hardly ever come from another key, so the latest puts to this key
-            // are searched first.
+            // Stored values are usually recent and hardly ever come from another key, so search the latest puts to this
+            // key first.
             let of_value = |operation: &&Operation| operation.put() == Some(value);
             let taken = puts.clone().rev().filter(of_value).find(|put| put.class() != Class::Rejected);
             let put = taken.or_else(|| history.iter().find(of_value));
@@ -52,8 +52,7 @@ pub fn held(history: &[Operation], probe: &Probe) -> Check {
     findings.conclude("held", format!("{values} values held at the end, each written earlier"))
 }
 
-/// Maps each value to the put that wrote it. If there were several attempts, the first one that was not rejected is
-/// used.
+/// Maps each value to the put that wrote it. If there were several attempts, picks the first one that was not rejected.
 fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
     let mut puts: Map<&Bytes, &Operation> = Map::default();
     for operation in history {
@@ -66,13 +65,13 @@ fn puts(history: &[Operation]) -> Map<&Bytes, &Operation> {
     puts
 }
 
-/// Returns the keys that received edits. Their values are verified by the [`types`](super::types) check.
+/// Returns the keys that were edited. The [`types`](super::types) check verifies their values.
 fn edited(history: &[Operation]) -> BTreeSet<&Bytes> {
     history.iter().filter(|operation| operation.kind.is_edit()).map(|operation| &operation.key).collect()
 }
 
-/// Returns a finding if `value`, found under `key` at `end`, has invalid provenance. `put` is the put that wrote the
-/// value, or `None` if there is none.
+/// Returns a finding if `value`, found under `key` at time `end`, has invalid provenance. `put` is the put that wrote
+/// the value, or `None` if there is none.
 fn wrong(value: &Bytes, put: Option<&Operation>, key: &Bytes, end: Instant) -> Option<Finding> {
     let value = value.escape_ascii();
     let Some(put) = put else {

@@ -1,12 +1,12 @@
-//! Quorum recency: if the replicas that responded to a read and those that acknowledged an earlier write add up to more
-//! than N, at least one replica participated in both operations. The read must therefore observe the write.
+//! Quorum recency: if the number of replicas that responded to a read plus the number that acknowledged an earlier
+//! write exceeds N, at least one replica participated in both operations. The read must therefore observe the write.
 //!
-//! The same holds for two reads: the versions that a read returns are on disk on every replica counted in the response.
-//! If enough replicas participate, at least one of them also responds to the next read. If too few do, a write of
-//! unknown outcome may be read once and then vanish from later reads until repair copies it to the other replicas.
+//! The same holds for two reads: the versions that a read returns are durable on every replica counted in the response.
+//! If enough replicas participate, at least one of them responds to both reads. Otherwise, a write of unknown outcome
+//! may be read once and then vanish from later reads until repair copies it to the other replicas.
 //!
-//! A plain write (a write without a context) must observe the same writes as a read that starts at the same time. It
-//! replaces the versions of all writes that were acknowledged before it started, so its response context covers those
+//! A plain write (a write without a context) must observe the same writes as a read that starts at the same time. The
+//! plain write replaces the versions of all writes acknowledged before it started, so its response context covers those
 //! writes.
 //!
 //! Stand-ins do not count here. The [`handoff`](super::handoff) check examines what a read may miss when stand-ins
@@ -33,14 +33,14 @@ pub enum Quorums {
     Overlap,
     /// Each key has `n` replicas, and each response reports how many of them participated.
     Of { n: u8 },
-    /// Like `Of`, but stand-ins count as well, and an operation must observe a write only if the write completed more
-    /// than `within` before the operation started.
+    /// Like `Of`, but stand-ins count as well, and an operation is required to observe a write only if the write
+    /// completed more than `within` before the operation started.
     Seats { n: u8, within: Duration },
 }
 
 impl Quorums {
-    /// Returns the quorums used by a scenario's clients. If they are all strict, they overlap even during a layout
-    /// change.
+    /// Returns the quorums used by a scenario's clients. If all the quorums are strict, they overlap even during a
+    /// layout change.
     pub fn of_clients(scenario: &Scenario) -> Quorums {
         match scenario.changes_layout() && scenario.is_strict() {
             true => Quorums::Overlap,
@@ -55,15 +55,14 @@ impl Quorums {
         }
     }
 
-    /// Returns whether `operation` must observe `write`, that is, whether the write completed more than `within()`
+    /// Returns whether `operation` must observe `write`: that is, whether the write completed more than `within()`
     /// before the operation started and the two have a replica in common.
     pub fn is_known(self, write: &Operation, operation: &Operation) -> bool {
         write.end.is_some_and(|end| end + self.within() < operation.start)
             && self.known_to(write) + self.of(operation) > self.n()
     }
 
-    /// Returns the grace period between an operation's completion and the point at which later operations must observe
-    /// what it wrote or observed.
+    /// Returns the grace period after which later operations must observe what an operation wrote or observed.
     fn within(self) -> Duration {
         if let Quorums::Seats { within, .. } = self { within } else { Duration::ZERO }
     }
@@ -115,8 +114,7 @@ pub fn check_some(
         reads += knowing.len();
         check_key(&answers, &knowing, quorums, &mut findings);
     }
-    let looked_at =
-        format!("{reads} reads and plain writes, each with everything that an earlier quorum knew");
+    let looked_at = format!("{reads} reads and plain writes, each reflecting all earlier quorum operations");
     findings.conclude(name, looked_at)
 }
 
@@ -140,8 +138,8 @@ fn check_key(answers: &Answers, knowing: &[(&Operation, &Clock)], quorums: Quoru
     });
     let mut ended: Vec<Ended> = writes.chain(reads).collect();
     ended.sort_by_key(|ended| ended.at);
-    // For each replica count, `required` covers everything that any earlier operation with at least that many replicas
-    // wrote or observed. `knowing` and `ended` are sorted by time, so the requirements grow monotonically.
+    // For each replica count, `required` covers everything written or observed by earlier operations that involved at
+    // least that many replicas. `knowing` and `ended` are sorted by time, so the requirements grow monotonically.
     let n = usize::from(quorums.n());
     let mut required = std::vec![Clock::EMPTY; n + 1];
     let mut next = ended.iter().peekable();
@@ -228,7 +226,7 @@ mod tests {
     /// The second write was never acknowledged, but the first read returned its value, so the second read must return
     /// that value too.
     #[test]
-    fn a_read_that_observes_less_than_an_earlier_read_is_detected() {
+    fn a_read_that_misses_what_an_earlier_read_observed_is_detected() {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
         let earlier = sample.held.clone();
@@ -241,13 +239,13 @@ mod tests {
         let found = check(CLUSTER, &sample.history, QUORUMS);
         assert!(!found.ok && found.detail.contains("get k"), "{found:?}");
         set_replicas(&mut sample.history[2], 1);
-        assert!(check(CLUSTER, &sample.history, QUORUMS).ok, "no replica has to reply to both reads");
+        assert!(check(CLUSTER, &sample.history, QUORUMS).ok, "the two reads need not share a replica");
         assert!(!check(CLUSTER, &sample.history, Quorums::Overlap).ok, "quorums always overlap");
     }
 
     /// A stand-in took the place of a replica in either the read or the write.
     #[test]
-    fn a_read_need_not_observe_a_write_without_a_replica_in_common() {
+    fn a_read_need_not_observe_a_write_with_no_replica_in_common() {
         let mut by_read = stale();
         set_replicas(&mut by_read.history[2], 1);
         assert!(check(CLUSTER, &by_read.history, QUORUMS).ok);

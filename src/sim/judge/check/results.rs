@@ -1,7 +1,7 @@
 //! Increment results: where quorums overlap, the value that an increment returns includes every previously acknowledged
 //! increment exactly once. It may also include concurrent increments.
 //!
-//! A counter used to generate unique numbers depends on this guarantee: without it, two successive increments could
+//! A counter that generates unique numbers depends on this guarantee: without it, two successive increments could
 //! return the same number.
 
 use std::format;
@@ -32,7 +32,7 @@ pub fn check(history: &[Operation], quorums: Quorums, counts: impl Fn(&Operation
         }
     }
     let looked_at =
-        format!("{results} results of increments, each including all increments acknowledged earlier");
+        format!("{results} increment results, each including all increments acknowledged earlier");
     (!keys.is_empty()).then(|| findings.conclude("results", looked_at))
 }
 

@@ -115,7 +115,7 @@ impl Sample {
         }
     }
 
-    /// Adds an operation that starts 10 ns after the start of the previous one.
+    /// Adds an operation that starts 10 ns later than the previous one.
     fn push(&mut self, kind: Kind, value: Option<Bytes>, context: Option<Bytes>, result: End) {
         let start = Instant(self.history.len() as u64 * 10);
         let (key, end) = (Bytes::from(KEY), Some(Instant(start.0 + 5)));

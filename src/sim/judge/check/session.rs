@@ -5,17 +5,16 @@
 //! defines which writes a read must observe:
 //!
 //! - *read your writes*: its own session's earlier acknowledged writes to the key;
-//! - *monotonic reads*: everything that its own session's earlier reads of the key observed;
-//! - *monotonic writes*: for each write to the key that it observes, the earlier writes to the key in that write's
-//!   session;
-//! - *writes follow reads*: for each write to the key that it observes, everything observed by earlier reads of the key
-//!   in that write's session;
+//! - *monotonic reads*: everything observed by its own session's earlier reads of the key;
+//! - *monotonic writes*: for each write to the key that it observes, the writing session's earlier writes to the key;
+//! - *writes follow reads*: for each write to the key that it observes, everything observed by the writing session's
+//!   earlier reads of the key;
 //! - *causal*: the acknowledged writes to the key in the read's causal past, and everything observed by reads of the
 //!   key in that past. The causal past spans all keys: it consists of the earlier steps of the read's session, the
 //!   causal pasts of the writes that those steps observed, and so on.
 //!
 //! Causal consistency implies the other four guarantees, each of which considers only one key at a time. A write of
-//! unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read observed it.
+//! unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read did.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -35,8 +34,8 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// Causal consistency is decided only if the number of sessions times the number of steps is at most this limit. The
-/// judge stores one number per write and session.
+/// The limit on sessions times steps, above which the judge skips the causal consistency check. That check stores one
+/// number per session for each write.
 const PASTS_MAX: usize = 1 << 28;
 
 pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) -> Judgement {
@@ -193,8 +192,8 @@ impl<'a> Order<'a> {
             let end = step.operation.end.map_or(u64::MAX, |end| end.0);
             walk.push((if is_read { end } else { step.operation.start.0 }, number));
         }
-        // A write often starts at the moment the previous read in its session completes. The read then sorts first,
-        // because it has the lower index.
+        // A write often starts at the moment the previous read in its session completes. On such a tie, the read sorts
+        // first because it has the lower index.
         walk.sort_unstable();
         let mut past = Past::new(self);
         for (_, number) in walk {
@@ -213,18 +212,19 @@ impl Done {
     }
 }
 
-/// Tracks each session's causal past while the steps are traversed.
+/// Tracks each session's causal past as the check traverses the steps.
 struct Past<'a> {
     order: &'a Order<'a>,
     /// The steps of session `b` with numbers below `sessions[a][b]` are in the causal past of session `a`. Steps are
     /// numbered across all sessions.
     sessions: Vec<Vec<usize>>,
-    /// For each key, the writes with a known dot, each with its causal past, which includes the write itself.
+    /// For each key, the writes with a known dot and their causal pasts. A write's causal past includes the write
+    /// itself.
     writes: Vec<BTreeMap<Dot, Vec<usize>>>,
-    /// For each key and session, what the session had done to the key as of each of its steps on that key.
+    /// For each key and session, what the session had done to the key after each step on that key.
     done: Vec<BTreeMap<usize, Vec<Done>>>,
-    /// For each session and key, what the session's reads observed. Only the writes that a read adds to this clock are
-    /// examined.
+    /// For each session and key, what the session's reads observed. The check examines only the writes that a read adds
+    /// to this clock.
     met: BTreeMap<(usize, usize), Clock>,
 }
 
@@ -258,8 +258,8 @@ impl<'a> Past<'a> {
         }
     }
 
-    /// Merges the causal pasts of the writes that the read observes into that of the read's session, skipping writes
-    /// that the session has already observed.
+    /// For each write that the read observes, merges the write's causal past into the session's. Skips writes that the
+    /// session has already observed.
     fn learn(&mut self, step: &Step, seen: &Clock) {
         let met = self.met.entry((step.session, step.key)).or_default();
         let own = &mut self.sessions[step.session];
@@ -280,7 +280,7 @@ impl<'a> Past<'a> {
         met.join(seen);
     }
 
-    /// Returns what a read of the step's key must observe, according to the causal past of the step's session.
+    /// Returns what a read of the step's key must observe, given the session's causal past.
     fn required(&self, step: &Step) -> Clock {
         let past = &self.sessions[step.session];
         let mut required = Clock::EMPTY;

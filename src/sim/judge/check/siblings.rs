@@ -4,21 +4,20 @@
 //! ([`writes`](super::writes)). The same holds for the replicas' data at the end of the run.
 //!
 //! A write *has seen* an earlier version if its context covers that version's dot, or if the response that supplied its
-//! context contained either that version or a later one whose write had seen it. A write's version must never appear
-//! alongside a version that the write has seen, even if the write received no response.
+//! context contained either that version or a later version whose write had seen the earlier one. A write's version
+//! must never appear alongside a version that the write has seen, even if the write went unanswered.
 //!
-//! What a write has seen is computed lazily, only when a response contains a version that the write may have replaced.
-//! This saves time, because most replaced versions are never read again, and many clones of the simulation are checked
-//! during a run.
+//! What a write has seen is computed lazily, when a response contains a version that the write may have replaced. This
+//! saves time, because most replaced versions are never read again and each run checks many clones of the simulation.
 //!
-//! A write with neither a context nor a response proves nothing, because there is no way to know what it replaced.
+//! A write with neither a context nor a response proves nothing, because what it replaced is unknown.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with the known dot also replaces
 //! the version with the unknown dot, so neither version may appear afterwards. The store guarantees this only for
 //! writes with a context, and only as long as it remembers the request. Retried requests without a context are
-//! therefore not checked. Retried requests with a context are also skipped if later requests to the key may have caused
-//! the store to forget them. Finally, only a replica that has both attempts knows that they belong together, so a read
-//! may return the first attempt's version unless it overlaps the replicas that acknowledged the retry.
+//! therefore not checked. A retried request with a context is also skipped if later requests to the key may have caused
+//! the store to forget it. Finally, only a replica that has both attempts knows that they belong to the same request,
+//! so the first attempt's version may appear unless the read reaches one of the replicas that acknowledged the retry.
 
 use core::cell::LazyCell;
 use std::format;
@@ -83,7 +82,7 @@ pub fn held(cluster: ClusterId, history: &[Operation], probe: &Probe) -> Check {
 }
 
 impl Writes<'_> {
-    /// Checks the versions in `shown`, which were returned as siblings in a response at `end`. `clock` is the clock in
+    /// Checks the versions in `shown`, which a response returned as siblings at time `end`. `clock` is the clock in
     /// that response's context.
     fn judge<F: FnOnce() -> Clock>(
         &self,
@@ -120,7 +119,7 @@ impl Writes<'_> {
                 (is_it(write) && self.has_seen(write, dot)) || has_read()
             });
             if let Some(by) = known {
-                let text = format!("{}, although it covers the write that replaced it: {by}", name(write));
+                let text = format!("{}, but its clock covers the write that replaced it: {by}", name(write));
                 found(Finding::new("returned", text).by(write.operation).by(by));
             } else if let Some(by) = beside {
                 let by = self.writes[by].operation;
@@ -140,7 +139,7 @@ mod tests {
     use crate::sim::judge::check::sample::{CLUSTER, Sample};
     use crate::sim::world::operation::Kind;
 
-    /// Returns a history with two concurrent writes, and a read that returns both versions.
+    /// Returns a history with two concurrent writes and a read that returns both versions.
     fn beside() -> Sample {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
@@ -183,10 +182,10 @@ mod tests {
         assert!(!held.ok && held.detail.contains("k holds v0") && !held.detail.contains("get k"), "{held:?}");
     }
 
-    /// The second write's context covers the first write, so their versions must not be siblings, even though the
-    /// second write received no response.
+    /// The second write received no response, but its context covers the first write, so their versions must not be
+    /// siblings.
     #[test]
-    fn a_write_without_a_response_is_not_a_sibling_of_a_version_it_had_seen() {
+    fn an_unanswered_write_must_not_be_a_sibling_of_a_version_it_had_seen() {
         let mut sample = risen();
         sample.history[1].result = End::Unknown;
         let read = check(CLUSTER, &sample.history, Quorums::Overlap);
@@ -194,10 +193,10 @@ mod tests {
         assert!(!held(CLUSTER, &sample.history, &sample.probe()).ok);
     }
 
-    /// A retried request created two versions. A later write replaced the acknowledged one, but appears as a sibling of
-    /// the other.
+    /// A retried request created two versions. A later write replaced the acknowledged version, but the unacknowledged
+    /// one remains as a sibling.
     #[test]
-    fn a_second_version_of_a_replaced_request_is_detected_while_the_store_remembers_the_request() {
+    fn a_leftover_version_of_a_retried_request_is_detected_while_the_store_remembers_the_request() {
         let mut sample = risen();
         let request = Some(RequestId { client: 1, number: 1 });
         let mut first = sample.history[0].clone();
@@ -242,7 +241,7 @@ mod tests {
         let mut risen = sample.clone();
         sample.read();
         assert!(check(CLUSTER, &sample.history, Quorums::Overlap).ok);
-        // The read observes the delete, but still returns the value.
+        // The read observes the delete but still returns the value.
         risen.read();
         let value = alive.versions()[0].value.clone();
         if let End::Found { values, .. } = &mut risen.history[2].result {

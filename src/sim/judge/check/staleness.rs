@@ -2,8 +2,8 @@
 //! started. Staleness is measured both as the number of missed writes and as the time since the first of them was
 //! acknowledged.
 //!
-//! When R + W > N, no read is stale ([`recency`](super::recency)). With smaller quorums, reads may be stale, but fewer
-//! nodes need to respond.
+//! When R + W > N, no read is stale ([`recency`](super::recency)). With smaller quorums, fewer nodes need to respond,
+//! but reads may be stale.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;
@@ -33,8 +33,8 @@ pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
 }
 
 fn of_key(answers: &Answers, missed: &mut Vec<Missed>) {
-    // Nearly every read's context covers all writes by each actor up to that actor's highest acknowledged counter. Only
-    // the remaining reads are compared dot by dot.
+    // Nearly every read's context covers each actor's writes up to the highest acknowledged counter. Only the remaining
+    // reads are compared dot by dot.
     let (mut highest, mut count) = (BTreeMap::<Actor, u64>::new(), 0);
     for (read, seen) in &answers.reads {
         while let Some((_, dot, _)) = answers.writes.get(count).filter(|write| write.0 < read.start) {

@@ -1,5 +1,5 @@
-//! Storage integrity: at the end of the run, every table, log and manifest on every disk matches its checksums, and
-//! these files are consistent with each other ([`inspect`]). Damage caused by faults must have been repaired by then.
+//! Storage integrity: at the end of the run, all tables, logs and manifests on every disk match their checksums and are
+//! consistent with each other ([`inspect`]). Any damage caused by faults must have been repaired by then.
 
 use std::format;
 
@@ -7,7 +7,7 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::disk::SimDisk;
 use crate::storage::inspect::inspect;
 
-/// Checks the integrity of copies of the nodes' disks. The first disk belongs to n1.
+/// Checks the integrity of the nodes' disks, using copies. The first disk belongs to n1.
 pub fn check<'a>(disks: impl IntoIterator<Item = &'a SimDisk>) -> Check {
     let mut findings = Findings::default();
     let (mut count, mut bytes) = (0, 0);

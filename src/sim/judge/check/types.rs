@@ -1,18 +1,18 @@
-//! Convergent types: the value read from a counter includes every increment that the read observes, exactly once. A set
-//! contains every member that was added, except those removed by a client that had seen them. Neither contains anything
-//! else.
+//! Convergent types: when a read returns a counter's value, each increment that the read observes counts exactly once.
+//! A set contains every member that was added, except those removed by a client that had seen them. Neither type
+//! contains anything else.
 //!
 //! A read observes an edit if its response context covers the edit's dot. The value must reflect every acknowledged
-//! edit that the read observes, and may reflect unanswered edits. It may reflect a retried edit even if the read does
-//! not observe the acknowledged attempt, because the read may observe a different one. All attempts of a request count
-//! as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely to match any
-//! combination of increments.
+//! edit that the read observes and may reflect unanswered edits. The value may also reflect a retried edit whose
+//! acknowledged attempt the read does not observe, because the read may observe a different attempt. All attempts at a
+//! request count as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely
+//! to match any combination of increments.
 //!
 //! If only one request added a member and a client then removed it, a retry of that request must not resurrect the
 //! member. This holds as long as the store remembers the request ([`DONE_MAX`]).
 //!
-//! This check has a limitation: after a delete, or with too many increments of unknown outcome, a sum is checked only
-//! against a lower and an upper bound.
+//! This check has a limitation: after a delete, or if too many increments have an unknown outcome, it compares a sum
+//! only with lower and upper bounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -83,7 +83,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Option<Check> {
             key.judge(&shown, &mut |wrong| findings.add(|| wrong.found_by(read)));
         }
     }
-    let looked_at = format!("{reads} reads of counters and sets, each with every known edit exactly once");
+    let looked_at = format!("{reads} reads of counters and sets, each with every known edit counted once");
     (!keys.is_empty()).then(|| findings.conclude("types", looked_at))
 }
 
@@ -103,11 +103,11 @@ pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
         key.judge(&shown, &mut |wrong| findings.add(|| wrong.held_in(name)));
     }
     let looked_at =
-        format!("{} counters and sets held at the end, each with every edit exactly once", keys.len());
+        format!("{} counters and sets held at the end, each with every edit counted once", keys.len());
     (!keys.is_empty()).then(|| findings.conclude("types-held", looked_at))
 }
 
-/// Returns the operations on each key that was edited but never overwritten.
+/// For each key that was edited but never overwritten, returns the operations on that key.
 pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
     let edits = history.iter().filter(|operation| operation.kind.is_edit());
     let edited: BTreeSet<&Bytes> = edits.map(|edit| &edit.key).collect();
@@ -131,7 +131,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Returns whether this edit is reflected in a value returned with `clock` at `end`.
+    /// Returns whether this edit is reflected in a value that was read with `clock` at time `end`.
     fn known(&self, clock: &Clock, end: Instant) -> Known {
         match self.acknowledged {
             _ if self.tries == 0 || self.start > end => Known::No,
@@ -146,14 +146,14 @@ impl<'a> Edit<'a> {
         text.and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns whether this edit may have removed the member that `add` added.
+    /// Returns whether this edit may have removed the member that `add` inserted.
     fn may_remove(&self, add: &Edit, clock: &Clock, end: Instant) -> bool {
         let is_over = |remove: &Operation| remove.end.is_some_and(|ended| ended < add.start);
         let is_meant = self.kind == Kind::Delete || (self.kind == Kind::Srem && self.value == add.value);
         is_meant
             && self.known(clock, end) != Known::No
             && match self.acknowledged {
-                // A removal that completed before `add` started, or that found nothing to remove, cannot have removed
+                // A removal that found nothing to remove, or that completed before `add` started, cannot have affected
                 // the member.
                 Some((_, remove, removed)) => {
                     !(self.tries == 1 && (is_over(remove) || (self.kind == Kind::Srem && removed == 0)))
@@ -191,7 +191,7 @@ impl<'a> Edits<'a> {
         self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
     }
 
-    /// Returns whether a register may have forgotten a request before its last retry, and so applied it again.
+    /// Returns whether a register may have forgotten a request before its last retry and therefore applied it again.
     fn is_forgotten(&self, edit: &Edit) -> bool {
         let end =
             |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
@@ -203,8 +203,8 @@ impl<'a> Edits<'a> {
         self.edits.iter().filter(move |edit| edit.kind == kind)
     }
 
-    /// Returns the sum or the members that a reader saw. If the key may be either a counter or a set, a value that is
-    /// not a number counts as a member.
+    /// Returns the sum or the members that a reader saw. If the key could be either a counter or a set, a non-numeric
+    /// value counts as a member.
     fn told<'v>(&self, values: &'v [Bytes]) -> Shown<'v> {
         let number =
             |value: &Bytes| core::str::from_utf8(value).ok().and_then(|text| text.parse::<i64>().ok());
@@ -292,7 +292,8 @@ impl<'a> Edits<'a> {
                 }
                 (true, _, [add]) if add.tries == 1 || (add.acknowledged.is_some() && self.remembers()) => {
                     if let Some(remove) = removes.iter().find(|remove| remove.took_out(shown.clock)) {
-                        let text = format!("{member_text}, although it covers the removal: {}", remove.first);
+                        let text =
+                            format!("{member_text}, but its clock covers the removal: {}", remove.first);
                         found(Finding::new("member-returned", text).by(remove.first));
                     }
                 }
@@ -385,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn an_increment_of_unknown_outcome_counts_at_most_once() {
+    fn an_increment_of_unknown_outcome_is_counted_at_most_once() {
         for (sum, ok) in [("5", true), ("35", true), ("65", false), ("20", false)] {
             let mut sample = edited(&[(Kind::Incr, "5"), (Kind::Incr, "30")]);
             sample.history[1].result = End::Unknown;
@@ -396,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retried_increment_counts_once() {
+    fn a_retried_increment_is_counted_only_once() {
         let id = Some(RequestId { client: 1, number: 1 });
         let mut sample = Sample::default();
         sample.edit_by(OTHER, Kind::Incr, "30", id);
@@ -438,12 +439,11 @@ mod tests {
         passes(&shown(&gone, &gone));
         fails(
             &shown(&gone, &[(Kind::Sadd, "x"), (Kind::Srem, "x"), (Kind::Sadd, "a")]),
-            "a, although it covers the removal",
+            "a, but its clock covers the removal",
         );
     }
 
-    /// The result of the first attempt survived on the other side of a partition, and the store returns the member that
-    /// it added.
+    /// The member added by the first attempt survived on the other side of a partition, and the store returns it.
     #[test]
     fn a_member_resurrected_by_a_retry_is_detected_while_the_store_remembers_the_request() {
         let id = Some(RequestId { client: 1, number: 1 });
@@ -464,7 +464,7 @@ mod tests {
         alone.edit(Write { actor: OTHER, above: 0, stamp: WallTime(0), id: None }, &nameless).expect("a set");
         sample.held.merge(&alone);
         sample.read();
-        fails(&sample, "a, although it covers the removal");
+        fails(&sample, "a, but its clock covers the removal");
         for _ in 0..DONE_MAX {
             sample.edit(Kind::Sadd, "b");
         }

@@ -3,8 +3,8 @@
 //! value that the client has not seen.
 //!
 //! A write with a context can replace only what that context covers. A write without a context replaces everything that
-//! its coordinator holds, and its response context covers what was replaced. If such a write received no response, it
-//! may have replaced anything.
+//! its coordinator holds, and its response context covers what was replaced. If a write has neither a context nor a
+//! response, it may have replaced anything.
 //!
 //! If a replica's clock covers a value that the replica does not have, the clock also covers the write that replaced
 //! the value, because replicas always receive clocks and versions together. The rule therefore holds for every read,
@@ -24,11 +24,11 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::writes::{Known, Write, Writes, keys};
 use crate::sim::world::operation::{End, Operation};
 
-/// The puts whose values a read may still have to return. Nearly every read observes the writes that replaced the
-/// values of all other puts, so usually only the few puts in this list are examined.
+/// The puts whose values a read may still have to return. All other puts have been replaced by writes that nearly every
+/// read observes, so the check usually examines only the few puts in this list.
 struct Standing {
     puts: Vec<usize>,
-    /// For each actor, the highest counter of any of its writes that replaced a put no longer in `puts`.
+    /// For each actor, the highest counter among the writes that replaced the puts removed from `puts`.
     replaced_by: BTreeMap<Actor, u64>,
 }
 
@@ -48,7 +48,7 @@ pub fn check(cluster: ClusterId, history: &[Operation]) -> Check {
             }
         }
     }
-    findings.conclude("visibility", format!("{reads} reads, each with every value that its context covers"))
+    findings.conclude("visibility", format!("{reads} reads, each returning every value its context covers"))
 }
 
 impl Standing {
@@ -66,8 +66,8 @@ impl Standing {
         let later = puts.split_off(begun);
         puts.retain(|&number| {
             let by = check_put(key, number, read, known, findings).map(|by| by.operation);
-            // Nearly all later reads observe a write that was acknowledged before this read started, so they need not
-            // return the value that the write replaced.
+            // If a write was acknowledged before this read started, nearly all later reads observe the write and need
+            // not return the value that it replaced.
             let by = by.filter(|by| by.end.is_some_and(|end| end < read.start)).and_then(Operation::dot);
             let by = by.filter(|dot| known.clock.covers(*dot));
             if let Some(Dot { actor, counter }) = by {
@@ -80,8 +80,7 @@ impl Standing {
     }
 }
 
-/// Checks that a read returned a put's value, unless the value may have been replaced. Returns a write that may have
-/// replaced the value.
+/// Checks that a read returned a put's value, unless another write may have replaced it. Returns that write, if any.
 fn check_put<'w, 'a>(
     key: &'w Writes<'a>,
     number: usize,
@@ -111,7 +110,7 @@ fn check_put<'w, 'a>(
     by
 }
 
-/// Checks that a read's context covers the values that it returned.
+/// Checks that a read's context covers the values that the read returned.
 fn check_covered(key: &Writes, read: &Operation, clock: &Clock, findings: &mut Findings) {
     let End::Found { values, .. } = &read.result else { return };
     for write in values.iter().filter_map(|value| Some(&key.writes[key.putter(value)?])) {
@@ -136,8 +135,8 @@ mod tests {
     use crate::sim::world::operation::Kind;
     use std::vec;
 
-    /// Returns a history of a put, a second write, and a read that observes both writes but does not return the first
-    /// value.
+    /// Returns a history consisting of a put, a second write, and a read that observes both writes but does not return
+    /// the first value.
     fn hidden(second: Kind, context: Option<&Clock>) -> Sample {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);
@@ -205,7 +204,7 @@ mod tests {
         assert!(kinds(&sample).is_empty());
     }
 
-    /// The second attempt started after the read, and was acknowledged with the first attempt's dot.
+    /// The second attempt started after the read and was acknowledged with the first attempt's dot.
     #[test]
     fn a_read_may_observe_a_write_that_was_acknowledged_only_after_a_retry() {
         let mut sample = hidden(Kind::Put, None);

@@ -19,20 +19,20 @@ use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The maximum number of writes recorded as having replaced one version. The earliest are kept, because later responses
-/// are the most likely to reflect them.
+/// The maximum number of replacing writes recorded for each version. The earliest are kept, because later responses are
+/// the most likely to reflect them.
 const REPLACERS: usize = 4;
 
 /// A write that was not rejected.
 pub struct Write<'a> {
     pub operation: &'a Operation,
-    /// The dot in the write's response, or `None` if there was no response or if other attempts of the request may
+    /// The dot in the write's response, or `None` if there was no response or if other attempts at the request may
     /// count as separate writes.
     pub dot: Option<Dot>,
     /// Whether the request was attempted more than once. Each attempt may have its own dot.
     pub is_retried: bool,
     /// Whether the coordinator rewrote the value under a second dot. Readers may have seen only the first version,
-    /// which replaced fewer versions than the second and whose dot appears in no response.
+    /// which replaced less than the second did. The first dot appears in no response.
     pub is_again: bool,
     /// The start time of the request's first attempt. A later attempt may be acknowledged with the first attempt's dot.
     began: Instant,
@@ -42,7 +42,7 @@ pub struct Write<'a> {
     replacers: OnceCell<Vec<usize>>,
     /// The indices of the writes whose versions were in the response that supplied this write's context.
     found: OnceCell<Vec<usize>>,
-    /// The index of the write that last explained why a read did not return this write's value.
+    /// The cached result of the last search for a write that could have replaced this one, as an index.
     gone_by: Cell<usize>,
 }
 
@@ -59,7 +59,7 @@ pub struct Writes<'a> {
     by_value: OnceCell<Map<&'a Bytes, usize>>,
 }
 
-/// A read's observed clock and completion time.
+/// The clock that a read observed, and the time at which the read completed.
 pub struct Known<'a> {
     pub clock: &'a Clock,
     pub end: Instant,
@@ -67,9 +67,9 @@ pub struct Known<'a> {
     pub anonymous: bool,
 }
 
-/// Returns the writes to each key, excluding keys of convergent types, which the [`types`](super::types) check handles.
+/// Returns the writes to each key. Keys that hold convergent types are left to the [`types`](super::types) check.
 pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Writes<'_>> {
-    // Maps each request to the start time of its first attempt and whether there were other attempts.
+    // Records when each request's first attempt started and whether there were other attempts.
     let mut tries: Map<RequestId, (Instant, bool)> = Map::default();
     let counts = |operation: &&Operation| operation.is_write() && operation.class() != Class::Rejected;
     for write in history.iter().filter(counts) {
@@ -147,8 +147,8 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the indices of the writes that replaced the version created by write `number`, whose dot is `dot`. The
-    /// list contains at most `REPLACERS` writes, all with known dots. Only writes that started later are examined,
-    /// because a context is issued after the writes that it covers.
+    /// list contains at most `REPLACERS` writes, all with known dots. The search examines only writes that started
+    /// later, because a context is issued after the writes that it covers.
     pub fn replacers(&self, number: usize, dot: Dot) -> &[usize] {
         self.writes[number].replacers.get_or_init(|| {
             let later = self.writes.iter().enumerate().skip(number + 1);
@@ -165,7 +165,7 @@ impl<'a> Writes<'a> {
             let by = &self.writes[by];
             self.may_know(by, known) && self.could_replace(by, write, dot)
         };
-        // The write that explained the previous read usually explains this one too.
+        // The write found for the previous read usually qualifies for this one too.
         let last = write.gone_by.get();
         if last != number && is_it(last) {
             return Some(&self.writes[last]);
@@ -183,8 +183,9 @@ impl<'a> Writes<'a> {
                 || (known.anonymous && (dot.is_none() || write.is_retried || write.is_again)))
     }
 
-    /// Returns whether `by` could have replaced the version of `write`, whose dot is `dot`. This is also possible if
-    /// `by` replaced the version from another attempt of the same request, even though that version's dot is unknown.
+    /// Returns whether `by` could have replaced the version that `write` created, whose dot is `dot`. This includes the
+    /// case where `by` replaced the version from another attempt at the same request, even though that version's dot is
+    /// unknown.
     fn could_replace(&self, by: &Write, write: &Write, dot: Dot) -> bool {
         let is_same = write.operation.request.is_some() && write.operation.request == by.operation.request;
         let replaced = self.replaced(by).filter(|_| by.operation.context.is_some() || !by.is_retried);
@@ -194,9 +195,9 @@ impl<'a> Writes<'a> {
             })
     }
 
-    /// Returns the indices of the writes whose versions were in the response that supplied this write's context. The
-    /// context is assumed to come from the last response that carried it before the write. Responses to the same client
-    /// take precedence.
+    /// Returns the indices of the writes whose versions were in the response that supplied this write's context.
+    /// Assumes that this was the last response to carry the context before the write started. Responses to the same
+    /// client take precedence.
     fn found(&self, number: usize) -> &[usize] {
         let write = &self.writes[number];
         write.found.get_or_init(|| {

@@ -110,7 +110,7 @@ impl Group<'_> {
         self.table
     }
 
-    /// Draws the clients' active period and request rate. A group may send at a high rate for a short time, or at a low
+    /// Draws the clients' active period and request rate. A group may send at a high rate for a short time or at a low
     /// rate for a long time.
     fn pace(&mut self, duration: Duration) {
         let mut draws = self.draft.stream("clients", "window", self.number);

@@ -12,7 +12,7 @@ use crate::member::neighbours::WATCHED;
 use crate::node::limits;
 use crate::sim::world::network::Shape;
 
-/// Assumptions about the size of a small entry, the number of keys in a table, and the number of damaged tables on one
+/// Assumed values for the size of a small entry, the number of keys in a table, and the number of damaged tables on one
 /// node. They determine how long a node may take to repair its disk.
 const ENTRY_BYTES: u64 = 64;
 const KEYS: u64 = 2_000;
@@ -26,7 +26,7 @@ pub struct Size {
     pub zones: u64,
     /// The interval between gossip rounds.
     pub gossip: Duration,
-    /// The interval between Merkle exchanges with another replica.
+    /// The interval between a node's Merkle exchanges.
     pub exchange: Duration,
 }
 
@@ -59,7 +59,7 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         percent(draws, 40).then_some(Value::Array(zones))
     });
     draft.set("cluster", "hosts", |draws| {
-        // The first nodes are on distinct hosts, so that there are enough hosts even after a node has left.
+        // The first few nodes are on distinct hosts so that enough hosts remain even after a node has left.
         let host = |node| Value::from(std::format!("h{}", if node <= n { node } else { draws.below(n + 3) }));
         let hosts: Vec<Value> = (0..nodes).map(host).collect();
         percent(draws, 20).then_some(Value::Array(hosts)).filter(|_| nodes > n + 1)
@@ -74,12 +74,11 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         let prefixes = Value::Array(prefixes.collect());
         percent(draws, 30).then_some(prefixes)
     });
-    // If each key has only one replica, lost data cannot be repaired, so faults must stay restricted.
+    // If each key has only one replica, lost data cannot be repaired, so faults must remain restricted.
     draft.set("run", "unrestricted", |draws| (percent(draws, 5) && n > 1).then_some(Value::Boolean(true)));
     let millis = Duration::from_millis;
     let gossip = draft.span("cluster", "gossip_every", |draws| log_span(draws, millis(50), millis(1_000)));
-    // In a large cluster, a watcher receives a heartbeat directly only every fourth round, so the timeout must be
-    // longer.
+    // In a large cluster, a watcher receives a direct heartbeat only every fourth round, so the timeout must be longer.
     let rounds = if nodes > WATCHED as u64 { 5 } else { 3 };
     draft.set("cluster", "suspect_after", |draws| Some(span(gossip.saturating_mul(rounds + draws.below(5)))));
     let exchange =
@@ -140,8 +139,8 @@ pub fn draw_machines(draft: &mut Draft, size: &Size) {
 }
 
 /// Sets the cluster's recovery deadline. A node compares its data with only one random replica at a time, so finding
-/// the last difference may take a long time. A node also finds and repairs its damaged tables one at a time, and
-/// fetches the data for each table page by page. With small limits, a page may contain only one key.
+/// the last difference may take a long time. A node also finds and repairs its damaged tables one at a time, fetching
+/// each table's data page by page. With small limits, a page may contain only one key.
 fn draw_settle(draft: &mut Draft, size: &Size) {
     let limit = |name| draft.get("limits", name).and_then(Value::as_integer).unwrap_or(i64::MAX) as u64;
     let page = limit("refetch_entries").min(limit("refetch_bytes") / ENTRY_BYTES).max(1);
@@ -155,7 +154,7 @@ fn draw_settle(draft: &mut Draft, size: &Size) {
     draft.set("run", "settle", |_| Some(span(Duration::from_millis(settle))));
 }
 
-/// Randomises about a third of the limits, for half of all seeds. Small limits exercise the code paths that run when a
+/// For half of all seeds, randomises about a third of the limits. Small limits exercise the code paths that run when a
 /// limit is reached.
 fn draw_limits(draft: &mut Draft) {
     let is_limited = percent(&mut draft.stream("limits", "any", 0), 50);

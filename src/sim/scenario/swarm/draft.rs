@@ -26,7 +26,7 @@ const ORDER: [&str; 13] = [
     "expect",
 ];
 
-/// A scenario file that is being randomly generated.
+/// A scenario file that is being generated at random.
 pub struct Draft {
     seed: u64,
     /// The values set in the file, plus those generated so far.
@@ -44,7 +44,7 @@ impl Draft {
         Stream::new(self.seed, &format!("swarm.{table}.{key}"), entity)
     }
 
-    /// Draws a value for a key, unless the file sets it. If `draw` returns `None`, the key is omitted and its default
+    /// Draws a value for a key unless the file sets one. If `draw` returns `None`, the key is omitted and its default
     /// applies.
     pub fn set(&mut self, table: &str, key: &str, draw: impl FnOnce(&mut Stream) -> Option<Value>) {
         let mut stream = self.stream(table, key, 0);
@@ -57,8 +57,7 @@ impl Draft {
     }
 
     /// Like [`Draft::set`], but also returns the value as a number for use in later draws. If the file sets a value of
-    /// the wrong type, those draws use a random number instead, and the error is reported when the resulting scenario
-    /// is parsed.
+    /// the wrong type, those draws use a random number instead, and the parser reports the error later.
     pub fn number(&mut self, table: &str, key: &str, draw: impl Fn(&mut Stream) -> u64) -> u64 {
         self.set(table, key, |stream| Some(draws::number(draw(stream))));
         let number = self.get(table, key).and_then(Value::as_integer);

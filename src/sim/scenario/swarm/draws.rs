@@ -14,8 +14,8 @@ pub fn percent(stream: &mut Stream, share: u32) -> bool {
 }
 
 /// Returns an approximately log-uniform number in `low..=high`. To avoid floating-point arithmetic, the function first
-/// draws an octave (a range from one power of two to the next), and then a number within that octave. Zero is an octave
-/// of its own.
+/// draws an octave (a range from one power of two to the next) and then a number within that octave. Zero forms an
+/// octave of its own.
 pub fn log(stream: &mut Stream, low: u64, high: u64) -> u64 {
     assert!(low <= high, "low must not exceed high");
     let octave = |number: u64| u64::BITS - number.leading_zeros();
@@ -45,7 +45,7 @@ pub fn span(Duration(nanos): Duration) -> Value {
     Value::String(format!("{}{name}", nanos / unit))
 }
 
-/// Formats a percentage, given in `hundredths` of a percent.
+/// Formats a share given in `hundredths` of a percent.
 pub fn share(hundredths: u64) -> Value {
     Value::String(format!("{}", Ppm(hundredths as u32 * 100)))
 }

@@ -10,7 +10,7 @@ use super::draws::{percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
-/// For some seeds, makes nodes join during the run, or makes one node leave. Does nothing if the file specifies its own
+/// For some seeds, makes nodes join or one node leave during the run. Does nothing if the file specifies its own
 /// faults.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("fault") || size.nodes < 2 {

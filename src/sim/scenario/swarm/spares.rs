@@ -1,4 +1,4 @@
-//! Generates spares and a load spike that causes them to join.
+//! Generates spares, plus a load spike that makes them join the cluster.
 
 use toml::Value;
 
@@ -8,8 +8,9 @@ use super::draft::Draft;
 use super::draws::{log_span, number, percent, span};
 use crate::base::time::Duration;
 
-/// For `share` percent of the seeds, turns the last nodes into spares, but never founders. CPUs are slow in such a
-/// world, so a few requests overload them. `has_clients` is true if the file configures its own clients.
+/// For `share` percent of seeds, turns the last few nodes into spares. Founders never become spares. CPUs are slow in
+/// such a world, so a few requests are enough to overload them. `has_clients` is true if the file configures its own
+/// clients.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool, share: u32) {
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer).unwrap_or(1).max(1);
     let room = size.nodes.saturating_sub(founders as u64);

@@ -1,9 +1,10 @@
-//! Storms: short, small worlds in which many faults strike in quick succession while clients contend for a few keys.
+//! Storms: small, short-lived worlds in which many faults strike in quick succession while clients contend for a few
+//! keys.
 //!
-//! A race needs a fault within milliseconds of a request, and often a second fault before the cluster has recovered
-//! from the first. Independent faults in a long run rarely line up like that. A storm costs a fraction of such a run,
-//! and spends all of its time in these situations. Most seeds therefore produce storms; the others cover large
-//! clusters, large values and long quiet periods.
+//! Triggering a race takes a fault within milliseconds of a request, and often a second fault before the cluster has
+//! recovered from the first. Independent faults in a long run rarely coincide in this way. A storm is far cheaper to
+//! simulate than a long run and spends all of its time in such situations. Most seeds therefore produce storms; the
+//! others cover large clusters, large values and long quiet periods.
 
 pub mod faults;
 
@@ -20,7 +21,7 @@ use crate::base::time::Duration;
 
 /// The percentage of seeds that produce a storm.
 const SHARE: u32 = 90;
-/// The settings with which a client group departs from the cluster's consistency.
+/// The settings that let a client group override the cluster's consistency.
 const LEVELS: [&str; 7] = ["r", "w", "pr", "pw", "dw", "zones", "sloppy"];
 const PLAIN: &[&str] = &["get", "update", "put", "add", "delete", "recreate", "stale"];
 const TYPED: &[&str] = &["incr", "sadd", "srem", "clash"];
@@ -31,7 +32,7 @@ pub fn is_storm(draft: &Draft) -> bool {
     percent(&mut draft.stream("storm", "any", 0), SHARE)
 }
 
-/// Draws the settings for which a storm has its own distributions. The ordinary draws supply the rest.
+/// Draws the settings that have storm-specific distributions. The ordinary draws supply the rest.
 pub fn draw_settings(draft: &mut Draft) {
     let (micros, millis) = (Duration::from_micros, Duration::from_millis);
     draft.set("run", "duration", |draws| Some(span(log_span(draws, millis(2_500), millis(8_000)))));
@@ -39,7 +40,7 @@ pub fn draw_settings(draft: &mut Draft) {
     let nodes = draft.number("cluster", "nodes", |draws| pick(draws, &[2, 3, 3, 3, 4, 4, 5, 5, 5, 6, 6]));
     draft.set("cluster", "n", |draws| Some(number(pick(draws, &[1, 2, 3, 3, 3, 3, 3, 3, 3, 5]).min(nodes))));
     draft.set("cluster", "gossip_every", |draws| Some(span(log_span(draws, millis(50), millis(250)))));
-    // A short timeout also shortens the interval that the budget requires between two damaged disks.
+    // A short timeout also shortens the budget's minimum interval between faults that damage different disks.
     draft.set("cluster", "request_timeout", |draws| Some(span(log_span(draws, millis(200), millis(1_000)))));
     draft.set("cluster", "sloppy", |draws| Some(Value::Boolean(percent(draws, 55))));
     draft.set("network", "duplication", |draws| {
@@ -52,7 +53,8 @@ pub fn draw_settings(draft: &mut Draft) {
     });
 }
 
-/// Makes the drawn client groups busy, and concentrates them on a few small keys, usually of one kind.
+/// Raises the request rate of the drawn client groups and concentrates their requests on a few small keys, usually of
+/// one kind.
 pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
     let mut draws = draft.stream("storm", "clients", 0);
     let kinds = [PLAIN, PLAIN, PLAIN, PLAIN, STRONG, STRONG, STRONG, TYPED, TYPED, &[]];
@@ -104,7 +106,7 @@ fn levels(draws: &mut Stream, size: &Size) -> Table {
     levels
 }
 
-/// Returns weights for the first of `actions`, and for most of the others.
+/// Returns weights for the first action in `actions` and for most of the others.
 fn mix(draws: &mut Stream, actions: &[&str]) -> Table {
     let weights = actions.iter().enumerate().filter_map(|(place, &action)| {
         let weight = number(log(draws, 4, 60));

@@ -23,7 +23,7 @@ pub struct Content {
     groups: Vec<Arc<Vec<Chunk>>>,
 }
 
-/// Checksums consecutive references to the same chunk only once.
+/// Computes the checksum only once for consecutive occurrences of the same chunk.
 impl Hash for Content {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         hasher.write_u64(self.len());
@@ -65,7 +65,7 @@ impl Content {
         Arc::make_mut(self.groups.get_mut(index / GROUP)?).get_mut(index % GROUP)
     }
 
-    /// Returns the last chunk, first appending a new one if the last is full.
+    /// Returns the last chunk. If that chunk is full, appends a new one and returns it instead.
     fn last_mut(&mut self) -> &mut Chunk {
         if self.groups.last().is_none_or(|group| group.len() == GROUP && is_full(&group[GROUP - 1])) {
             self.groups.push(Arc::new(Vec::with_capacity(GROUP)));
@@ -110,7 +110,7 @@ impl Content {
         }
     }
 
-    /// Appends zeros. Chunks that consist entirely of these zeros share a single allocation.
+    /// Appends zeros. Chunks that consist entirely of appended zeros share a single allocation.
     pub fn append_zeros(&mut self, len: usize) {
         let zeros: Chunk = Arc::new(std::vec![0; CHUNK as usize]);
         let head = len.min((self.len().next_multiple_of(CHUNK) - self.len()) as usize);
@@ -153,8 +153,7 @@ impl Content {
 
     /// Returns the content after a crash. `self` is the content that readers saw before the crash, and `durable` is the
     /// content at the last sync. `survives` is called once per unsynced sector to decide whether the sector survives.
-    /// If synced bytes were truncated or replaced, `survives` is first called once to decide whether the truncation
-    /// survives.
+    /// If synced bytes were truncated or replaced, an extra initial call decides whether the truncation survives.
     pub fn torn(&self, durable: &Content, mut survives: impl FnMut() -> bool) -> Content {
         if self == durable {
             return self.clone();

@@ -6,8 +6,7 @@ use super::SimDisk;
 use super::content::Content;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 
-/// A read-only view of a disk that contains only the synced bytes of files whose directory entries have also been
-/// synced.
+/// A read-only view of a disk. It shows only the synced bytes of files whose directory entries have also been synced.
 #[derive(Clone, Copy, Debug)]
 pub struct Durable<'a>(&'a SimDisk);
 
@@ -61,7 +60,7 @@ mod tests {
     use super::*;
     use crate::storage::{Config, Engine, LogTail};
 
-    /// Reads all new writes from `tail`, and returns their positions and keys.
+    /// Reads all new writes from `tail` and returns their positions and keys.
     fn read(tail: &mut LogTail, disk: &SimDisk) -> Vec<(u64, Vec<u8>)> {
         let mut seen = Vec::new();
         let read =

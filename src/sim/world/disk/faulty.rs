@@ -1,4 +1,4 @@
-//! The kinds of disk fault, and the errors they cause while active.
+//! Disk faults and the errors that they cause while active.
 
 use std::format;
 use std::vec::Vec;
@@ -19,11 +19,11 @@ pub enum Asked {
 /// A fault that makes operations fail temporarily. The data is unaffected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DiskFault {
-    /// The given fraction of operations fails with EIO.
+    /// Operations fail with EIO at the given rate.
     Error { on: Asked, share: Ppm },
     /// The disk fills up after this many more bytes have been written.
     Full { free: u64 },
-    /// The given number of sectors become unreadable.
+    /// This many sectors become unreadable.
     Unreadable { sectors: u32 },
 }
 
@@ -40,11 +40,11 @@ impl DiskFault {
 /// Silent data corruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Damage {
-    /// Bit rot: the given number of bits are flipped.
+    /// Bit rot, which flips the given number of bits.
     Rot { bits: u32 },
     /// Writes to this many sectors were lost, so the sectors read as zeros.
     LostWrite { sectors: u32 },
-    /// The data for one sector was written to a different sector, and the intended sector reads as zeros.
+    /// A write went to the wrong sector, so the intended sector reads as zeros.
     Misdirect,
 }
 
@@ -58,10 +58,10 @@ impl Damage {
     }
 }
 
-/// The files that damage can affect.
+/// The files that can be damaged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Files {
-    /// Only tables. It may be a long time before a node reads the damaged part.
+    /// Only tables. A node might not read the damaged part for a long time.
     #[default]
     Tables,
     /// All files except temporary files and reserved space.

@@ -9,7 +9,8 @@ use crate::sim::world::disk::content::SECTOR;
 use crate::sim::world::disk::faulty::{Active, Damage, DiskFault, Faulty, Files};
 
 impl SimDisk {
-    /// Injects a fault whose random numbers come from `stream`. Returns the number of sectors that become unreadable.
+    /// Injects a fault that draws its random numbers from `stream`. Returns the number of sectors that become
+    /// unreadable.
     pub fn begin_fault(&mut self, fault: usize, what: DiskFault, mut stream: Stream) -> usize {
         let mut active = Active { fault, what, stream: stream.clone(), capacity: 0, unreadable: Vec::new() };
         match what {

@@ -6,15 +6,15 @@ use super::kind::FaultKind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Aim {
-    /// A disk that holds one of the few copies of a just-acknowledged write, while another replica is down or paused.
+    /// A disk that holds one of the few copies of a newly acknowledged write while another replica is down or paused.
     LastCopy,
-    /// The only node that holds a hint for a just-acknowledged write that has only as many durable copies as the client
-    /// requested.
+    /// The only node that holds a hint for a newly acknowledged write, provided that the write has no durable copies
+    /// beyond those that the client requested.
     OnlyHint,
-    /// All replicas of a key that a client has just read or written, while none of them has the key's latest write on
+    /// All replicas of a key that a client has just read or written, if none of them has the key's latest write on
     /// disk.
     Sync,
-    /// A node that is syncing its manifest. Completing the sync would make a flush or a compaction durable.
+    /// A node that is syncing its manifest to make a flush or a compaction durable.
     Manifest,
     /// A running node that other nodes consider down.
     BelievedDead,

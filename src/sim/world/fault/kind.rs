@@ -1,4 +1,4 @@
-//! [`FaultKind`]: the kinds of fault, and their names in scenario files and reports.
+//! [`FaultKind`]: the kinds of fault and their names in scenario files and reports.
 
 use core::fmt;
 

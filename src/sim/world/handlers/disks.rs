@@ -1,7 +1,7 @@
 //! Faults that change, replace or swap disk contents.
 //!
-//! A judge is consulted before data is destroyed. [`World::next_destruction`] reports what the next event would
-//! destroy, and [`World::refuse_next`] vetoes it.
+//! The simulation consults a judge before it destroys data. [`World::next_destruction`] reports what the next event
+//! would destroy, and [`World::refuse_next`] vetoes it.
 
 use std::format;
 
@@ -24,7 +24,7 @@ pub struct Destruction {
 }
 
 impl World {
-    /// Returns the data loss that the next event would cause on a disk, or `None` if it would cause none.
+    /// Returns what the next event would destroy on a disk, or `None` if it would destroy nothing.
     pub fn next_destruction(&self) -> Option<Destruction> {
         match self.queue.peek() {
             Some((_, &Event::Fault { index })) if !self.calm => self.destruction(index),
@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// Vetoes the fault that the next event would inject, and marks it as refused.
+    /// Vetoes the fault that the next event would inject and marks the fault as refused.
     pub fn refuse_next(&mut self) {
         if let Some((_, &Event::Fault { index })) = self.queue.peek() {
             self.effects[index].refused = true;
@@ -51,8 +51,8 @@ impl World {
             Action::Damage { node, what, files } => {
                 let mut disk = self.hosts[node].disk.clone();
                 let amount = disk.damage(what, files, &mut self.draws(index, node));
-                // Damage to a table is detected when the table is read, but damage to the end of a log may look like a
-                // torn write, so the node might not notice the loss.
+                // A node detects damage to a table when it reads the table, but damage to the end of a log may look
+                // like a torn write, so the node might not notice the loss.
                 (node, amount, files == Files::Any, disk)
             }
             // The host currently has another node's disk, which this fault must not affect.
@@ -72,7 +72,7 @@ impl World {
             Action::Restore { node, .. } => {
                 let disk = &self.hosts[node].disk;
                 let (amount, disk) = (disk.used(), disk.replaced_by(self.copies.get(&index)?.clone()));
-                // If the copy was taken after the node last started, the node cannot detect that the copy is stale.
+                // If the copy was taken after the node last started, the node cannot tell that its data is stale.
                 return Some(Destruction { host: node, disk, forgets: true, amount });
             }
             _ => return None,
@@ -110,10 +110,10 @@ impl World {
         self.effects[index].amount = amount;
     }
 
-    /// Saves a copy of a disk so that a fault can restore the copy later.
+    /// Saves a copy of a disk for a fault to restore later.
     pub(super) fn copy(&mut self, index: usize) {
-        // While a node has another node's disk, it has no disk of its own to copy, and the fault that needs the copy
-        // will be marked as refused.
+        // While a node's disk is swapped out, there is nothing to copy, and the fault that needs the copy will be
+        // marked as refused.
         if let Action::Restore { node, .. } = self.faults[index].action
             && self.swap_of(node).is_none()
         {
@@ -123,7 +123,7 @@ impl World {
     }
 
     pub(super) fn swap(&mut self, index: usize, (one, other): (usize, usize)) {
-        // Both nodes must be running: a node that is down may have no disk, or may already have another node's disk.
+        // Both nodes must be running: a node that is down may have no disk or may already have another node's disk.
         if ![one, other].into_iter().all(|node| self.hosts[node].is_up()) {
             self.effects[index].ended = Some(self.now);
             self.coverage.expire();
@@ -139,8 +139,8 @@ impl World {
         }
     }
 
-    /// Returns the index of the fault that swapped a node's disk for another node's, or `None` if the node has its own
-    /// disk.
+    /// Returns the index of the fault that swapped this node's disk with another node's, or `None` if the node has its
+    /// own disk.
     pub(super) fn swap_of(&self, node: usize) -> Option<usize> {
         let swap = self.swapped.iter().find(|(_, one, other)| node == *one || node == *other);
         swap.map(|(fault, _, _)| *fault)

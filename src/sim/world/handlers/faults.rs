@@ -66,7 +66,7 @@ impl World {
     }
 
     /// Delivers an operator's order. An order to remove a node goes to the first running member other than that node.
-    /// If there is none, the operator retries later. As in the real runtime, such an order has no effect if the
+    /// If no such member exists, the operator retries later. As in the real runtime, such an order has no effect if the
     /// recipient does not list the node as a member.
     pub(super) fn order(&mut self, index: usize) {
         let (leaver, orders) = match self.faults[index].action {
@@ -88,7 +88,7 @@ impl World {
             return;
         }
         self.effects[index].effective = true;
-        // An earlier order that another node still holds may be carried out last, so the operator keeps checking N.
+        // Another node may still hold an earlier order and apply it after this one, so the operator keeps checking N.
         if self.calm && orders.n.is_some() {
             self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
         }
@@ -115,7 +115,7 @@ impl World {
         &self.waiting_aims
     }
 
-    /// Returns whether the next event is the start of an aimed fault, whose target has already been chosen.
+    /// Returns whether the next event starts a targeted fault whose target has already been chosen.
     pub fn strikes_next(&self) -> bool {
         let next = self.queue.peek();
         next.is_some_and(
@@ -123,8 +123,8 @@ impl World {
         )
     }
 
-    /// Assigns a target to a waiting aimed fault, which then hits `target` immediately. If `target` is `None`, the
-    /// fault is cancelled.
+    /// Assigns `target` to a fault that is waiting for a target. The fault then starts immediately. If `target` is
+    /// `None`, the fault is cancelled.
     pub fn aim(&mut self, index: usize, target: Option<usize>) {
         self.waiting_aims.retain(|waiting| *waiting != index);
         if let Some(target) = target {
@@ -199,7 +199,7 @@ impl World {
                 self.start(node);
             }
         }
-        // An order is lost if the node that received it stops. The operator notices and reissues it.
+        // An order is lost if its recipient stops. The operator notices and reissues the order.
         let last_n = self.last_order_of_n();
         for index in 0..self.faults.len() {
             let is_order = matches!(self.faults[index].action, Action::Leave { .. }) || Some(index) == last_n;
@@ -209,8 +209,8 @@ impl World {
         }
     }
 
-    /// Returns a fault's index among faults of the same kind. The fault's random draws depend on this index, so adding
-    /// a fault of a different kind does not change them.
+    /// Returns a fault's index among faults of the same kind. Random draws are derived from this index, so they do not
+    /// change when a fault of another kind is added.
     fn ordinal(&self, index: usize) -> u64 {
         let kind = self.faults[index].action.kind();
         self.faults[..index].iter().filter(|fault| fault.action.kind() == kind).count() as u64

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use crate::base::id::{ClusterId, NodeId};
 use crate::base::time::Instant;
 use crate::node::input::Input;
-use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
-use crate::quorum::write::Ack;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
@@ -60,21 +58,6 @@ impl World {
             // In the calm phase, frames are never lost or duplicated, even if the scenario lists such a choice.
             if self.calm { Course::taking(course.takes) } else { course }
         })
-    }
-
-    fn note_message(&mut self, from: usize, to: usize, message: &Message) {
-        let observation = match message {
-            Message::Register { op, key, ask } => {
-                Observation::RegisterAsked { proposer: from, op: *op, key: key.clone(), ask: (**ask).clone() }
-            }
-            Message::Registered { op, answer } => {
-                let answer = (**answer).clone();
-                Observation::RegisterAnswered { replica: from, proposer: to, op: *op, answer }
-            }
-            Message::Stored { ack: Some(Ack::OnNewDisk), .. } => Observation::BlindAck,
-            _ => return,
-        };
-        self.observations.push(observation);
     }
 
     pub(super) fn deliver(&mut self, from: usize, to: usize, frame: &[u8]) {

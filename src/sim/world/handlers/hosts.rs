@@ -1,23 +1,19 @@
 //! Nodes: startup, inputs, step effects, deadlines, syncs and jobs.
 
 use core::mem;
-use std::format;
 use std::string::String;
 
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
 use crate::node::outbox::Reply;
-use crate::node::request::Outcome;
-use crate::ring::placement::Placement;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
-use crate::sim::world::face::Core;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::host::Then;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::Subject;
-use crate::storage::{JobId, Position};
+use crate::storage::JobId;
 
 impl World {
     /// Starts a node that is not running. Returns whether it started successfully.
@@ -38,7 +34,7 @@ impl World {
         opened.is_ok()
     }
 
-    /// Delivers an input to a node as soon as its processor is free.
+    /// Delivers an input to a node as soon as the node's processor is free.
     pub(super) fn give(&mut self, node: usize, input: Input) {
         let host = &mut self.hosts[node];
         if !host.is_up() {
@@ -112,20 +108,6 @@ impl World {
         self.inspect(node);
     }
 
-    fn appended(&self, node: usize) -> Position {
-        self.hosts[node].node.as_ref().map(Core::appended).unwrap_or_default()
-    }
-
-    /// Checks the node's invariants after a step. A node that violates an invariant is stopped, because its later steps
-    /// would be meaningless.
-    fn inspect(&mut self, node: usize) {
-        if let Some(violated) = self.hosts[node].node.as_ref().and_then(Core::violated) {
-            let what = format!("invariant violated by n{} at {}: {violated}", node + 1, self.now);
-            self.unexplained(node, "invariant", what);
-            self.stop(node);
-        }
-    }
-
     /// Records that a node behaved in a way that no injected fault explains.
     pub(super) fn unexplained(&mut self, host: usize, kind: &'static str, what: String) {
         self.observations.push(Observation::Unexplained { host, kind, what });
@@ -179,7 +161,7 @@ impl World {
         }
     }
 
-    /// Applies the results of a step, which take effect when the step completes.
+    /// Applies a step's results, which take effect when the step completes.
     pub(super) fn absorb(&mut self, node: usize) {
         let mut out = mem::take(&mut self.scratch.outbox);
         let done = self.hosts[node].busy_until;
@@ -223,23 +205,6 @@ impl World {
         self.arm(node);
     }
 
-    fn note_beliefs(&mut self, node: usize) {
-        let Some(core) = &self.hosts[node].node else { return };
-        let numbers = core.down().filter_map(|id| (id.0 as usize).checked_sub(1));
-        let down = numbers.filter(|&number| number < self.hosts.len()).collect();
-        self.observations.push(Observation::Believes { host: node, down });
-    }
-
-    /// Shares a new placement among all nodes, because placements are slow to compute and separate copies would use a
-    /// lot of memory.
-    fn share_placement(&mut self, node: usize) {
-        let placement = self.hosts[node].node.as_ref().and_then(|node| node.placement().cloned());
-        if let Some(placement) = placement.filter(|placement| stage(placement) > self.placed) {
-            self.placed = stage(&placement);
-            self.hosts.iter_mut().for_each(|host| host.placement = Some(placement.clone()));
-        }
-    }
-
     pub(super) fn synced(&mut self, node: usize, sync: u64) {
         let host = &mut self.hosts[node];
         if host.is_up() && host.impairments.stalls() {
@@ -253,23 +218,6 @@ impl World {
             let then = host.synced(sync);
             self.go_on(node, self.now, then);
         }
-    }
-
-    fn note_acknowledgement(&mut self, client: u32, ordinal: u32, outcome: &Outcome) {
-        let open = self.clients[client as usize].open.as_ref();
-        let Some(open) = open.filter(|open| open.ordinal == ordinal) else { return };
-        let (dot, hints, durable) = match *outcome {
-            Outcome::Written { dot, hints, durable, .. } => (dot, hints, durable),
-            Outcome::Swapped { dot, acks, .. } => (dot, 0, acks),
-            Outcome::Found { .. } | Outcome::Typed { .. } => {
-                return self.observations.push(Observation::Answered { operation: open.index });
-            }
-            _ => return,
-        };
-        let Some(core) = &self.hosts[open.node].node else { return };
-        let replicas = core.replicas(&self.history[open.index].key).to_vec();
-        let operation = open.index;
-        self.observations.push(Observation::Acknowledged { operation, dot, durable, hints, replicas });
     }
 
     fn go_on(&mut self, node: usize, from: Instant, then: Then) {
@@ -288,11 +236,4 @@ impl World {
             }
         }
     }
-}
-
-/// Returns how far a placement has advanced in the sequence of layout changes: the versions of the newest and oldest
-/// layouts in effect.
-fn stage(placement: &Placement) -> (u32, u32) {
-    let layouts = placement.history().layouts();
-    (placement.layout().version, layouts.first().map_or(0, |oldest| oldest.version))
 }

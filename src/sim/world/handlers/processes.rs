@@ -13,14 +13,14 @@ use crate::sim::world::host::Doom;
 use crate::sim::world::observation::Observation;
 use crate::storage;
 
-/// The maximum time a crash waits for its `Moment`, or a stop waits for the node to have unsynced data. Terminating a
-/// process that has no unsynced data would prove little.
+/// The maximum time that a crash waits for its `Moment`, or that a stop waits for the node to have unsynced data.
+/// Terminating a process that has no unsynced data would prove little.
 const CRASH_WITHIN: Duration = Duration::from_secs(1);
 /// The delay before the supervisor restarts a node that stopped because of a disk problem.
 const SUPERVISED: Duration = Duration::from_secs(2);
-/// The exclusive upper bound on the random number of steps or disk operations after which a crash strikes.
+/// A crash strikes after a random number of steps or disk operations. This is the exclusive upper bound.
 const STEPS: u64 = 64;
-/// The exclusive upper bound on the random number of job slices after which a crash strikes.
+/// The corresponding bound for job slices.
 const SLICES: u64 = 16;
 /// The interval between attempts to close a node.
 const CLOSE_AGAIN: Duration = Duration::from_millis(1);
@@ -46,7 +46,7 @@ impl World {
         self.queue.schedule(self.now + CRASH_WITHIN, Event::Strike { index });
     }
 
-    /// Returns whether a node with a pending crash crashes now instead of performing its next action.
+    /// Returns whether a doomed node crashes now instead of performing its next action.
     pub(super) fn dies(&mut self, node: usize, at: Moment) -> bool {
         match &mut self.hosts[node].doomed {
             Some(doom) if doom.moment == at => {
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Crashes a doomed node in the middle of a step, so that none of the step's messages is sent.
+    /// Crashes a doomed node in the middle of a step, before any of that step's messages are sent.
     pub(super) fn strike_within(&mut self, node: usize) {
         self.scratch.outbox = Outbox::default();
         self.strike(node);
@@ -84,9 +84,9 @@ impl World {
         self.observations.push(Observation::Stopped { host: node });
     }
 
-    /// Shuts down a node and terminates its process. As in the real runtime, the node first drains its input queue. It
-    /// cannot shut down while it is paused, or while a fault prevents its disk from completing syncs. If the node is
-    /// also doomed to crash, the crash comes first.
+    /// Shuts down a node and terminates its process. As in the real runtime, the node first drains its input queue. The
+    /// node cannot shut down while it is paused or while a fault blocks its disk syncs. If the node is also doomed to
+    /// crash, the crash comes first.
     pub(super) fn close(&mut self, index: usize, node: usize) {
         let host = &mut self.hosts[node];
         if !host.is_up() {
@@ -143,7 +143,7 @@ impl World {
         self.arm(node);
     }
 
-    /// Reschedules the wake-up for a node's next deadline after its clock has changed.
+    /// Reschedules the wake-up for a node's next deadline after a change to the node's clock.
     pub(super) fn rearm(&mut self, node: usize) {
         self.hosts[node].wake_at = None;
         self.arm(node);
@@ -173,12 +173,12 @@ impl World {
         }
     }
 
-    /// Handles a node that refused to start. The refusal is justified if the disk belongs to another node, is failing
+    /// Handles a node that refused to start. The refusal is justified if the disk belongs to another node, is failing,
     /// or is damaged. In the first case, the node starts when it gets its own disk back; in the second, the supervisor
     /// retries; in the third, the node gets an empty disk.
     pub(super) fn refused_to_start(&mut self, node: usize, error: &OpenError) {
         if let Some(fault) = self.swap_of(node) {
-            // Regardless of why it failed to start, the node gets its own disk back when the swap ends.
+            // Whatever the reason for the failure, the node gets its own disk back when the swap ends.
             let right = matches!(error, OpenError::OtherNode { .. });
             self.effects[fault].effective |= right;
             self.effects[fault].amount += u64::from(right);

@@ -1,11 +1,10 @@
-//! Frames from superseded processes. If a node is aware of the newer process, such a frame must not change the node's
-//! state.
+//! Frames from superseded processes. Such a frame must not change the state of a node that knows of the newer process.
 //!
-//! The damage such a frame can do is rarely visible from outside the node. For example, the frame may acknowledge a
-//! write that was on disk when the frame was sent, but has since been lost. Before delivering such a frame, the world
+//! The damage that such a frame can do is rarely visible from outside the node. For example, the frame may acknowledge
+//! a write that was on disk when the frame was sent but has since been lost. Before delivering such a frame, the world
 //! therefore clones the receiver and gives the clone a wake-up instead of the frame. If the receiver reports a stale
 //! frame, the receiver and its clone must be in the same state and must have sent the same number of messages. Gossip
-//! messages do not count, because the receiver may respond to a stale frame with gossip: this is how a node that has
+//! messages are excluded, because the receiver may respond to a stale frame with gossip: this is how a node that has
 //! lost its disk learns of its earlier, higher generation.
 
 use std::boxed::Box;
@@ -28,7 +27,7 @@ impl World {
         is_stale.then(|| Box::new(self.hosts[node].clone()))
     }
 
-    /// Compares the receiver with its clone, before the effects of the receiver's step are applied.
+    /// Compares the receiver with its clone before the effects of the receiver's step are applied.
     pub(super) fn after_stale(&mut self, node: usize, mut before: Box<Host>) {
         if !self.scratch.outbox.facts.contains(&Fact::StaleFrame) {
             return; // The receiver has not learned of the newer process yet.

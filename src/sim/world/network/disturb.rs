@@ -1,7 +1,7 @@
 //! Faults that degrade links without cutting them.
 //!
-//! Each fault has its own random stream for each link. The same number of values is drawn from this stream for every
-//! frame, so adding or intensifying a fault does not change the draws of the network or of other faults.
+//! Each fault has its own random stream for each link. Every frame consumes the same number of values from this stream,
+//! so adding or intensifying a fault does not change the draws for the network or for other faults.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -14,19 +14,19 @@ use crate::sim::world::fault::FaultKind;
 /// A fault that affects the frames on some links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LinkFault {
-    /// Each frame is delayed by a random amount.
+    /// Delays each frame by a random amount.
     Delay { min: Duration, max: Duration },
-    /// This fraction of frames is lost.
+    /// Drops this fraction of frames.
     Loss(Ppm),
-    /// This fraction of frames arrives twice.
+    /// Duplicates this fraction of frames.
     Duplication(Ppm),
-    /// This fraction of frames arrives with flipped bits, which the receiver must detect.
+    /// Flips bits in this fraction of frames. The receiver must detect the corruption.
     Corruption(Ppm),
-    /// This fraction of frames is delayed by up to `by`, so that later frames can overtake them.
+    /// Delays this fraction of frames by up to `by`, so that later frames can overtake them.
     Reordering { share: Ppm, by: Duration },
-    /// The bandwidth of each link, in bytes per second. Excess frames wait in a queue.
+    /// Limits each link to this many bytes per second. Excess frames wait in a queue.
     Bandwidth(u64),
-    /// Frames are held back until the fault ends.
+    /// Holds frames back until the fault ends.
     Clog,
 }
 

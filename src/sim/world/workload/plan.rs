@@ -2,6 +2,9 @@
 
 use std::vec::Vec;
 
+use schemars::JsonSchema;
+use serde::Deserialize;
+
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
@@ -33,16 +36,16 @@ pub struct ClientPlan {
     pub strong: StrongPrefixes,
     /// The consistency options for each request. Unset options fall back to the node's defaults.
     pub options: Options,
-    /// Whether a get carries the context of everything its client has seen for the key, so that the response is never
-    /// older than what the client has already seen.
+    /// Whether a get carries the context of everything its client has seen for the key, so that the response never
+    /// contains older data.
     pub sessions: bool,
     /// The maximum number of retries for a write with an unknown outcome. Each retry reuses the first attempt's ID and
-    /// goes to a different node. Unless this is zero, every write has an ID.
+    /// goes to a different node. If the limit is nonzero, every write has an ID.
     pub retry: u32,
     /// The maximum error of any node's wall clock during the run, or `None` if the error is unbounded.
     pub clock_error: Option<Duration>,
-    /// The operations that the scenario lists, if any. If present, the clients run these instead of generating their
-    /// own, and ignore `keys`, `choice`, `pace` and `mix`.
+    /// The operations that the scenario lists, if any. Clients with a script generate no operations of their own and
+    /// ignore `keys`, `choice`, `pace` and `mix`.
     pub script: Script,
 }
 
@@ -53,8 +56,8 @@ pub enum Pace {
     /// the load.
     Closed { min: Duration, max: Duration },
     /// An open loop: actions become due independently of responses, following a Poisson process with a mean interval of
-    /// `every`. An action that becomes due during another action starts late, and its latency is measured from its due
-    /// time.
+    /// `every`. An action that becomes due while another is in progress starts late, and its latency is measured from
+    /// its due time.
     Open { every: Duration },
 }
 
@@ -62,15 +65,14 @@ pub enum Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Choice {
     Uniform,
-    /// The nth item (counting from 1) is chosen with a probability proportional to 1/n.
+    /// Chooses the nth item (counting from 1) with probability proportional to 1/n.
     Zipf,
-    /// One of the first `keys` items is chosen with probability `share`; otherwise, one of the remaining items is
-    /// chosen.
+    /// Chooses one of the first `keys` items with probability `share`, and one of the remaining items otherwise.
     Hot {
         keys: u64,
         share: Ppm,
     },
-    /// The items are chosen in order. All clients of a group share one sequence.
+    /// Chooses the items in order. All clients in a group share one sequence.
     Sequential,
 }
 
@@ -92,8 +94,8 @@ impl Choice {
     }
 }
 
-/// Samples exactly from a Zipf distribution with exponent 1, without tables or logarithms. First, k is drawn uniformly.
-/// Then n is drawn uniformly from the range 2^k <= n < 2^(k+1), and is accepted with probability 2^k / n. The
+/// Samples exactly from a Zipf distribution with exponent 1, without tables or logarithms. The function draws k
+/// uniformly, then draws n uniformly from the range 2^k <= n < 2^(k+1), and accepts n with probability 2^k / n. The
 /// probability of each n is therefore proportional to 1 / n. More than half of the draws are accepted.
 fn zipf(draws: &mut Stream, count: u64) -> u64 {
     let octaves = u64::from(count.ilog2()) + 1;
@@ -108,7 +110,8 @@ fn zipf(draws: &mut Stream, count: u64) -> u64 {
 }
 
 /// The relative frequencies of client actions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
 pub struct Mix {
     pub get: u32,
     /// A get, followed by a put with the returned context.
@@ -119,14 +122,14 @@ pub struct Mix {
     pub add: u32,
     /// A get, followed by a delete with the returned context.
     pub delete: u32,
+    /// A get, a delete with the get's context, and then a put with the delete's context.
+    pub recreate: u32,
     /// A put with the context of the client's own last write to the key, however old that context is and whatever other
     /// clients have written since.
     pub stale: u32,
-    /// A get, a delete with the get's context, and then a put with the delete's context.
-    pub recreate: u32,
     /// A counter increment, followed by a get.
     pub incr: u32,
-    /// Adds a member to a set. The member is usually new, but may be one that the client has read from the set.
+    /// An addition to a set. The member is usually new but may be one that the client has read from the set.
     pub sadd: u32,
     /// A get of a set, followed by the removal of one of the returned members.
     pub srem: u32,
@@ -139,20 +142,39 @@ pub struct Mix {
     pub strong: u32,
     /// Replaces the value of a register and returns the previous one. Uses the same keys as `strong`.
     pub getset: u32,
-    /// Acquires a lock with a short-lived put that requires a missing value. The holder then releases the lock with a
-    /// conditional delete, or lets it expire. Sometimes, the action only reads the lock.
+    /// Acquires a lock by putting a short-lived value if the key is absent. The holder then releases the lock with a
+    /// conditional delete or lets it expire. Sometimes the action only reads the lock.
     pub lock: u32,
 }
 
 impl Mix {
+    /// Returns the name and weight of each action.
+    pub fn weights(&self) -> [(&'static str, u32); 15] {
+        [
+            ("get", self.get),
+            ("update", self.update),
+            ("put", self.put),
+            ("add", self.add),
+            ("delete", self.delete),
+            ("recreate", self.recreate),
+            ("stale", self.stale),
+            ("incr", self.incr),
+            ("sadd", self.sadd),
+            ("srem", self.srem),
+            ("clash", self.clash),
+            ("expire", self.expire),
+            ("strong", self.strong),
+            ("getset", self.getset),
+            ("lock", self.lock),
+        ]
+    }
+
     pub fn total(&self) -> u64 {
-        let plain = [self.get, self.update, self.put, self.add, self.delete, self.stale, self.recreate];
-        let typed = [self.incr, self.sadd, self.srem, self.clash, self.expire];
-        plain.into_iter().chain(typed).chain([self.strong, self.getset, self.lock]).map(u64::from).sum()
+        self.weights().into_iter().map(|(_, weight)| u64::from(weight)).sum()
     }
 }
 
-/// Returns whether the values that simulated clients put under this key expire.
+/// Returns whether simulated clients write expiring values to this key.
 pub fn is_expiring(key: &[u8], strong: &StrongPrefixes) -> bool {
     let name = strong.all().find_map(|prefix| key.strip_prefix(prefix.as_bytes())).unwrap_or(key);
     name.first() == Some(&b'e')

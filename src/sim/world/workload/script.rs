@@ -1,4 +1,4 @@
-//! [`Script`]: operations that a scenario lists explicitly instead of generating them from the seed.
+//! [`Script`]: operations that are listed in a scenario rather than generated from the seed.
 
 use core::hash::{Hash, Hasher};
 use std::vec::Vec;
@@ -36,7 +36,7 @@ impl Script {
         self.0.iter().flatten().map(Vec::len).sum()
     }
 
-    /// Returns operation number `turn` of client number `place` in the group. Both are 0-based.
+    /// Returns operation `turn` of the client at index `place` in the group. Both indices are 0-based.
     pub fn get(&self, place: u32, turn: u64) -> Option<&Listed> {
         self.0.as_ref()?.get(place as usize)?.get(usize::try_from(turn).ok()?)
     }
@@ -45,14 +45,14 @@ impl Script {
 /// An operation listed in a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Listed {
-    /// The time at which the operation is due. The operation starts later if its client is still waiting for an earlier
+    /// The time at which the operation is due. The operation starts late if its client is still waiting for an earlier
     /// response.
     pub at: Instant,
     /// The 0-based index of the node that receives the operation.
     pub node: usize,
     pub kind: Kind,
     pub key: Bytes,
-    /// The value, or `None` if the operation writes no value or the client chooses the value.
+    /// The value, or `None` if the operation writes no value or leaves the choice to the client.
     pub value: Option<Bytes>,
     pub context: Carried,
     /// The value's lifetime, or `None` for a random lifetime. Only some keys have expiring values.

@@ -46,7 +46,7 @@ fn answer(key: &Bytes, counter: u64) -> Bytes {
     context::seal(CLUSTER, key, &clock)
 }
 
-/// Returns the first operations of one client. Each response carries a different context.
+/// Returns a client's first `count` operations. Each response carries a different context.
 fn operations(plan: &ClientPlan, number: u32, count: usize) -> Vec<Operation> {
     operations_with(plan, number, count, &|operation, index| End::Found {
         values: Vec::new(),
@@ -130,7 +130,7 @@ fn an_action_ends_when_one_of_its_operations_fails() {
 }
 
 #[test]
-fn zipf_chooses_the_nth_item_one_nth_as_often_as_the_first() {
+fn zipf_frequencies_are_inversely_proportional_to_rank() {
     let counts = chosen(Choice::Zipf, 100);
     // The 100th harmonic number is 5.187.
     for (number, expected) in [(1, 3856), (2, 1928), (10, 386)] {
@@ -153,7 +153,7 @@ fn each_choice_produces_the_expected_distribution() {
 }
 
 #[test]
-fn clients_of_a_group_share_one_sequence_of_keys() {
+fn clients_in_a_group_share_one_sequence_of_keys() {
     let plan =
         ClientPlan { count: 2, choice: Choice::Sequential, mix: Mix { get: 1, ..Mix::default() }, ..plan() };
     let keys = |number| operations(&plan, number, 3).into_iter().map(|one| one.key).collect::<Vec<Bytes>>();
@@ -251,10 +251,11 @@ fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
         assert!(operation.start == at && operation.due <= at);
         client.end(&plan, CLUSTER, &operation, &End::Rejected(None));
     }
-    // The sum of 10,000 exponentially distributed intervals with a mean of 10 ms has a mean of 100 s and a standard
-    // deviation of 1 s.
+    // Each interval is exponentially distributed with a mean of 10 ms, so the sum of 10,000 intervals has a mean of 100
+    // s and a standard deviation of 1 s.
     assert!((97..103).contains(&(at.0 / 1_000_000_000)), "{at}");
-    // A response takes half a second. The actions that became due in the meantime start late, as soon as it arrives.
+    // A response takes half a second. The actions that became due in the meantime start late, as soon as the response
+    // arrives.
     let late = Instant(at.0 + 500_000_000);
     assert_eq!(client.next_at(&plan, late), late);
     let operation = client.begin(&plan, 10_000, late);

@@ -1,5 +1,5 @@
-//! Merges the attempts of a request. If a client retries a write with the same request identifier, the store applies it
-//! at most once. The store may apply the first attempt and then acknowledge a retry much later.
+//! Merges the attempts of a request. If a client retries a write with the same request identifier, the store applies
+//! the write at most once. The store may apply the first attempt and then acknowledge a retry much later.
 
 use std::collections::BTreeMap;
 use std::vec::Vec;

@@ -1,11 +1,11 @@
-//! [`OneCopy`]: the behaviour of a single copy of one key. This is the object for which [`search`](super::search) finds
-//! an order of operations.
+//! [`OneCopy`]: the behaviour of a single copy of one key. This is the model against which [`search`](super::search)
+//! orders operations.
 //!
 //! The state is a set of sibling values. A put without a context replaces all of these values, as in a plain register.
 //! A put with a context replaces the values that the context covers, and the new value becomes a sibling of the rest. A
-//! delete replaces values in the same way, but adds none. A compare-and-set succeeds only if its expected value is the
-//! only value. If it expects no value, the set must be empty. A get returns exactly the values in the set. A history
-//! without contexts is judged as a register history.
+//! delete replaces values in the same way but adds none. A compare-and-set succeeds only if the set contains exactly
+//! the expected value. If the operation expects no value, the set must be empty. A get returns exactly the values in
+//! the set. A history without contexts is judged as a register history.
 //!
 //! Versions are identified by their values. If a value is written twice, the judgement is reliable only for histories
 //! in which contexts do not matter.
@@ -60,7 +60,7 @@ pub enum Replaces {
 struct Known {
     dots: Vec<Dot>,
     writers: u32,
-    /// Whether any operation read this version or had a context that covers it.
+    /// Whether any operation read this version or had a context that covered it.
     seen: bool,
     /// The start time of the last operation that read this version.
     found_last: u64,
@@ -76,8 +76,8 @@ pub struct OneCopy {
     alone: Vec<State>,
 }
 
-/// Returns the model of a key's single copy and the operations on it. Uninformative operations, such as failed reads
-/// and rejected operations, are omitted.
+/// Returns a single-copy model of a key, along with the key's operations. Uninformative operations, such as failed
+/// reads and rejected operations, are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span<Op>>) {
     let mut copy =
         OneCopy { known: Vec::new(), states: Vec::new(), numbers: Map::default(), alone: Vec::new() };
@@ -105,9 +105,9 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span
     (copy, spans)
 }
 
-/// Returns, for each context, the versions in the response that carried it, and the versions in the earlier responses
-/// that it builds on. A write that timed out has no dot in the history, so the only evidence that a context covers it
-/// is a read that returns its value.
+/// Returns, for each context, the versions in the response that supplied the context and in the earlier responses on
+/// which the context builds. A write that timed out has no dot in the history, so the only evidence that a context
+/// covers the write is a read that returns its value.
 fn shown<'a>(
     operations: &[&'a Operation],
     versions: &BTreeMap<&Bytes, Version>,
@@ -259,8 +259,8 @@ impl Object for OneCopy {
         matches!(op, Op::Get(_))
     }
 
-    /// Returns false if the transition would remove a version that a later operation reads. This applies only to
-    /// versions written by a single operation, which cannot reappear.
+    /// Returns false if the transition would remove a version that a later operation reads. This rule applies only to
+    /// versions written by a single operation, because such versions cannot reappear.
     fn may_leave(&self, from: State, to: State, now: u64) -> bool {
         let to = &self.states[to as usize];
         self.states[from as usize].iter().all(|version| {
@@ -269,7 +269,7 @@ impl Object for OneCopy {
         })
     }
 
-    /// Returns false for a delete, because any operation that finds no value may have observed it.
+    /// Returns false for a delete, because any operation that finds no value may have observed the delete.
     fn is_unseen(&self, op: &Op) -> bool {
         match op {
             Op::Write { version: Some(version), .. } => !self.known[*version as usize].seen,

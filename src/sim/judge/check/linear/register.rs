@@ -1,5 +1,5 @@
-//! [`Register`]: the behaviour of a single copy of a strong key, for which [`search`](super::search) finds an order of
-//! operations.
+//! [`Register`]: the behaviour of a single copy of a strong key. This is the model against which
+//! [`search`](super::search) orders operations.
 //!
 //! Every response identifies the *revision* that the operation read or created, and each change gives the key a higher
 //! revision. The order of all known revisions is therefore fixed, and the search only has to determine which unanswered
@@ -102,8 +102,7 @@ pub fn is_meant(operations: &[&Operation]) -> bool {
     operations.first().is_some_and(|first| first.is_strong) && operations.iter().all(has_revision)
 }
 
-/// Returns a single-copy model of a strong key, and the operations on the key. Operations that provide no information
-/// are omitted.
+/// Returns a single-copy model of a strong key, along with the key's operations. Uninformative operations are omitted.
 pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Span<Op>>) {
     let mut register = Register { known: Vec::new(), values: Vec::new(), numbers: Map::default() };
     assert!(register.number(None) == NOTHING, "the absence of a value must have ID 0");
@@ -137,8 +136,9 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Spa
 }
 
 impl Register {
-    /// Returns a delete for each value that may have expired. Like an unanswered write, it takes effect at any time
-    /// after the value's lifetime, or never. Values that a conditional write is known to have replaced are omitted.
+    /// Returns a delete for each value that may have expired. Like an unanswered write, such a delete may take effect
+    /// at any time after the value's lifetime ends, or never. Values that a conditional write is known to have replaced
+    /// are omitted.
     fn expiries(&mut self, operations: &[&Operation], spans: &[Span<Op>]) -> Vec<Span<Op>> {
         let replaced = spans.iter().filter_map(|span| match span.op {
             Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), .. } => {

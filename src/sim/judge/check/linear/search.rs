@@ -1,9 +1,9 @@
-//! The search for a linearization: an order of all operations in which a single copy could have executed them with the
-//! same results, and in which each operation precedes all operations that started after it completed.
+//! The search for a linearization: an order in which a single copy could have executed all the operations with the same
+//! results, and in which each operation precedes any that started after it completed.
 //!
 //! The algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) searches by backtracking. Lowe's
-//! version ("Testing for Linearizability", 2017) also memoises visited configurations, and applies operations *just in
-//! time*: the search processes the events in chronological order, and has to make a choice only when it reaches the end
+//! version ("Testing for Linearizability", 2017) also memoises visited configurations and applies operations *just in
+//! time*: the search processes the events in chronological order and has to make a choice only when it reaches the end
 //! of an operation that has not taken effect yet. At that point, it tries each open operation as the next one to take
 //! effect. Whether the remaining operations can be ordered depends only on the *configuration* (a "place" in the code):
 //! the next event, the open operations that have taken effect, and the state of the copy. Each configuration is
@@ -14,13 +14,13 @@
 //! - Each open operation has a *slot*, so a configuration needs only one bit per slot instead of one per operation in
 //!   the history.
 //! - An operation with no side effects (a read) takes effect as soon as the state is consistent with its result. If any
-//!   valid order exists, then so does one with this property.
-//! - The search does not leave a state that a later read must observe and that cannot recur ([`Object::may_leave`]).
+//!   linearization exists, so does one in which reads take effect this early.
+//! - The search never leaves a state that a later read must observe and that cannot recur ([`Object::may_leave`]).
 //! - A write that is never observed takes effect, if at all, just before another write that erases it
 //!   ([`Object::is_unseen`]).
 //!
-//! An operation that never completes may take effect at any time after its start, or never, and keeps its slot until
-//! the end of the history. The running time is linear in the length of the history if few writes are open
+//! An operation that never completes may take effect at any time after its start, or not at all. It keeps its slot
+//! until the end of the history. The running time is linear in the length of the history if few writes are open
 //! simultaneously. In the worst case, it is exponential in the number of open writes (the problem is NP-complete), so
 //! the number of stored configurations is capped.
 
@@ -30,7 +30,7 @@ use std::vec::Vec;
 
 use crate::base::map::Map;
 
-/// The object that the operations act on. It must behave as if there were only a single copy.
+/// The object on which the operations act. It must behave like a single copy.
 pub trait Object {
     type Op;
     type State: Copy + Eq + Hash;
@@ -48,15 +48,15 @@ pub trait Object {
     /// would prevent a later operation from returning its recorded result.
     fn may_leave(&self, from: Self::State, to: Self::State, now: u64) -> bool;
 
-    /// Returns whether no recorded result depends on `op`, provided that an operation that erases it
-    /// ([`Object::erases`]) follows before any read.
+    /// Returns whether no recorded result depends on `op`, provided that another operation erases it
+    /// ([`Object::erases`]) before the next read.
     fn is_unseen(&self, op: &Self::Op) -> bool;
 
     /// Returns whether the state after `op` is independent of the state before `op`.
     fn erases(&self, op: &Self::Op) -> bool;
 }
 
-/// An operation and the interval during which it was open. It precedes every operation that starts after it completes.
+/// An operation and the interval during which it was open. A span precedes every span that starts after it ends.
 #[derive(Clone, Debug)]
 pub struct Span<Op> {
     pub op: Op,
@@ -84,8 +84,8 @@ pub enum Answer {
 /// The maximum number of simultaneously open operations, including those that never complete.
 pub const OPEN_MAX: usize = 64 * 16;
 
-/// Searches for a linearization, storing at most `places_max` configurations. Each takes about 40 bytes if at most 64
-/// operations are open simultaneously.
+/// Searches for a linearization, storing at most `places_max` configurations. Each configuration takes about 40 bytes
+/// if at most 64 operations are open simultaneously.
 pub fn search<O: Object>(object: &mut O, spans: &[Span<O::Op>], places_max: usize) -> Answer {
     let (events, slots) = events(spans);
     match slots {
@@ -105,7 +105,7 @@ struct Event {
 }
 
 /// Returns all events in chronological order, and the number of slots needed. On a tie, starts precede ends, because
-/// two operations overlap if one of them starts at the moment the other ends.
+/// two operations overlap if one starts at the moment the other ends.
 fn events<Op>(spans: &[Span<Op>]) -> (Vec<Event>, usize) {
     let mut times: Vec<(u64, bool, u32)> = Vec::with_capacity(spans.len() * 2);
     for (number, span) in spans.iter().enumerate() {
@@ -235,8 +235,8 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
         }
     }
 
-    /// Processes events until it reaches the end of an operation that has not taken effect, and returns the slot of
-    /// that operation. Returns `None` if no events remain.
+    /// Processes events until an operation ends without having taken effect, and returns that operation's slot. Returns
+    /// `None` if no events remain.
     fn follow(&mut self) -> Option<u32> {
         while let Some(&Event { span, slot, ends }) = self.events.get(self.at) {
             if ends && !self.done.contains(slot) {
@@ -280,8 +280,8 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
     }
 
     /// Lists the operations that can take effect next. If the `needed` operation is a write, it is the most promising
-    /// candidate. If it is a read, the best candidates are the writes that make its result possible, and the one that
-    /// completes first is tried first.
+    /// candidate. If it is a read, the best candidates are the writes that make its result possible, in order of
+    /// completion.
     fn fork(&mut self, needed: u32) {
         let spans = self.spans;
         let first = self.ways.len();
@@ -313,8 +313,8 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
         });
     }
 
-    /// Backtracks to the last fork with untried branches, and takes the most promising one. Returns false if there is
-    /// no such fork.
+    /// Backtracks to the last fork with untried branches and takes the most promising one. Returns false if there is no
+    /// such fork.
     fn take_next_way(&mut self) -> bool {
         while let Some(&Fork { at, done, state, first }) = self.forks.last() {
             if self.ways.len() == first {

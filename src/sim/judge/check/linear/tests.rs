@@ -19,7 +19,7 @@ use crate::sim::world::operation::Kind;
 
 const CLUSTER: ClusterId = ClusterId(1);
 
-/// Returns an operation by `client` that starts at `start` and ends at `end`. If there was no response, `end` is 0.
+/// Returns an operation by `client` that starts at `start` and ends at `end`. An `end` of 0 means no response.
 ///
 /// `what` describes the operation in one of these forms: `put 1`, `del`, `get` (returns nothing), `get 1 2`, `cas 1 2`,
 /// or `cas - 1` (expects no value).
@@ -93,7 +93,7 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         &[(0, "put 1", 1, 2), (0, "put 2", 3, 6), (1, "get 1", 5, 6)],
     ),
     (
-        "a write that completes as a read starts does not precede it",
+        "a write that completes just as a read starts does not precede the read",
         Held::Holds,
         &[(0, "put 1", 1, 2), (0, "put 2", 3, 5), (1, "get 1", 5, 6)],
     ),
@@ -111,7 +111,7 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         ],
     ),
     (
-        "a lost update: siblings where the second write replaced the first",
+        "a lost update: siblings, although the second write replaced the first",
         Held::Broken,
         &[(0, "put 1", 1, 2), (1, "put 2", 3, 4), (2, "get 1 2", 5, 6)],
     ),
@@ -157,10 +157,10 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         Held::Broken,
         &[(0, "put 1", 1, 2), (1, "cas 1 2", 3, 4), (2, "get 1", 5, 6)],
     ),
-    // The next two histories verify that two configurations are treated as distinct even if they differ only in the
-    // operations that have taken effect, or only in the state.
+    // The next two histories verify that the search distinguishes configurations that differ only in their state or
+    // only in which operations have taken effect.
     (
-        "a concurrent delete and put, after which the value is read",
+        "a concurrent delete and put, followed by a read of the value",
         Held::Holds,
         &[(0, "put 1", 1, 9), (1, "del", 1, 10), (2, "get 1", 11, 12)],
     ),
@@ -218,7 +218,7 @@ fn contexts_determine_what_a_write_replaces() {
 }
 
 /// Generates a history in which `clients` clients run `operations` operations on one key. Each operation takes effect
-/// at a moment between its start and its end.
+/// at some point between its start and its end.
 fn busy(clients: u32, operations: u32, seed: u64) -> Vec<Operation> {
     let mut draws = Stream::new(seed, "test", 0);
     let mut timed = Vec::new();
@@ -266,7 +266,7 @@ fn ten_thousand_operations_by_sixteen_clients_on_one_key_get_a_verdict() {
 }
 
 #[test]
-fn a_history_that_exceeds_a_limit_is_undecided_with_a_reason() {
+fn a_history_that_exceeds_a_limit_is_reported_as_undecided_with_the_reason() {
     let mut all: Vec<Operation> =
         (0..1100u32).map(|number| operation(number, &format!("put {number}"), 1, 0)).collect();
     all.push(operation(0, "get 7", 2, 3));
@@ -285,8 +285,8 @@ fn a_history_that_exceeds_a_limit_is_undecided_with_a_reason() {
     assert_eq!(search(&mut copy, &spans, 1000), Answer::TooManyPlaces { places: 1000 });
 }
 
-/// The unanswered delete must have erased the value 3, even though no read ever returned it. If 3 still existed
-/// alongside 0, the compare-and-set that expects only 0 would have failed.
+/// The unanswered delete must have erased the value 3, even though no read ever returned that value. If 3 had still
+/// existed alongside 0, the compare-and-set that expects only 0 would have failed.
 #[test]
 fn a_delete_without_a_response_may_have_erased_a_value_that_was_never_read() {
     let beside = Operation {

@@ -63,7 +63,7 @@ fn get(client: u32, key: &str, counters: &[u64]) -> Operation {
     operation(client, key, Kind::Get, End::Found { values: Vec::new(), context, sources: Default::default() })
 }
 
-/// Returns the guarantees that the operations violate when run sequentially.
+/// Returns the guarantees that the operations violate when they run sequentially.
 fn broken(operations: Vec<Operation>) -> Vec<Guarantee> {
     let timed = |(number, operation): (usize, Operation)| {
         let start = Instant(number as u64 * 10);
@@ -89,7 +89,7 @@ fn independent_sessions_do_not_constrain_each_other() {
     assert_eq!(broken([put(1, "a", 1), get(2, "a", &[]), get(2, "b", &[]), get(3, "a", &[1])].into()), []);
 }
 
-/// Each history violates one session guarantee, and hence also causal consistency, which implies it.
+/// Each history violates one session guarantee, and hence also causal consistency, which implies all four.
 #[test]
 fn each_guarantee_can_be_violated_in_isolation() {
     for (guarantee, history) in [

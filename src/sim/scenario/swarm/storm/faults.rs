@@ -1,4 +1,4 @@
-//! The faults of a storm. They come in bursts, and a burst tends to start where the layout changes.
+//! The faults in a storm. They come in bursts, which tend to start when the layout changes.
 
 use std::format;
 use std::string::String;
@@ -12,7 +12,7 @@ use crate::sim::scenario::swarm::cluster::Size;
 use crate::sim::scenario::swarm::draft::Draft;
 use crate::sim::scenario::swarm::draws::{log, percent, pick};
 
-/// A run must last this many milliseconds to have room for a storm.
+/// The minimum duration of a run with a storm, in milliseconds.
 const SHORTEST: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ enum Blow {
     Replicas,
 }
 
-/// Each kind of blow, and the percentage of storms that use it.
+/// Each kind of blow, with the percentage of storms that use it.
 const BLOWS: [(Blow, u32); 14] = [
     (Blow::Partition, 70),
     (Blow::Crash, 35),
@@ -52,13 +52,13 @@ const BLOWS: [(Blow, u32); 14] = [
     (Blow::Replicas, 6),
 ];
 
-/// Adds the faults of a storm to the draft's layout changes. All times in this file are in milliseconds.
+/// Adds a storm's faults to the draft, alongside its layout changes. All times in this file are in milliseconds.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     let end = duration.as_millis();
     let is_used =
         |&(blow, share): &(Blow, u32)| percent(&mut draft.stream("storm", &format!("{blow:?}"), 0), share);
     let mut blows: Vec<Blow> = BLOWS.into_iter().filter(is_used).map(|(blow, _)| blow).collect();
-    // N may fall to 1, and lost data could then never be repaired.
+    // N may fall to 1, in which case lost data cannot be repaired.
     blows.retain(|blow| !matches!(blow, Blow::Replicas) || draft.get("run", "unrestricted").is_none());
     if blows.is_empty() || end < SHORTEST || size.nodes < 2 {
         return;
@@ -68,7 +68,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
         return;
     };
     let changes: Vec<u64> = faults.iter().filter_map(start_of).collect();
-    // Some storms end early, because some checks apply only to requests that no fault can have affected.
+    // Some storms end early, because certain checks apply only to requests that no fault can have affected.
     let (first, last) = (end / 6, end * pick(&mut draws, &[2, 4, 5, 5]) / 6);
     let mut at = first;
     for number in 0..log(&mut draws, 3, 20) {
@@ -94,7 +94,7 @@ fn describe(blow: Blow, at: u64, left: u64, nodes: u64, draws: &mut Stream) -> S
     let mut order: Vec<String> = (1..=nodes).map(|node| format!("n{node}")).collect();
     draws.shuffle(&mut order);
     let (some, others) = order.split_at(1 + draws.below(nodes - 1) as usize);
-    // Nodes return quickly, so that they meet their own earlier frames. Other faults outlast failure detection.
+    // Nodes restart quickly, while their earlier frames are still in flight. Other faults outlast failure detection.
     let (brief, long) = (log(draws, 8, 1_000).min(left), log(draws, 128, 4_000).min(left));
     let briefly = format!("at = '{at}ms', for = '{brief}ms'");
     let (lasting, node) = (format!("at = '{at}ms', for = '{long}ms'"), format!("node = '{}'", order[0]));

@@ -127,7 +127,7 @@ fn histories_of_strong_keys_are_judged_correctly() {
 
 /// A history from a different store may also contain keys with the strong prefix.
 #[test]
-fn a_history_without_revisions_is_judged_as_an_ordinary_key_history() {
+fn a_strong_key_without_revisions_is_judged_as_an_ordinary_key() {
     let mut history = vec![operation(&("put a", 1, 2, 3)), operation(&("get a", 3, 4, 0))];
     history[0].result = End::Done;
     assert_eq!(judge(ClusterId(1), &history).held, Held::Holds);

@@ -1,8 +1,8 @@
-//! The persistent record of the members this node has met. After a restart, it lets the node contact them immediately,
-//! even if no seed responds. It also holds the members' generations, without which a restarted node could not detect
-//! that another member had been started from an old copy of its disk.
+//! The persistent record of the members this node has discovered. After a restart, the node can contact them
+//! immediately, even if no seed responds. The record also holds the members' generations, without which the node could
+//! not detect that another member had been started from an old copy of its disk.
 //!
-//! The node's own description records the address at which the node last ran with this disk
+//! The node's own description records the address that the node last used with this disk
 //! ([`duplicate`](crate::node::duplicate)).
 
 use alloc::vec::Vec;

@@ -1,11 +1,11 @@
-//! Prepares this node's data for another cluster with the same name, to which this node's cluster yields.
+//! Prepares this node's data for hand-over when its cluster yields to another cluster with the same name.
 //!
-//! - The two clusters have numbered their series independently, so a floor of one would cover writes of the other. The
-//!   node [renumbers](crate::causal::renumber) its writes and discards its floors.
+//! - The two clusters have numbered their series independently, so one cluster's floor would cover the other's writes.
+//!   The node [renumbers](crate::causal::renumber) its writes and discards its floors.
 //! - The clusters may have different strong prefixes, and a key's stored form depends on whether it is strong. A strong
 //!   key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must not
-//!   appear under a strong key. The node drops such *misfits*, and also keys whose clock would overflow if it had to
-//!   list the actors below its floor.
+//!   appear under a strong key. The node drops such *misfits*, as well as any key whose clock would overflow if it had
+//!   to list the actors below its floor.
 
 use alloc::vec::Vec;
 
@@ -21,7 +21,7 @@ use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::Engine;
 
-/// Prepares all keys and hints for a cluster with the given strong prefixes, and syncs the result. After an error, the
+/// Prepares all keys and hints for a cluster with the given strong prefixes, then syncs the result. After an error, the
 /// node can continue in its own cluster and try again.
 pub fn prepare(
     strong: &StrongPrefixes,
