@@ -226,7 +226,7 @@ impl Table {
     /// Sends a request to a node and delivers frames until none are in flight.
     fn request(&mut self, at: usize, request: Request) {
         self.next_tag += 1;
-        self.step(at, Input::Client { tag: ClientTag(self.next_tag), request });
+        self.step(at, Input::Client { tag: ClientTag(self.next_tag), request, wants_context: true });
         self.deliver();
         let reply = self.replies.pop();
         assert!(matches!(reply, Some(Outcome::Written { .. } | Outcome::Found { .. })), "{reply:?}");

@@ -15,9 +15,10 @@ impl Bytes {
     }
 }
 
+/// The empty string, which needs no allocation.
 impl Default for Bytes {
     fn default() -> Bytes {
-        Bytes::new(&[])
+        Bytes(Arc::default())
     }
 }
 

@@ -179,6 +179,17 @@ mod tests {
     }
 
     #[test]
+    fn an_integer_has_the_same_hash_in_every_type_of_up_to_64_bits() {
+        fn hash(value: impl core::hash::Hash) -> u64 {
+            let mut hasher = StableHasher(1);
+            value.hash(&mut hasher);
+            hasher.finish()
+        }
+        assert_eq!([hash(7u8), hash(7u16), hash(7u32), hash(7u64), hash(7usize)], [mix(1, 7); 5]);
+        assert_eq!([hash(7i8), hash(7i16), hash(7i32), hash(7i64), hash(7isize)], [mix(1, 7); 5]);
+    }
+
+    #[test]
     fn a_checksum_is_bound_to_its_context() {
         assert_ne!(checksum(1, b"block"), checksum(2, b"block"));
         assert_ne!(checksum(1, b"block"), checksum(1, b"blocl"));

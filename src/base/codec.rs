@@ -77,16 +77,16 @@ pub fn decode_borrowed<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
 }
 
-/// Implements encoding for a type by converting each value to another type and encoding the result. Decoding reverses
-/// the conversion and fails if the value cannot be converted back.
-macro_rules! encode_as {
-    ($type:ty, $encoded:ty) => {
+/// Implements encoding for a type as a fixed number of integers, using its `to_integers` and `from_integers` functions.
+/// The bytes are the same as for a struct with these integers as its fields, but encoding and decoding are faster.
+macro_rules! encode_as_integers {
+    ($type:ty) => {
         impl bincode::Encode for $type {
             fn encode<E: bincode::enc::Encoder>(
                 &self,
                 encoder: &mut E,
             ) -> Result<(), bincode::error::EncodeError> {
-                <$encoded>::from(*self).encode(encoder)
+                $crate::base::codec::encode_integers(self.to_integers(), encoder)
             }
         }
 
@@ -94,22 +94,78 @@ macro_rules! encode_as {
             fn decode<D: bincode::de::Decoder<Context = Context>>(
                 decoder: &mut D,
             ) -> Result<$type, bincode::error::DecodeError> {
-                let encoded = <$encoded as bincode::Decode<Context>>::decode(decoder)?;
-                <$type>::try_from(encoded).map_err(|_| bincode::error::DecodeError::Other("out of range"))
+                decoder.claim_bytes_read(size_of::<$type>())?;
+                match $crate::base::codec::decode_integers(decoder).and_then(<$type>::from_integers) {
+                    Some(value) => Ok(value),
+                    None => Err(bincode::error::DecodeError::Other("malformed")),
+                }
             }
         }
 
-        impl<'de, Context> bincode::BorrowDecode<'de, Context> for $type {
-            fn borrow_decode<D: bincode::de::BorrowDecoder<'de, Context = Context>>(
-                decoder: &mut D,
-            ) -> Result<$type, bincode::error::DecodeError> {
-                <$type as bincode::Decode<Context>>::decode(decoder)
-            }
-        }
+        bincode::impl_borrow_decode!($type);
     };
 }
 
-pub(crate) use encode_as;
+pub(crate) use encode_as_integers;
+
+/// Bincode encodes an integer below `TWO_BYTES` as a single byte. Any other integer follows one of these markers.
+const TWO_BYTES: u8 = 251;
+const FOUR_BYTES: u8 = 252;
+const EIGHT_BYTES: u8 = 253;
+
+/// Encodes integers as bincode does, but passes them to the writer as one chunk.
+#[inline]
+pub fn encode_integers<E: bincode::enc::Encoder, const K: usize>(
+    integers: [u64; K],
+    encoder: &mut E,
+) -> Result<(), bincode::error::EncodeError> {
+    use bincode::enc::write::Writer;
+    let mut buffer = [[0u8; 9]; K];
+    let (bytes, mut len) = (buffer.as_flattened_mut(), 0);
+    for integer in integers {
+        let (first, more) = match integer {
+            _ if integer < TWO_BYTES.into() => (integer as u8, 0),
+            ..=0xffff => (TWO_BYTES, 2),
+            0x1_0000..=0xffff_ffff => (FOUR_BYTES, 4),
+            _ => (EIGHT_BYTES, 8),
+        };
+        bytes[len] = first;
+        bytes[len + 1..len + 9].copy_from_slice(&integer.to_le_bytes());
+        len += 1 + more;
+    }
+    encoder.writer().write(&bytes[..len])
+}
+
+/// Decodes integers as bincode does. Returns `None` if the input is malformed.
+#[inline(always)]
+pub fn decode_integers<D: bincode::de::Decoder, const K: usize>(decoder: &mut D) -> Option<[u64; K]> {
+    #[inline(always)]
+    fn take<const N: usize>(reader: &mut impl bincode::de::read::Reader) -> Option<[u8; N]> {
+        let bytes = *reader.peek_read(N)?.first_chunk()?;
+        reader.consume(N);
+        Some(bytes)
+    }
+    let (reader, mut integers) = (decoder.reader(), [0; K]);
+    for integer in &mut integers {
+        *integer = match take(reader)? {
+            [small @ ..TWO_BYTES] => small.into(),
+            [TWO_BYTES] => u16::from_le_bytes(take(reader)?).into(),
+            [FOUR_BYTES] => u32::from_le_bytes(take(reader)?).into(),
+            [EIGHT_BYTES] => u64::from_le_bytes(take(reader)?),
+            _ => return None,
+        };
+    }
+    Some(integers)
+}
+
+/// Decodes the length of a list or a byte string.
+#[inline(always)]
+fn decode_len<D: bincode::de::Decoder>(decoder: &mut D) -> Result<usize, bincode::error::DecodeError> {
+    match decode_integers(decoder).map(|[len]| usize::try_from(len)) {
+        Some(Ok(len)) => Ok(len),
+        _ => Err(bincode::error::DecodeError::Other("malformed length")),
+    }
+}
 
 /// Implements byte-string encoding for a type, using its `to_bytes` and `from_bytes` functions.
 macro_rules! encode_as_bytes {
@@ -154,11 +210,12 @@ pub fn decode_bytes<D: bincode::de::Decoder, T>(
     take: impl FnOnce(&[u8]) -> Result<T, bincode::error::DecodeError>,
 ) -> Result<T, bincode::error::DecodeError> {
     use bincode::de::read::Reader;
-    let len = u64::decode(decoder)?;
-    let len = usize::try_from(len).map_err(|_| bincode::error::DecodeError::LimitExceeded)?;
+    let len = decode_len(decoder)?;
     decoder.claim_container_read::<u8>(len)?;
-    let end = bincode::error::DecodeError::UnexpectedEnd { additional: len };
-    let taken = take(decoder.reader().peek_read(len).ok_or(end)?)?;
+    let Some(bytes) = decoder.reader().peek_read(len) else {
+        return Err(bincode::error::DecodeError::UnexpectedEnd { additional: len });
+    };
+    let taken = take(bytes)?;
     decoder.reader().consume(len);
     Ok(taken)
 }
@@ -200,8 +257,7 @@ fn decode_few<D: bincode::de::Decoder, T, const K: usize>(
     decoder: &mut D,
     entry: impl Fn(&mut D) -> Result<T, bincode::error::DecodeError>,
 ) -> Result<Few<T, K>, bincode::error::DecodeError> {
-    let len = u64::decode(decoder)?;
-    let len = usize::try_from(len).map_err(|_| bincode::error::DecodeError::LimitExceeded)?;
+    let len = decode_len(decoder)?;
     decoder.claim_container_read::<T>(len)?;
     let mut few = Few::with_capacity(len);
     for _ in 0..len {
@@ -247,6 +303,33 @@ mod tests {
         let forged = encode(&u64::MAX);
         assert_eq!(decode::<Bytes>(&forged), Err(Malformed));
         assert_eq!(decode::<Vec<u64>>(&forged), Err(Malformed));
+    }
+
+    #[derive(Debug, PartialEq)]
+    struct Pair([u64; 2]);
+
+    impl Pair {
+        fn to_integers(&self) -> [u64; 2] {
+            self.0
+        }
+
+        fn from_integers(integers: [u64; 2]) -> Option<Pair> {
+            Some(Pair(integers))
+        }
+    }
+
+    encode_as_integers!(Pair);
+
+    #[test]
+    fn integers_are_encoded_as_bincode_encodes_them() {
+        let edges = [0, 250, 251, 0xffff, 0x1_0000, 0xffff_ffff, 0x1_0000_0000, u64::MAX];
+        for (one, other) in edges.into_iter().flat_map(|one| edges.map(|other| (one, other))) {
+            let bytes = encode(&(one, other));
+            assert_eq!(encode(&Pair([one, other])), bytes);
+            assert_eq!(decode(&bytes), Ok(Pair([one, other])));
+            (0..bytes.len()).for_each(|len| assert_eq!(decode::<Pair>(&bytes[..len]), Err(Malformed)));
+        }
+        assert_eq!(decode::<Pair>(&[254, 0]), Err(Malformed));
     }
 
     #[test]

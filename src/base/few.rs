@@ -27,6 +27,12 @@ impl<T, const K: usize> Few<T, K> {
     }
 }
 
+impl<T> Few<T, 1> {
+    pub const fn one(entry: T) -> Few<T, 1> {
+        Few(SmallVec::from_const([entry]))
+    }
+}
+
 impl<T, const K: usize> Default for Few<T, K> {
     fn default() -> Few<T, K> {
         Few::new()

@@ -13,4 +13,5 @@ pub mod name;
 pub mod recent;
 pub mod rng;
 pub mod site;
+pub mod sorted_queue;
 pub mod time;

@@ -57,7 +57,8 @@ pub fn is_revision(token: &[u8]) -> bool {
 fn seal_as(version: u8, cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
     // The inline buffer has room for at least five clock entries, because an encoded entry takes up at most 27 bytes.
     let mut body: Few<u8, 160> = [version].into();
-    codec::encode_with(clock, |bytes| body.extend_from_slice(bytes));
+    // Most chunks are a single byte, for which `push` is several times faster than `extend_from_slice`.
+    codec::encode_with(clock, |bytes| bytes.iter().for_each(|&byte| body.push(byte)));
     let sum = checksum(binding(cluster, key), &body);
     body.extend_from_slice(&sum.to_le_bytes());
     let mut token: Few<u8, 224> = Few::filled(version, 1 + body.len().div_ceil(3) * 4);

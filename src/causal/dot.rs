@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::base::codec::{Decode, Encode, encode_as};
+use crate::base::codec::{Decode, Encode, encode_as_integers};
 use crate::base::id::{NodeId, RequestId};
 use crate::base::time::WallTime;
 
@@ -148,36 +148,34 @@ impl Dot {
     }
 }
 
-/// The encoded form of a [`Dot`]. The counter's fields are small numbers, so encoding them separately takes fewer bytes
-/// than encoding the whole counter.
-#[derive(Clone, Copy, Encode, Decode)]
-struct Parts {
-    actor: Actor,
-    series: u32,
-    chance: u16,
-    count: u32,
-}
-
-impl From<Dot> for Parts {
-    fn from(dot: Dot) -> Parts {
-        let (count, series) = dot.in_series();
-        Parts { actor: dot.actor, series: dot.series(), chance: series as u16, count: count as u32 }
+impl Dot {
+    /// Returns the encoded form of the dot. The counter's fields are small numbers, so encoding them separately takes
+    /// fewer bytes than encoding the whole counter.
+    fn to_integers(self) -> [u64; 5] {
+        let (count, series) = self.in_series();
+        [
+            self.actor.node.0,
+            self.actor.epoch.into(),
+            series >> CHANCE_BITS,
+            series % (1 << CHANCE_BITS),
+            count,
+        ]
     }
-}
 
-impl TryFrom<Parts> for Dot {
-    type Error = ();
-
-    fn try_from(Parts { actor, series, chance, count }: Parts) -> Result<Dot, ()> {
-        if series >> (64 - CHANCE_BITS - COUNT_BITS) != 0 || count >> COUNT_BITS != 0 {
-            return Err(());
+    #[inline]
+    fn from_integers([node, epoch, series, chance, count]: [u64; 5]) -> Option<Dot> {
+        if series >> (64 - CHANCE_BITS - COUNT_BITS) != 0
+            || chance >> CHANCE_BITS != 0
+            || count >> COUNT_BITS != 0
+        {
+            return None;
         }
-        let series = u64::from(series) << CHANCE_BITS | u64::from(chance);
-        Ok(Dot { actor, counter: series << COUNT_BITS | u64::from(count) })
+        let actor = Actor { node: NodeId(node), epoch: epoch.try_into().ok()? };
+        Some(Dot { actor, counter: (series << CHANCE_BITS | chance) << COUNT_BITS | count })
     }
 }
 
-encode_as!(Dot, Parts);
+encode_as_integers!(Dot);
 
 impl fmt::Display for Dot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -238,6 +236,17 @@ mod tests {
         let dot = Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter: base(3, 0x1a) + 5 };
         assert_eq!((dot.series(), dot.to_string().as_str()), (3, "n1/0:3.1a.5"));
         assert_eq!(Dot { counter: 5, ..dot }.to_string(), "n1/0:5");
+    }
+
+    #[test]
+    fn a_dot_with_an_oversized_field_is_malformed() {
+        let largest = [u64::MAX, u32::MAX.into(), (1 << 24) - 1, (1 << 16) - 1, (1 << 24) - 1];
+        assert_eq!(decode::<Dot>(&encode(&largest)).map(|dot| dot.counter), Ok(u64::MAX));
+        for field in 1..largest.len() {
+            let mut integers = largest;
+            integers[field] += 1;
+            assert!(decode::<Dot>(&encode(&integers)).is_err(), "field {field}");
+        }
     }
 
     proptest! {

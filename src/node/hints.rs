@@ -429,6 +429,36 @@ mod tests {
     }
 
     #[test]
+    fn a_read_waits_for_a_sync_only_if_it_returns_a_hint_that_is_not_on_disk_yet() {
+        let mut bench = Bench::new(5);
+        let (mut hints, key) = (hints(&mut bench), bench.key(false));
+        let target = bench.others(&key)[0];
+        keep(&mut hints, &mut bench, target, &key);
+        let mut is_answered_at_once = |bench: &mut Bench, key: &Bytes| {
+            bench.act(|replica, ctx| hints.on_fetch(PEER, OP, key, replica, ctx));
+            matches!(bench.sent()[..], [(PEER, Message::Fetched { .. })])
+        };
+        assert!(is_answered_at_once(&mut bench, &Bytes::from("another key")));
+        assert!(!is_answered_at_once(&mut bench, &key));
+        assert!(matches!(bench.sync()[..], [_, (PEER, Message::Fetched { .. })]));
+        assert!(is_answered_at_once(&mut bench, &key));
+    }
+
+    #[test]
+    fn a_handoff_is_not_reported_as_slowed_while_clients_are_unaffected() {
+        let mut bench = Bench::new(5);
+        let (mut hints, key) = (hints(&mut bench), bench.key(false));
+        let target = bench.others(&key)[0];
+        keep(&mut hints, &mut bench, target, &key);
+        bench.sync();
+        for _ in 0..2 {
+            bench.act(|replica, ctx| hints.round(replica, ctx));
+            assert!(hints.index.is_moving());
+        }
+        assert!(!bench.out.facts.contains(&Fact::HandoffSlowed));
+    }
+
+    #[test]
     fn a_hint_that_does_not_fit_is_rejected() {
         let mut bench = Bench::new(5);
         bench.shared.config.limits.hints_bytes_max = 3;

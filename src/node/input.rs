@@ -24,8 +24,9 @@ pub enum Input {
     Peer { from: Sender, message: Message },
     /// A peer has closed its connection to this node, probably because the peer's process has exited.
     PeerClosed { node: NodeId },
-    /// A client's request. The reply carries the same `tag`. Tags must be unique among outstanding requests.
-    Client { tag: ClientTag, request: Request },
+    /// A client's request. The reply carries the same `tag`. Tags must be unique among outstanding requests. If
+    /// `wants_context` is false, the node may skip computing the context of a successful outcome and leave it empty.
+    Client { tag: ClientTag, request: Request, wants_context: bool },
     /// A client's request for a page of up to `max` keys, starting at `from`. Keys are listed slot by slot, in byte
     /// order within each slot.
     List { tag: ClientTag, from: Place, max: u16 },

@@ -141,9 +141,9 @@ impl Mechanisms {
     }
 
     /// Coordinates a client's request.
-    pub fn begin(&mut self, tag: ClientTag, request: Request, ctx: &mut Context) {
+    pub fn begin(&mut self, asker: Asker, request: Request, ctx: &mut Context) {
         let zone = ctx.zone().clone();
-        self.coordinator.begin(Asker::Client(tag), 0, &zone, request, &mut self.replica, ctx);
+        self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
     }
 
     /// Hands off hints to their targets and deletes expired keys.

@@ -7,6 +7,7 @@ use crate::member::view::Audience;
 use crate::node::cluster::Cluster;
 use crate::node::config::Config;
 use crate::node::context::{Context, Shared};
+use crate::node::coordinate::answer::Asker;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
 use crate::node::input::{Env, Input};
@@ -68,7 +69,10 @@ impl Node {
             }
             Input::Peer { from, message } => self.on_peer(from, message, env),
             Input::PeerClosed { node } => self.act(env, |_, ctx| ctx.note_closed(node)),
-            Input::Client { tag, request } => self.act(env, |at, ctx| at.begin(tag, request, ctx)),
+            Input::Client { tag, request, wants_context } => {
+                let asker = if wants_context { Asker::Client(tag) } else { Asker::PlainClient(tag) };
+                self.act(env, |at, ctx| at.begin(asker, request, ctx));
+            }
             Input::List { tag, from, max } => self.act(env, |at, ctx| at.list(tag, from, max, ctx)),
             Input::Stopping => self.cluster.announce_stop(self.shared.identity.node, env.out),
             Input::Order(orders) => self.cluster.order(orders),

@@ -1,9 +1,8 @@
 //! The node's deadlines. The driver needs only the earliest one.
 
-use alloc::collections::BTreeSet;
-
 use crate::base::id::OpId;
 use crate::base::rng::Stream;
+use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
 
@@ -36,9 +35,12 @@ pub enum Timer {
     Whole(OpId),
 }
 
-/// The deadlines, earliest first.
+/// The deadlines, in several queues. Each kind of operation timer has its own queue. Timers of the same kind have
+/// similar durations, so they are usually inserted and removed at the ends of their queue.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Timers(BTreeSet<(Instant, Timer)>);
+pub struct Timers {
+    queues: [SortedQueue<(Instant, Timer), ()>; 4],
+}
 
 impl Timers {
     /// Returns the periodic timers. Each one first fires at a random time so that nodes started together do not stay in
@@ -71,41 +73,54 @@ impl Timers {
         self.set(now + every, timer);
     }
 
+    fn queue(&mut self, timer: Timer) -> &mut SortedQueue<(Instant, Timer), ()> {
+        let [ops, late, whole, others] = &mut self.queues;
+        match timer {
+            Timer::Op(_) => ops,
+            Timer::Late(_) => late,
+            Timer::Whole(_) => whole,
+            _ => others,
+        }
+    }
+
     pub fn set(&mut self, at: Instant, timer: Timer) {
-        self.0.insert((at, timer));
+        self.queue(timer).insert((at, timer), ());
     }
 
     /// Sets a single-deadline timer, replacing any previous deadline.
     pub fn replace(&mut self, at: Instant, timer: Timer) {
-        self.0.retain(|entry| entry.1 != timer);
+        self.queue(timer).retain(|entry| entry.1 != timer);
         self.set(at, timer);
     }
 
     pub fn cancel(&mut self, at: Instant, timer: Timer) {
-        self.0.remove(&(at, timer));
+        self.queue(timer).remove(&(at, timer));
     }
 
     /// Returns whether any operation numbered below `op` is still in progress.
     pub fn has_op_before(&self, op: OpId) -> bool {
-        self.0.iter().any(|(_, timer)| matches!(timer, Timer::Op(open) if *open < op))
+        let mut all = self.queues.iter().flat_map(SortedQueue::keys);
+        all.any(|(_, timer)| matches!(timer, Timer::Op(open) if *open < op))
     }
 
     /// Returns the number of pending deadlines.
     pub fn count(&self) -> usize {
-        self.0.len()
+        self.queues.iter().map(SortedQueue::len).sum()
+    }
+
+    /// Returns the earliest deadline in each queue.
+    fn fronts(&self) -> impl Iterator<Item = &(Instant, Timer)> {
+        self.queues.iter().filter_map(|queue| Some(queue.first_key_value()?.0))
     }
 
     pub fn next(&self) -> Option<Instant> {
-        self.0.first().map(|entry| entry.0)
+        self.fronts().map(|entry| entry.0).min()
     }
 
-    /// Removes and returns one timer that is due at `now`.
+    /// Removes and returns the earliest timer that is due at `now`.
     pub fn pop_due(&mut self, now: Instant) -> Option<Timer> {
-        let &(at, timer) = self.0.first()?;
-        if at > now {
-            return None;
-        }
-        self.0.pop_first();
+        let &(at, timer) = self.fronts().filter(|entry| entry.0 <= now).min()?;
+        self.cancel(at, timer);
         Some(timer)
     }
 }

@@ -103,14 +103,18 @@ impl Forest {
     /// stored under the key.
     pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) {
         assert!(slot.0 < SLOTS, "no such slot");
+        let hash = |digest: Option<u128>| digest.map_or(0, |digest| entry_hash(key, digest));
+        let (leaf, change) = (usize::from(leaf_of(key)), hash(new).wrapping_sub(hash(old)));
+        let group = &mut Arc::make_mut(&mut self.groups)[usize::from(slot.0 / SLOTS_PER_GROUP)];
+        // A tree spans several cache lines, but a change touches only one unless it may create or empty the tree.
+        if let Ok(index) = group.find(slot)
+            && let sum @ 1.. = group.trees[index][leaf].wrapping_add(change)
+        {
+            group.trees[index][leaf] = sum;
+            return;
+        }
         let mut leaves = self.leaves(slot);
-        let leaf = &mut leaves[usize::from(leaf_of(key))];
-        if let Some(old) = old {
-            *leaf = leaf.wrapping_sub(entry_hash(key, old));
-        }
-        if let Some(new) = new {
-            *leaf = leaf.wrapping_add(entry_hash(key, new));
-        }
+        leaves[leaf] = leaves[leaf].wrapping_add(change);
         self.set(slot, leaves);
     }
 
@@ -225,6 +229,13 @@ mod tests {
             (leaf_of(b"key"), forest.root(S), forest.group(1, &all)),
             (10, 13_533_553_738_432_842_176, Some(18_325_700_733_420_850_194))
         );
+    }
+
+    #[test]
+    fn every_slot_with_data_is_listed_from_the_first_to_the_last() {
+        let (mut forest, slots) = (Forest::default(), [Slot(0), S, Slot(SLOTS - 1)]);
+        slots.iter().for_each(|&slot| forest.update(slot, b"key", None, Some(7)));
+        assert_eq!(forest.slots().collect::<Vec<_>>(), slots);
     }
 
     #[test]

@@ -31,6 +31,10 @@ pub fn slot_of(key: &[u8]) -> Slot {
 
 /// Returns the text between the first `{` and the next `}`, or the whole key if that text is missing or empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
+    // Most keys have no tag. A search without an early exit can examine many bytes per instruction.
+    if !key.iter().fold(false, |found, &byte| found | (byte == b'{')) {
+        return key;
+    }
     let tag = key.iter().position(|&byte| byte == b'{').and_then(|open| {
         let rest = key.get(open + 1..)?;
         let close = rest.iter().position(|&byte| byte == b'}')?;

@@ -26,8 +26,10 @@ pub mod membership;
 pub mod probe;
 pub mod promise;
 pub mod stable;
+pub mod steady;
 pub mod vote_ledger;
 
+use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
 
@@ -52,6 +54,7 @@ use crate::sim::world::face::Core;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
+use crate::storage::Position;
 
 /// A judge that follows a single world, event by event.
 #[derive(Clone, Debug, Hash)]
@@ -152,6 +155,7 @@ impl Judge {
         for observation in world.observations() {
             match observation {
                 Observation::Started { host } => {
+                    self.ghost.steady.follow(world);
                     self.membership.started(*host, hosts, now);
                     if !self.stable.is_stopped() {
                         self.stable.start(*host, &hosts[*host]);
@@ -162,18 +166,14 @@ impl Judge {
                     self.hint_ledger.dropped(host, Drops { after, upto, hints });
                 }
                 Observation::Stopped { host } => {
+                    self.ghost.steady.follow(world);
                     self.membership.stopped(*host, hosts, now);
                     // Unsynced writes may have survived a crash, so the disk is reread.
                     if !self.stable.is_stopped() {
                         self.stable.read_again(*host, hosts);
                     }
                 }
-                Observation::Closed { host, appended } => {
-                    let broken = audit::broken_close(&hosts[*host], *appended);
-                    let broken = broken.map(|why| format!("n{} closed at {now}: {why}", host + 1));
-                    let finding = |text| Finding::new("closed-badly", text).on_host(*host).at(now);
-                    self.violations.extend(broken.map(finding));
-                }
+                Observation::Closed { host, appended } => self.closed(world, *host, *appended),
                 Observation::Believes { host, down } => self.membership.heard(*host, down, world),
                 Observation::Answered { operation } => {
                     self.adversary.note_read(now, &world.history()[*operation].key);
@@ -190,6 +190,7 @@ impl Judge {
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
                     self.voted(world, *replica, (*proposer, *op), answer);
                 }
+                Observation::Adopted => self.ghost.steady.follow(world),
                 Observation::Lost { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
@@ -208,6 +209,13 @@ impl Judge {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
+        }
+    }
+
+    fn closed(&mut self, world: &World, host: usize, appended: Position) {
+        if let Some(why) = audit::broken_close(&world.hosts()[host], appended) {
+            let text = format!("n{} closed at {}: {why}", host + 1, world.now());
+            self.violations.push(Finding::new("closed-badly", text).on_host(host).at(world.now()));
         }
     }
 
@@ -236,14 +244,17 @@ impl Judge {
         // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
         // promise is reduced by the number of such disks. A paused node relays acknowledgements even after the timeout.
         let in_flight = world.scenario().nodes[0].consistency.timeout.max(now.since(operation.start));
-        let harmed = self.ghost.harmed_within(now, in_flight).count();
+        let harmed = self.ghost.harmed_within(now, in_flight).collect::<BTreeSet<usize>>().len();
         let promise = Promise::of(world, index, dot, copies, replicas);
         if !promise.hinted.is_empty() {
             self.hint_ledger.seat(&promise.key, promise.dot);
         }
-        let promise = promise.less(u8::try_from(harmed).unwrap_or(u8::MAX));
-        self.audit.acknowledged(&promise, replicas, world.hosts(), &mut self.stable, now);
-        self.audit.promise(promise);
+        let harmed = u8::try_from(harmed).unwrap_or(u8::MAX);
+        let lasting = promise.clone().across_changes(world, index).less(harmed);
+        let is_steady = steady::period_of(self.ghost.steady.all(), operation).is_some();
+        let present = if is_steady { &promise.less(harmed) } else { &lasting };
+        self.audit.acknowledged(present, replicas, world.hosts(), &mut self.stable, now);
+        self.audit.promise(lasting);
     }
 
     /// Returns whether the chain check can identify the proposal behind an acknowledged write. A single replica makes
@@ -251,8 +262,9 @@ impl Judge {
     fn has_seen_proposal(&self, world: &World, index: usize) -> bool {
         let (earlier, write) = (&world.history()[..index], &world.history()[index]);
         let previous = || earlier.iter().rfind(|other| other.client == write.client);
+        let period = steady::period_of(self.ghost.steady.all(), write);
         write.is_strong
-            && world.scenario().fewest_replicas() > 1
+            && period.map_or_else(|| world.scenario().fewest_replicas(), |period| period.n) > 1
             && !self.ghost.has_forgotten(&write.key)
             && (write.request.is_none() || previous().is_none_or(|other| other.request != write.request))
     }

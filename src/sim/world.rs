@@ -113,6 +113,14 @@ pub struct World {
     scratch: Scratch,
 }
 
+/// The data needed to recover a world's history from a later history of the same run: the earlier length and the
+/// operations that were still open, each with its index.
+#[derive(Clone, Debug)]
+pub struct Bookmark {
+    length: usize,
+    open: Vec<(usize, Operation)>,
+}
+
 /// A component of a world that can be compared with its counterpart in another world.
 pub(super) trait Part: fmt::Debug {
     fn state_hash(&self) -> u64;
@@ -317,6 +325,24 @@ impl World {
 
     pub fn history(&self) -> &[Operation] {
         &self.history
+    }
+
+    /// Replaces the history with a bookmark. A long-lived clone would otherwise force the original to copy the whole
+    /// history. The world cannot continue until [`World::restore_history`] has been called.
+    pub fn drop_history(&mut self) -> Bookmark {
+        let history = core::mem::take(&mut self.history);
+        let open = self.clients.iter().filter_map(|client| client.open.as_ref());
+        let open = open.map(|open| (open.index, history[open.index].clone())).collect();
+        Bookmark { length: history.len(), open }
+    }
+
+    /// Takes the history from a `later` moment of the same run and rewinds it to the bookmark.
+    pub fn restore_history(&mut self, bookmark: &Bookmark, later: World) {
+        assert!(later.history.len() >= bookmark.length, "a history can only be rewound");
+        self.history = later.history;
+        let history = Arc::make_mut(&mut self.history);
+        history.truncate(bookmark.length);
+        bookmark.open.iter().for_each(|(index, operation)| history[*index] = operation.clone());
     }
 
     /// Returns the scenario's faults, followed by those drawn from the seed.

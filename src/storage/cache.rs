@@ -49,28 +49,12 @@ const HITS_TO_STAY: u8 = 2;
 /// The cap on a block's hit count.
 const HITS_MAX: u8 = 3;
 
-/// A cached block, stored in one of the queues.
-#[derive(Clone, Debug, Hash)]
-struct CachedBlock {
-    id: BlockId,
-    block: Bytes,
-    hits: u8,
-}
-
-/// A FIFO queue whose items can be looked up by sequence number. Items are numbered from 0 in insertion order.
-#[derive(Clone, Debug, Hash)]
-struct Fifo<T> {
-    items: VecDeque<T>,
-    /// The sequence number of the item at the front of the queue.
-    front: u64,
-}
-
-/// The location of a block in the cache.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// What the cache knows about a block.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Spot {
-    New(u64),
-    Main(u64),
-    /// The block was evicted, and only its ID is remembered.
+    /// The block is cached, and its ID is in the short queue or the main queue.
+    Held { block: Bytes, hits: u8 },
+    /// The block was evicted, and only its ID is remembered. The number is the ID's sequence number in `gone`.
     Gone(u64),
 }
 
@@ -100,35 +84,15 @@ pub struct Cache {
     new_bytes: u64,
     main_bytes: u64,
     filter_bytes: u64,
-    new: Fifo<CachedBlock>,
-    main: Fifo<CachedBlock>,
+    new: VecDeque<BlockId>,
+    main: VecDeque<BlockId>,
     /// The IDs of evicted blocks. When a new ID makes them outnumber the cached blocks, the oldest IDs are dropped.
-    gone: Fifo<BlockId>,
+    gone: VecDeque<BlockId>,
+    /// The number of IDs that have been dropped from `gone`.
+    forgotten: u64,
     spots: Map<BlockId, Spot>,
     tables: Map<u64, CachedTable>,
     pub events: ReadEvents,
-}
-
-impl<T> Fifo<T> {
-    fn new() -> Fifo<T> {
-        Fifo { items: VecDeque::new(), front: 0 }
-    }
-
-    /// Appends an item and returns its sequence number.
-    fn push(&mut self, item: T) -> u64 {
-        self.items.push_back(item);
-        self.front + self.items.len() as u64 - 1
-    }
-
-    fn pop(&mut self) -> Option<T> {
-        let item = self.items.pop_front()?;
-        self.front += 1;
-        Some(item)
-    }
-
-    fn get_mut(&mut self, number: u64) -> Option<&mut T> {
-        self.items.get_mut(number.checked_sub(self.front)? as usize)
-    }
 }
 
 impl Cache {
@@ -140,23 +104,20 @@ impl Cache {
             new_bytes: 0,
             main_bytes: 0,
             filter_bytes: 0,
-            new: Fifo::new(),
-            main: Fifo::new(),
-            gone: Fifo::new(),
+            new: VecDeque::new(),
+            main: VecDeque::new(),
+            gone: VecDeque::new(),
+            forgotten: 0,
             spots: Map::default(),
             tables: Map::default(),
             events: ReadEvents::default(),
         }
     }
 
-    pub fn get(&mut self, id: BlockId) -> Option<Bytes> {
-        let slot = match *self.spots.get(&id)? {
-            Spot::New(number) => self.new.get_mut(number),
-            Spot::Main(number) => self.main.get_mut(number),
-            Spot::Gone(_) => None,
-        }?;
-        slot.hits = HITS_MAX.min(slot.hits + 1);
-        Some(slot.block.clone())
+    pub fn get(&mut self, id: BlockId) -> Option<&Bytes> {
+        let Spot::Held { block, hits } = self.spots.get_mut(&id)? else { return None };
+        *hits = HITS_MAX.min(*hits + 1);
+        Some(block)
     }
 
     /// Adds a block that [`Cache::get`] did not find, unless the block is too large for the space left by the filters.
@@ -166,37 +127,32 @@ impl Cache {
             return;
         }
         self.make_room(weight);
-        let slot = CachedBlock { id, block, hits: 0 };
-        let before = match self.spots.get(&id) {
-            Some(Spot::Gone(_)) => self.enter_main(slot),
-            _ => {
+        match self.spots.insert(id, Spot::Held { block, hits: 0 }) {
+            Some(Spot::Held { .. }) => panic!("the block is already cached"),
+            Some(Spot::Gone(_)) => self.enter_main(id, weight),
+            None => {
                 self.new_bytes += weight;
-                let spot = Spot::New(self.new.push(slot));
-                self.spots.insert(id, spot)
+                self.new.push_back(id);
             }
-        };
-        let is_missing = before.is_none_or(|spot| matches!(spot, Spot::Gone(_)));
-        assert!(is_missing, "the block is already cached");
+        }
         assert!(self.held() <= self.capacity, "the cache must stay within its capacity");
     }
 
-    fn enter_main(&mut self, slot: CachedBlock) -> Option<Spot> {
-        let id = slot.id;
-        self.main_bytes += slot.block.len() as u64;
-        let spot = Spot::Main(self.main.push(slot));
-        self.spots.insert(id, spot)
+    fn enter_main(&mut self, id: BlockId, weight: u64) {
+        self.main_bytes += weight;
+        self.main.push_back(id);
     }
 
     pub fn invariants(&self) -> Result<(), Broken> {
         holds(self.held() <= self.capacity, "the cache stays within its capacity")?;
         holds(self.filter_bytes <= self.capacity / 2, "filters use at most half of the cache")?;
-        let remembered = self.new.items.len() + self.main.items.len() + self.gone.items.len();
+        let remembered = self.new.len() + self.main.len() + self.gone.len();
         let is_found = self.spots.len() <= remembered && self.spots.len() >= self.blocks();
         holds(is_found, "every cached block can be looked up by its ID")
     }
 
     fn blocks(&self) -> usize {
-        self.new.items.len() + self.main.items.len()
+        self.new.len() + self.main.len()
     }
 
     fn held(&self) -> u64 {
@@ -241,7 +197,7 @@ impl Cache {
     fn make_room(&mut self, weight: u64) {
         while self.held() + weight > self.capacity {
             assert!(self.blocks() > 0, "an empty cache must have room");
-            if self.new_bytes > self.capacity / NEW_SHARE || self.main.items.is_empty() {
+            if self.new_bytes > self.capacity / NEW_SHARE || self.main.is_empty() {
                 self.evict_new();
             } else {
                 self.evict_main();
@@ -252,18 +208,20 @@ impl Cache {
     /// Removes the oldest block from the short queue. The block is promoted to the main queue if it has enough hits,
     /// and evicted otherwise.
     fn evict_new(&mut self) {
-        let Some(slot) = self.new.pop() else { return };
-        self.new_bytes -= slot.block.len() as u64;
-        if slot.hits >= HITS_TO_STAY {
-            self.enter_main(CachedBlock { hits: 0, ..slot });
-            return;
+        let Some(id) = self.new.pop_front() else { return };
+        let (weight, hits) = self.queued(id);
+        let stays = core::mem::take(hits) >= HITS_TO_STAY;
+        self.new_bytes -= weight;
+        if stays {
+            return self.enter_main(id, weight);
         }
         self.events.evicted = true;
-        let spot = Spot::Gone(self.gone.push(slot.id));
-        self.spots.insert(slot.id, spot);
-        while self.gone.items.len() > self.blocks() {
-            let number = self.gone.front;
-            let Some(id) = self.gone.pop() else { return };
+        self.spots.insert(id, Spot::Gone(self.forgotten + self.gone.len() as u64));
+        self.gone.push_back(id);
+        while self.gone.len() > self.blocks() {
+            let number = self.forgotten;
+            let Some(id) = self.gone.pop_front() else { return };
+            self.forgotten += 1;
             // The block may have been cached again, and even evicted again, since this ID was queued. If so, its
             // current location must be preserved.
             if self.spots.get(&id) == Some(&Spot::Gone(number)) {
@@ -274,13 +232,23 @@ impl Cache {
 
     /// Evicts the oldest block in the main queue or, if that block has been hit, moves it to the back.
     fn evict_main(&mut self) {
-        let Some(slot) = self.main.pop() else { return };
-        self.main_bytes -= slot.block.len() as u64;
-        if slot.hits > 0 {
-            self.enter_main(CachedBlock { hits: slot.hits - 1, ..slot });
+        let Some(id) = self.main.pop_front() else { return };
+        let (weight, hits) = self.queued(id);
+        if *hits > 0 {
+            *hits -= 1;
+            self.main.push_back(id);
         } else {
+            self.main_bytes -= weight;
             self.events.evicted = true;
-            self.spots.remove(&slot.id);
+            self.spots.remove(&id);
+        }
+    }
+
+    /// Returns the size and the hit count of a block whose ID was in the short queue or the main queue.
+    fn queued(&mut self, id: BlockId) -> (u64, &mut u8) {
+        match self.spots.get_mut(&id) {
+            Some(Spot::Held { block, hits }) => (block.len() as u64, hits),
+            _ => unreachable!("every queued block is cached"),
         }
     }
 }
@@ -312,20 +280,15 @@ mod tests {
                 cache.insert(id, block(1 + (n as usize * 37) % 300));
             }
             assert_eq!(cache.invariants(), Ok(()));
-            assert_eq!(
-                cache.new_bytes,
-                cache.new.items.iter().map(|slot| slot.block.len() as u64).sum::<u64>()
-            );
-            assert_eq!(
-                cache.main_bytes,
-                cache.main.items.iter().map(|slot| slot.block.len() as u64).sum::<u64>()
-            );
-            let held = [&cache.new, &cache.main].map(|queue| queue.items.iter().map(|slot| slot.id));
-            let held: alloc::vec::Vec<BlockId> = held.into_iter().flatten().collect();
+            let queues = [cache.new.clone(), cache.main.clone()];
+            let bytes =
+                queues.each_ref().map(|queue| queue.iter().map(|&id| cache.queued(id).0).sum::<u64>());
+            assert_eq!(bytes, [cache.new_bytes, cache.main_bytes]);
+            let held: alloc::vec::Vec<BlockId> = queues.into_iter().flatten().collect();
             assert!(held.contains(&id) && held.iter().all(|id| cache.get(*id).is_some()));
         }
-        assert!(cache.events.evicted && !cache.main.items.is_empty() && !cache.gone.items.is_empty());
-        assert!(cache.gone.items.len() <= cache.blocks());
+        assert!(cache.events.evicted && !cache.main.is_empty() && !cache.gone.is_empty());
+        assert!(cache.gone.len() <= cache.blocks());
     }
 
     #[test]
@@ -362,7 +325,7 @@ mod tests {
             read(&mut cache, n % 150);
             assert!(read(&mut cache, 9999), "a block in use was evicted in round {n}");
         }
-        assert!(cache.main.items.len() > 50);
+        assert!(cache.main.len() > 50);
     }
 
     #[test]
@@ -373,7 +336,7 @@ mod tests {
         let mut heavy = cache.clone();
         heavy.main_bytes = 401;
         assert!(heavy.invariants().is_err());
-        cache.new.items.pop_back();
+        cache.new.pop_back();
         assert!(cache.invariants().is_err());
     }
 

@@ -262,7 +262,7 @@ impl Engine {
         &mut self,
         key: &[u8],
         disk: &mut dyn Disk,
-        take: impl FnOnce(&[u8]) -> T,
+        take: impl FnMut(&[u8]) -> T,
     ) -> Result<Option<T>, ReadError> {
         let found = self.lookup(key, disk, take);
         found.inspect_err(|error| self.note_damage([*error], disk))
@@ -272,7 +272,7 @@ impl Engine {
         &mut self,
         key: &[u8],
         disk: &mut dyn Disk,
-        take: impl FnOnce(&[u8]) -> T,
+        mut take: impl FnMut(&[u8]) -> T,
     ) -> Result<Option<T>, ReadError> {
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.memtable);
         let hash = filter::hash(key);
@@ -282,8 +282,8 @@ impl Engine {
         }
         let mut pages = Pages { disk, cache: Some(&mut self.cache), read: 0 };
         for table in self.levels.candidates(key) {
-            if let Some(block) = reader::find(table, key, hash, &mut pages)? {
-                return Ok(block.value().map(take));
+            if let Some(found) = reader::find(table, key, hash, &mut take, &mut pages)? {
+                return Ok(found);
             }
         }
         Ok(None)

@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use crate::base::map::Map;
+use crate::storage::preload::{CACHE_LINE, preload};
 use crate::storage::record::{self, Record};
 use crate::storage::table::filter;
 
@@ -168,6 +169,7 @@ impl Memtable {
             self.bounds.partition_point(|bound| self.compare(*bound, prefix, key) != Ordering::Greater);
         let leaf = at_or_before.saturating_sub(1);
         let slots = self.leaves.get(leaf)?;
+        preload(slots.iter().step_by(CACHE_LINE / size_of::<RecordRef>()).map(|slot| slot.prefix));
         Some((leaf, slots.binary_search_by(|slot| self.compare(*slot, prefix, key))))
     }
 }

@@ -36,6 +36,7 @@ mod levels;
 mod limits;
 mod manifest;
 mod memtable;
+mod preload;
 mod record;
 mod recovery;
 mod reserve;

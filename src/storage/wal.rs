@@ -73,12 +73,18 @@ struct WriteGroup {
     len: u64,
     /// Whether the last attempt to write the group failed because the disk was full.
     is_stuck: bool,
+    /// The size of the last frame written, in bytes. The next frame starts with this capacity, so it rarely has to be
+    /// reallocated as it grows.
+    last_len: usize,
 }
 
 impl WriteGroup {
     fn push(&mut self, record: Record, frame_bytes: usize) {
         if self.frames.back().is_none_or(|frame| frame.bytes.len() >= frame_bytes) {
-            self.frames.push_back(NextFrame { bytes: alloc::vec![0; HEADER_LEN], count: 0 });
+            let expected = if self.frames.is_empty() { self.last_len.min(frame_bytes) } else { frame_bytes };
+            let mut bytes = Vec::with_capacity(HEADER_LEN + expected + record::len(record));
+            bytes.resize(HEADER_LEN, 0);
+            self.frames.push_back(NextFrame { bytes, count: 0 });
             self.len += HEADER_LEN as u64;
         }
         let frame = self.frames.back_mut().expect("the group has an open frame");
@@ -215,6 +221,7 @@ impl Wal {
             appended?;
             self.written.0 += u64::from(frame.count);
             self.group.len -= size;
+            self.group.last_len = size as usize;
             self.group.frames.pop_front();
         }
         Ok(())

@@ -189,11 +189,8 @@ fn a_table_with_a_damaged_filter_is_rewritten_from_local_data() {
     history.check(&mut store);
 }
 
-/// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other
-/// replicas have no entries to send for these keys. If a repair wrote only the entries received from the replicas, the
-/// deleted keys would reappear.
-#[test]
-fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
+/// Returns a store with two tables. The newer one deletes all the keys in the older one, and is known to be damaged.
+fn with_damaged_deletes() -> (Store<SimDisk>, History) {
     let mut history = History::default();
     let mut disk = SimDisk::new();
     let config = kvsim::storage::Config { level0_tables: 50, ..small() };
@@ -210,6 +207,29 @@ fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
     let deletes = *tables(&mut store).last().expect("there are tables");
     assert!(store.disk.flip_bit(deletes, 100));
     assert!(history.check_damaged(&mut store) > 0);
+    (store, history)
+}
+
+/// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other
+/// replicas have no entries to send for these keys. If a repair wrote only the entries received from the replicas, the
+/// deleted keys would reappear.
+#[test]
+fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
+    let (mut store, history) = with_damaged_deletes();
+    repair_all(&mut store, &history);
+    history.check(&mut store);
+}
+
+/// Otherwise, the node would retry the same repair forever.
+#[test]
+fn damage_that_a_repair_finds_in_an_older_table_is_repaired_first() {
+    let (mut store, history) = with_damaged_deletes();
+    let older = tables(&mut store)[0];
+    assert!(store.disk.flip_bit(older, 100));
+    let suspects = store.engine.suspects(&mut store.disk);
+    let [newer] = &suspects[..] else { panic!("{suspects:?}") };
+    assert!(matches!(store.engine.repair(newer, &[], &mut store.disk), Err(RepairError::Deeper)));
+    assert_eq!(store.engine.suspects(&mut store.disk)[0].table, older.number);
     repair_all(&mut store, &history);
     history.check(&mut store);
 }

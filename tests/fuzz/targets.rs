@@ -189,7 +189,7 @@ fn commands(mut data: &[u8]) {
         if let Action::Ask { requests, .. } = interpret(&args, &user, &StrongPrefixes::default()) {
             for request in requests.into_iter().take(20) {
                 tag += 1;
-                member.step(Input::Client { tag: ClientTag(tag), request });
+                member.step(Input::Client { tag: ClientTag(tag), request, wants_context: true });
             }
         }
     }
@@ -210,7 +210,7 @@ fn tokens(data: &[u8]) {
     if let kvsim::node::request::Command::Put { context, .. } = &mut request.command {
         *context = Some(token);
     }
-    member.step(Input::Client { tag: ClientTag(1), request });
+    member.step(Input::Client { tag: ClientTag(1), request, wants_context: true });
     member.wait(Duration::from_secs(3));
 }
 

@@ -63,6 +63,9 @@ pub fn copy(root: &Path, tree: &Path, files: &[String], change: impl Fn(&str) ->
     for name in files {
         let mut text =
             change(name).map_or_else(|| fs::read(root.join(name)).unwrap_or_default(), String::into_bytes);
+        if name == "src/lib.rs" {
+            text.splice(..0, *b"#![allow(warnings)]\n");
+        }
         if name == "src/base/mod.rs" {
             text.extend_from_slice(b"\npub mod mutant;\n");
         }

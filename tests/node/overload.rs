@@ -128,3 +128,11 @@ fn a_request_completes_once_all_live_replicas_have_responded() {
         "there is no stand-in, so the coordinator keeps the hints"
     );
 }
+
+#[test]
+fn an_outlook_mentions_only_the_kinds_of_operation_that_are_open() {
+    let mut outlook = Table::new(3).nodes[&1].look().outlook();
+    outlook.open.reads = 2;
+    let text = outlook.to_string();
+    assert!(text.contains("; open reads: 2") && text.matches("; open ").count() == 1, "{text}");
+}

@@ -38,6 +38,17 @@ fn a_write_without_a_context_replaces_every_sibling() {
     assert_eq!(table.get(replicas[1], "cart").0, ["bread"]);
 }
 
+#[test]
+fn a_write_takes_a_second_round_only_if_its_coordinator_missed_an_earlier_write() {
+    let mut table = Table::new(3);
+    table.partition(&[3]);
+    let first = table.put(1, "cart", "milk");
+    assert!(matches!(first, Some(Outcome::Written { rounds: 1, .. })), "{first:?}");
+    table.heal();
+    let second = table.put(3, "cart", "bread");
+    assert!(matches!(second, Some(Outcome::Written { rounds: 2, .. })), "{second:?}");
+}
+
 /// A write that leaves no siblings must not emit `SiblingCreated`, because simulation reports count this fact and
 /// scenarios can require it.
 #[test]

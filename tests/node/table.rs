@@ -328,7 +328,7 @@ impl Table {
     /// Sends a request to `node` without delivering any frames, and returns the reply tag.
     pub fn ask(&mut self, node: u64, request: Request) -> u64 {
         self.next_tag += 1;
-        self.step(node, Input::Client { tag: ClientTag(self.next_tag), request });
+        self.step(node, Input::Client { tag: ClientTag(self.next_tag), request, wants_context: true });
         self.next_tag
     }
 

@@ -107,10 +107,12 @@ impl Connection {
         let take = || self.outlet.take();
         let mut requests = Vec::new();
         for event in std::iter::from_fn(take) {
-            let Event::Client { request, ticket } = event else { panic!("{event:?}") };
-            let stopping = Outcome::Rejected(Rejection::Stopping);
-            self.session.answer(ticket.seq, ticket.part, Answer::Outcome(stopping));
-            requests.push(request);
+            let Event::Client(batch) = event else { panic!("{event:?}") };
+            for (request, ticket) in batch.into_tickets() {
+                let stopping = Outcome::Rejected(Rejection::Stopping);
+                self.session.answer(vec![(ticket.origin, Answer::Outcome(stopping))]);
+                requests.push(request);
+            }
         }
         let mut out = Vec::new();
         self.session.write(&mut out);

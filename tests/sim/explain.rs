@@ -63,7 +63,7 @@ fn omitting_a_required_event_makes_the_run_pass() {
 
 /// A replica misses a write, and the healed copy of the world ends before that replica is repaired.
 #[test]
-fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
+fn the_explanation_of_a_healed_copy_continues_in_the_copy() {
     let folder = Folder::new("explain-healed");
     let path = folder.0.join("healed.toml");
     let text = r#"
@@ -73,11 +73,25 @@ fn the_explanation_of_a_healed_copy_ends_where_the_copy_begins() {
         run = { duration = "3s", heal_every = "2s", settle = "1ms", timing = [] }
     "#;
     fs::write(&path, text).expect("a file");
-    let output = kvsim(["explain", path.to_str().expect("valid UTF-8"), "--seed", "1"]);
+    let path = path.to_str().expect("valid UTF-8");
+    let output = kvsim(["explain", path, "--seed", "1"]);
     let told = out(&output).split_whitespace().collect::<Vec<_>>().join(" ");
-    for part in ["n3 has stopped", "n3 restarts, and the checks then fail (in a copy)", " in the end "] {
+    for part in [
+        "n3 has stopped",
+        "in a copy of the world, clients stop and all faults end → n3 has started",
+        " in the end ",
+        "frames received after the last request or fault (#",
+        "names a write",
+    ] {
         assert!(told.contains(part), "{part}: {output:?}");
     }
+    // The restart is attributed to the crash, and it has the same event number in the debugger.
+    let explained = json(&kvsim(["explain", path, "--seed", "1", "--json"]));
+    let last = explained["copied_after"].as_u64().expect("a number");
+    assert_eq!(explained["needed"]["marks"][(last + 1).to_string()], "^", "{explained}");
+    let stepped = debug(path, "1", &format!("goto {last}; calm; next"));
+    let start = format!("#{} ", last + 1);
+    assert!(stepped.lines().any(|line| line.starts_with(&start) && line.ends_with("calm")), "{stepped}");
 }
 
 #[test]

@@ -198,3 +198,21 @@ impl fmt::Display for Holds {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::NodeId;
+
+    #[test]
+    fn renamed_actors_stay_sorted_and_keep_only_their_latest_cleared_total() {
+        let actor = |node| Actor { node: NodeId(node), epoch: 1 };
+        let cleared = |node, upto, total| Cleared { actor: actor(node), upto, total };
+        let content =
+            PartContent::Cleared(Vec::from([cleared(1, 4, 10), cleared(2, 5, 20), cleared(3, 6, 30)]));
+        let part = TypedPart { dot: Dot::default(), stamp: WallTime(1), field: None, content };
+        let renamed =
+            part.with_dots(|dot| if dot.actor == actor(3) { Dot { actor: actor(1), ..dot } } else { dot });
+        assert_eq!(renamed.content, PartContent::Cleared(Vec::from([cleared(1, 6, 30), cleared(2, 5, 20)])));
+    }
+}

@@ -11,6 +11,7 @@ use toml::Value;
 
 use super::load::{self, Loaded};
 use super::record::Record;
+use crate::sim::scenario::Scenario;
 
 const FOLDER: &str = "sim-results/regressions";
 
@@ -75,17 +76,24 @@ pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(),
     write().map_err(|error| load::complain(path, &error))
 }
 
+/// Returns the seed to record, or `None` for a plan that lists its timing and fails with the default seed.
+pub(super) fn needed_seed(scenario: &Scenario, seed: u64) -> Option<u64> {
+    (seed != 0 || scenario.timing.choices().is_none()).then_some(seed)
+}
+
 fn text(loaded: &Loaded, record: &Record) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let failed: Vec<String> = record.failed.iter().map(|name| quoted(name)).collect();
     // If the scenario has no name, add one so that reports show the original scenario's name.
     let named = toml::from_str::<toml::Table>(&loaded.text).is_ok_and(|table| table.contains_key("name"));
     let name = if named { String::new() } else { format!("name = {}\n\n", quoted(&loaded.scenario.name)) };
+    let seed =
+        needed_seed(&loaded.scenario, record.seed).map(|seed| format!("seed = {seed}\n")).unwrap_or_default();
     format!(
         "{name}{}\n\n\
          # The result of {}. Once the cause is fixed, set verdict = \"pass\".\n\
          [regression]\n\
-         seed = {}\n\
+         {seed}\
          verdict = {}\n\
          trace_hash = {}\n\
          state_hash = {}\n\
@@ -93,7 +101,6 @@ fn text(loaded: &Loaded, record: &Record) -> String {
          story = {}\n",
         loaded.text.trim_end(),
         record.replay,
-        record.seed,
         quoted(record.verdict.name()),
         quoted(&record.trace_hash),
         quoted(&record.state_hash),

@@ -61,6 +61,8 @@ pub(super) struct Shrunk {
     /// The number of non-calm frames, syncs, requests and responses in the smallest run, or `None` if the run's timing
     /// is drawn from the seed.
     choices: Option<usize>,
+    /// The seed that the smallest run needs, or `None` if the run fails with the default seed.
+    seed: Option<u64>,
     /// The number of runs performed during the search.
     runs: u64,
     /// Whether the search has shown that removing any single part of the smallest run makes the failure disappear.
@@ -68,6 +70,8 @@ pub(super) struct Shrunk {
     /// Other failures encountered during the search, with their counts.
     met: BTreeMap<String, u64>,
     pub saved: PathBuf,
+    #[serde(skip)]
+    certificate: &'static str,
 }
 
 /// Shrinks a failed run, saves the smallest run, and prints the result.
@@ -119,7 +123,7 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
     bar.finish_and_clear();
     explain(begun, &shrinker.failure, &from, effort)?;
     let (small, record) = finish(&shrinker, &path, &from, minimal)?;
-    let Failure { verdict, check, kind } = shrinker.failure.clone();
+    let Failure { verdict, check, kind, .. } = shrinker.failure.clone();
     let shrunk = Shrunk {
         from,
         verdict: verdict.name(),
@@ -129,10 +133,12 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
         faults: [listed.faults().len(), shrinker.best.faults().len()],
         events: [ended.world.events(), record.events],
         choices: shrinker.best.timing.as_ref().map(|choices| choices.len()),
+        seed: save::needed_seed(small.world.scenario(), small.seed),
         runs: shrinker.runs,
         minimal,
         met: shrinker.met.iter().map(|(failure, count)| (failure.to_string(), *count)).collect(),
         saved: path,
+        certificate: certificate(&shrinker.failure, minimal),
     };
     Ok((small, shrunk))
 }
@@ -170,15 +176,17 @@ fn finish(shrinker: &Shrinker, path: &Path, from: &str, minimal: bool) -> Result
     if told.len() > TOLD {
         lines.push(format!("  and {} more", told.len() - TOLD));
     }
-    lines.extend([String::new(), certificate(minimal).into()]);
+    lines.extend([String::new(), certificate(&shrinker.failure, minimal).into()]);
     let comment: String = lines.iter().map(|line| format!("{}\n", format!("# {line}").trim_end())).collect();
     let loaded = Loaded { text: format!("{comment}\n{}", loaded.text), ..loaded };
     save::write(path, &loaded, &record)?;
     Ok((ended, record))
 }
 
-fn certificate(minimal: bool) -> &'static str {
-    if minimal {
+fn certificate(failure: &Failure, minimal: bool) -> &'static str {
+    if minimal && failure.is_over_limit() {
+        "1-minimal: if any single operation, fault or timing entry is removed, the failure disappears."
+    } else if minimal {
         "1-minimal: if any single operation, fault, setting or timing entry is removed, the failure disappears."
     } else {
         "Not 1-minimal: this is the smallest run found within the time limit."
@@ -186,7 +194,7 @@ fn certificate(minimal: bool) -> &'static str {
 }
 
 fn text(shrunk: &Shrunk) -> String {
-    let Shrunk { operations, faults, events, runs, minimal, met, saved, .. } = shrunk;
+    let Shrunk { operations, faults, events, runs, certificate, met, saved, .. } = shrunk;
     let mut text = format!("shrunk in {runs} runs\n");
     for (what, [before, after]) in [
         ("operations", operations.map(|count| count as u64)),
@@ -195,7 +203,7 @@ fn text(shrunk: &Shrunk) -> String {
     ] {
         text.push_str(&format!("  {what:<12}{before:>10} -> {after}\n"));
     }
-    text.push_str(&format!("  {}\n", certificate(*minimal)));
+    text.push_str(&format!("  {certificate}\n"));
     for (other, count) in met {
         let times = if *count == 1 { String::from("once") } else { format!("{count} times") };
         text.push_str(&format!("  a different failure occurred {times} during the search: {other}\n"));

@@ -641,6 +641,18 @@ mod tests {
     }
 
     #[test]
+    fn a_node_asks_once_for_a_newer_layout_that_a_peer_reports() {
+        let mut bench = Bench::new(3);
+        let (mut cluster, history) = (founder(&mut bench, 1), bench.placement.history().clone());
+        adopt(&mut cluster, &mut bench, &history);
+        bench.out.sends.clear();
+        for (layout, node) in [(history.id(), 2), (history.id().next(), 3), (history.id().next(), 2)] {
+            cluster.hear_of(layout, NodeId(node), &mut bench.out);
+        }
+        assert_eq!(bench.sent(), [(NodeId(3), Message::LayoutWanted)]);
+    }
+
+    #[test]
     fn an_order_that_leaves_n_unchanged_is_discarded() {
         let mut bench = Bench::new(3);
         let mut cluster = founder(&mut bench, 1);

@@ -89,3 +89,36 @@ pub fn cluster_load(me: NodeId, placement: &Placement, view: &ClusterView) -> Cl
     }
     ClusterLoad { least: zones.len().max(layout.n.into()), ..total }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::Zone;
+    use crate::member::gossip::{Gossip, News};
+    use crate::node::testing::{Bench, card};
+    use crate::ring::layout::Layout;
+    use alloc::vec::Vec;
+
+    /// Returns the orders that shrink a cluster with nodes 1 to 3 in one zone, 4 and 5 in another, and 6 in a third.
+    fn shrink(spares: &[u64]) -> Orders {
+        let member = |(node, zone): (u64, &str)| Member::new(NodeId(node), Zone(zone.into()), 1, node);
+        let members = (1..).zip(["a", "a", "a", "b", "b", "c"]).map(member).collect();
+        let placement = Placement::of(&Layout::new(1, 3, members).expect("a valid layout"));
+        let (mut bench, layout) = (Bench::new(6), placement.id());
+        for &node in spares {
+            let standing = Standing { join: Join::Spare, ..Standing::default() };
+            let sender = News { card: card(node), heartbeat: 2, keeps_for: Vec::new(), standing };
+            let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
+            let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
+            bench.view.merge(NodeId(node), &gossip, bench.now.mono);
+        }
+        Scaling { wanted: (layout, 5), ..Scaling::default() }.orders(&placement, &bench.view)
+    }
+
+    #[test]
+    fn a_spare_leaves_from_the_largest_zone_and_never_empties_a_zone() {
+        assert_eq!(shrink(&[2, 5, 6]), Orders::of(NodeId(2), Order::Leave));
+        assert_eq!(shrink(&[5, 6]), Orders::of(NodeId(5), Order::Leave));
+        assert_eq!(shrink(&[6]), Orders::default());
+    }
+}

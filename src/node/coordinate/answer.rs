@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, NodeId, OpId};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -18,6 +19,15 @@ pub enum Asker {
         node: NodeId,
         op: OpId,
     },
+    /// A client that does not need a context, such as one that sends a plain `GET` or `SET`.
+    PlainClient(ClientTag),
+}
+
+impl Asker {
+    /// Returns the context for a successful outcome: the result of `seal`, or an empty context if none is wanted.
+    pub fn context(self, seal: impl FnOnce() -> Bytes) -> Bytes {
+        if matches!(self, Asker::PlainClient(_)) { Bytes::default() } else { seal() }
+    }
 }
 
 /// Sends the outcome of a request. Must be called exactly once per request.
@@ -27,7 +37,7 @@ pub fn answer(asker: Asker, outcome: Outcome, ctx: &mut Context) {
             ctx.arrivals.answered(node, op, &outcome);
             ctx.send(node, Message::Forwarded { op, outcome: Some(Box::new(outcome)) });
         }
-        Asker::Client(tag) => {
+        Asker::Client(tag) | Asker::PlainClient(tag) => {
             ctx.out.facts.extend(cause(&outcome));
             ctx.fact(match &outcome {
                 Outcome::Found { values, .. } if values.len() > 1 => Fact::SiblingsRead,

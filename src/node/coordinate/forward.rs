@@ -76,7 +76,7 @@ impl Forwards {
         to: Option<NodeId>,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let demands = write_demands(route, &consistency, ctx)?;
+        let demands = write_demands(route, &route.replicas(), &consistency, ctx)?;
         let needed = demands.first().map(|demand| (demand.knob, demand.need.count()));
         let needed = needed.expect("W is always at least 1");
         let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
@@ -200,6 +200,7 @@ pub fn first_without_doubt(nodes: &[NodeId], key: &Bytes, ctx: &mut Context) -> 
 mod tests {
     use super::*;
     use crate::base::id::ClientTag;
+    use crate::base::time::Duration;
     use crate::node::request::Command;
     use crate::node::testing::Bench;
     use crate::ring::token::slot_of;
@@ -231,18 +232,33 @@ mod tests {
         assert_eq!(bench.sent(), []);
     }
 
+    fn recipient(bench: &mut Bench, key: &Bytes) -> NodeId {
+        bench.act(|_, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
+            choose(&route, key, ctx).expect("a replica is usable")
+        })
+    }
+
+    #[test]
+    fn a_write_is_not_forwarded_to_a_lagging_replica() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(false);
+        let (nearest, started) = (recipient(&mut bench, &key), bench.now.mono);
+        (0..100).for_each(|_| bench.shared.responses.writes.note(nearest, started, started));
+        assert_eq!(recipient(&mut bench, &key), nearest);
+        bench.pass(Duration::from_secs(1));
+        bench.shared.responses.writes.note(nearest, started, bench.now.mono);
+        assert_ne!(recipient(&mut bench, &key), nearest);
+        assert!(bench.out.facts.contains(&Fact::LaggingAvoided));
+    }
+
     /// Without this rule, a write would be lost whenever it was the first request sent to a node that had just died.
     #[test]
     fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
         let mut bench = Bench::new(5);
         let key = bench.key(false);
-        let choose = |bench: &mut Bench| {
-            bench.act(|_, ctx| {
-                let placement = ctx.placement.expect("the cluster has formed");
-                let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
-                choose(&route, &key, ctx).expect("a replica is usable")
-            })
-        };
+        let choose = |bench: &mut Bench| recipient(bench, &key);
         let nearest = choose(&mut bench);
         bench.act(|_, ctx| ctx.note_closed(nearest));
         let second = choose(&mut bench);

@@ -284,7 +284,7 @@ impl Coordinator {
     /// On shutdown, completes every outstanding request with the outcome known so far.
     pub fn abandon(&mut self, ctx: &mut Context) {
         let mut open: Vec<_> = self.reads.abandon().collect();
-        open.extend(self.writes.abandon());
+        open.extend(self.writes.abandon(ctx.identity.cluster));
         open.extend(self.forwards.abandon());
         open.extend(self.listings.abandon());
         open.extend(self.registers.abandon());
@@ -370,6 +370,33 @@ mod tests {
         }
         assert!(matches!(outcomes(&mut bench).as_slice(), [Outcome::Written { acks: 2, .. }]));
         assert_eq!(coordinator.len(), 1, "the write must stay open for the third replica");
+    }
+
+    /// The error message for an unknown outcome shows the context, even to a client that sent a plain `SET`.
+    #[test]
+    fn a_plain_client_receives_a_context_only_with_an_unknown_outcome() {
+        for asker in [CLIENT, Asker::PlainClient(ClientTag(1))] {
+            let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(1));
+            let key = bench.key(true);
+            for command in [put(), Command::Get { context: None }, put()] {
+                for (node, reply) in bench.sync() {
+                    let Message::Stored { op, ack, .. } = reply else { panic!("{reply:?}") };
+                    bench.act(|replica, ctx| coordinator.on_stored(op, node, ack, None, replica, ctx));
+                }
+                let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+                bench.act(|replica, ctx| {
+                    coordinator.begin(asker, 0, &ctx.zone().clone(), request, replica, ctx);
+                });
+            }
+            bench.act(|_, ctx| coordinator.abandon(ctx));
+            let has_context = outcomes(&mut bench).into_iter().map(|outcome| match outcome {
+                Outcome::Written { context, .. }
+                | Outcome::Found { context, .. }
+                | Outcome::Unknown { write: Some((_, context)), .. } => !context.is_empty(),
+                other => panic!("{other:?}"),
+            });
+            assert_eq!(has_context.collect::<Vec<_>>(), [asker == CLIENT, asker == CLIENT, true]);
+        }
     }
 
     #[test]

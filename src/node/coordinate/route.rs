@@ -58,11 +58,15 @@ pub fn read_tally(route: &Route, consistency: &Consistency, ctx: &Context) -> Re
     Ok(ReadTally::new(replicas, demands))
 }
 
-/// Returns a write's quorum requirements, or an error if the usable nodes cannot meet them.
-pub fn write_demands(route: &Route, consistency: &Consistency, ctx: &Context) -> Result<Demands, Rejection> {
-    let replicas = route.replicas();
-    let demands = write_demands_on(&replicas, consistency)?;
-    refuse_hopeless(&demands, route, &replicas, consistency.sloppy, ctx)?;
+/// Returns a write's quorum requirements on the route's `replicas`, or an error if the usable nodes cannot meet them.
+pub fn write_demands(
+    route: &Route,
+    replicas: &Replicas,
+    consistency: &Consistency,
+    ctx: &Context,
+) -> Result<Demands, Rejection> {
+    let demands = write_demands_on(replicas, consistency)?;
+    refuse_hopeless(&demands, route, replicas, consistency.sloppy, ctx)?;
     Ok(demands)
 }
 

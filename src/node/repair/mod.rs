@@ -299,4 +299,23 @@ mod tests {
         assert!(is_unknown(slot.0 + 1), "the reply must list the slot that is still missing: {content:?}");
         assert!(is_unknown(slot.0), "the reply must list the damaged slot: {content:?}");
     }
+
+    #[test]
+    fn an_exchange_sends_a_key_only_to_its_other_replicas() {
+        let mut bench = Bench::new(5);
+        let key = bench.key(true);
+        bench
+            .act(|replica, ctx| replica.store.save(&key, None, &written("value"), ctx.disk).map(drop))
+            .expect("the disk has space");
+        bench.sync();
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        let (generation, layout) = (Generation::nth(1), bench.placement.id());
+        for node in (2..=5).map(NodeId) {
+            let sender = Sender { node, generation, layout, version: VERSION };
+            let want = Exchange::Want { slot: slot_of(&key), keys: alloc::vec![key.clone()] };
+            bench.act(|replica, ctx| repair.on_exchange(sender, want, replica, ctx));
+            let is_sent = !bench.sent().is_empty();
+            assert_eq!(is_sent, bench.others(&key).contains(&node), "{node:?}");
+        }
+    }
 }

@@ -332,4 +332,11 @@ mod tests {
         let mut own = (0..SLOTS).map(Slot).filter(|&slot| placement.owns(ME, slot));
         assert!(own.all(|slot| is_complete(&bench, slot) != placement.owns(silent, slot)));
     }
+
+    #[test]
+    fn a_rebuild_does_not_slow_down_while_the_engine_keeps_up() {
+        let (mut bench, mut rebuild, _) = begin(3);
+        bench.act(|replica, ctx| rebuild.round(replica, ctx));
+        assert!(!bench.out.facts.contains(&Fact::TransferSlowed));
+    }
 }

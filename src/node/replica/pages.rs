@@ -117,3 +117,29 @@ fn fill(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    /// Otherwise, a single step could search the entire store without finding anything to send.
+    #[test]
+    fn a_page_ends_after_a_limited_number_of_seeks() {
+        let Bench { mut replica, mut disk, shared, .. } = Bench::new(1);
+        let end = 2 * JUMPS_MAX as u16;
+        for slot in (0..=end).step_by(2).map(Slot) {
+            for number in 0..JUMP_AFTER as u8 {
+                let mut key = Vec::new();
+                keyspace::data_key(slot, &[number], &mut key);
+                replica.store.engine.put(&key, Some(&b"value"[..]), &mut disk).expect("the disk has space");
+            }
+        }
+        let part = Part { from: (Slot(0), Bytes::default()), to: (Slot(end + 2), Bytes::default()) };
+        let is_odd = |slot: Slot| slot.0 % 2 == 1;
+        let page = gather(&mut replica.store, part, &is_odd, &shared.config.limits, &mut disk);
+        let Ok(page) = page else { panic!("the store is readable") };
+        assert!(page.entries.is_empty());
+        assert_eq!(page.next, Some((Slot(end), Bytes::new(&[0]))));
+    }
+}

@@ -249,15 +249,16 @@ impl Store {
         }
     }
 
-    /// Reads a key's current value before a write changes it.
-    pub fn read_out(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<Stored, StoreError> {
+    /// Reads the current value of a key in `slot` before a write changes it.
+    pub fn read_out(&mut self, slot: Slot, key: &[u8], disk: &mut dyn Disk) -> Result<Stored, StoreError> {
         let mut bytes = core::mem::take(&mut self.scratch.stored);
         bytes.clear();
-        let found = self.with_key(data_key(key), |store, engine_key| {
+        let data_key = |buffer: &mut Vec<u8>| keyspace::data_key(slot, key, buffer);
+        let found = self.with_key(data_key, |store, engine_key| {
             store.engine.get_with(engine_key, disk, |value| bytes.extend_from_slice(value))
         });
         let is_there = found.map_err(|_| StoreError::Damaged)?.is_some();
-        Ok(Stored { bytes, is_there, floor: self.floor_of(key) })
+        Ok(Stored { bytes, is_there, floor: self.floor.of(slot) })
     }
 
     /// Returns the buffer from [`Store::read_out`] to the store.
@@ -462,4 +463,31 @@ fn add_to_forest(forest: &mut Forest, engine_key: &[u8], value: &[u8]) {
 
 fn data_key(key: &[u8]) -> impl FnOnce(&mut Vec<u8>) {
     move |buffer| keyspace::data_key(slot_of(key), key, buffer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn a_long_scan_visits_every_entry_in_batches_of_limited_size() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        let count = 3 * replica.store.engine.config().scan_entries;
+        let keys: Vec<Vec<u8>> = (0..count).map(|n| alloc::format!("key-{n:06}").into_bytes()).collect();
+        for key in &keys {
+            replica.store.engine.put(key, Some(&b"value"[..]), &mut disk).expect("the disk has space");
+        }
+        let scan: Scan = |engine, from, to, limit, disk| {
+            assert!(limit <= engine.config().scan_entries, "a batch of {limit} entries");
+            engine.scan(from, to, limit, disk)
+        };
+        let mut seen = Vec::new();
+        let scanned = replica.store.scan_with(scan, b"key-".to_vec(), b"key.", &mut disk, |_, key, _| {
+            seen.push(key.to_vec());
+            true
+        });
+        scanned.expect("the disk works");
+        assert_eq!(seen, keys);
+    }
 }

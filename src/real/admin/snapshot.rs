@@ -52,8 +52,8 @@ impl Camera {
             return Some(snapshot.clone());
         }
         let (replies, mut answers) = unbounded_channel();
-        self.server.inbox.deliver(Event::Report { ticket: Ticket { seq: 0, part: 0, replies } });
-        let Ok(Some((_, _, Answer::Report(report)))) = timeout(PATIENCE, answers.recv()).await else {
+        self.server.inbox.deliver(Event::Report { ticket: Ticket { origin: Default::default(), replies } });
+        let (_, Answer::Report(report)) = timeout(PATIENCE, answers.recv()).await.ok()??.pop()? else {
             return None;
         };
         // A hung disk must not block the threads that handle sockets.

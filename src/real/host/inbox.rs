@@ -9,6 +9,8 @@ use std::string::String;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
+use std::vec;
+use std::vec::Vec;
 
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
@@ -30,7 +32,7 @@ use crate::repair::refetch::Place;
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::{JobId, JobResult, SyncTicket};
 
-/// The maximum number of queued events.
+/// The maximum number of queued events. A batch counts as one event per request.
 const EVENTS_MAX: usize = 8192;
 /// The maximum total size of all queued keys, values and frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
@@ -62,10 +64,7 @@ pub enum Event {
     PeerConnected(NodeId),
     /// A peer's connection to this node has closed.
     PeerClosed(NodeId),
-    Client {
-        request: Request,
-        ticket: Ticket,
-    },
+    Client(Batch),
     Synced {
         ticket: SyncTicket,
         result: Result<(), DiskError>,
@@ -117,19 +116,55 @@ pub enum Event {
     Stop,
 }
 
-/// The destination of a response: a connection, the sequence number of a command on that connection, and the index of a
-/// request within that command.
-#[derive(Clone, Debug)]
-pub struct Ticket {
+/// Requests that a connection has read together. They travel to the node as one event, so a pipeline incurs the cost of
+/// queueing, updating the load counters and reading the clock only once.
+#[derive(Debug)]
+pub struct Batch {
+    pub requests: Vec<Asked>,
+    pub replies: Replies,
+}
+
+/// One request in a [`Batch`].
+#[derive(Debug)]
+pub struct Asked {
+    pub origin: Origin,
+    pub request: Request,
+    /// See [`Input::Client`](crate::node::input::Input::Client).
+    pub wants_context: bool,
+}
+
+/// The position of a request on its connection: the sequence number of a command, and the index of the request within
+/// that command.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
     pub seq: u64,
     pub part: u16,
-    pub replies: UnboundedSender<(u64, u16, Answer)>,
+}
+
+/// Responses that travel to a connection together.
+pub type Answers = Vec<(Origin, Answer)>;
+/// The channel that carries responses to a connection.
+pub type Replies = UnboundedSender<Answers>;
+
+impl Batch {
+    /// Splits the batch into requests that can be answered one by one.
+    pub fn into_tickets(self) -> impl Iterator<Item = (Request, Ticket)> {
+        let ticket = move |origin| Ticket { origin, replies: self.replies.clone() };
+        self.requests.into_iter().map(move |asked| (asked.request, ticket(asked.origin)))
+    }
+}
+
+/// The destination of a single response.
+#[derive(Clone, Debug)]
+pub struct Ticket {
+    pub origin: Origin,
+    pub replies: Replies,
 }
 
 impl Ticket {
     /// Delivers the response, unless the connection is closed.
     pub fn answer(self, answer: Answer) {
-        let _gone = self.replies.send((self.seq, self.part, answer));
+        let _gone = self.replies.send(vec![(self.origin, answer)]);
     }
 }
 
@@ -153,6 +188,41 @@ impl Answer {
         match self {
             Answer::Outcome(outcome) => Some(outcome),
             _ => None,
+        }
+    }
+}
+
+impl Event {
+    /// Returns the number of requests in a batch, or 1 for any other event.
+    pub fn count(&self) -> usize {
+        match self {
+            Event::Client(batch) => batch.requests.len(),
+            _ => 1,
+        }
+    }
+
+    /// Responds to each client request in the event with `Overloaded`.
+    fn refuse(self) {
+        let refuse =
+            |ticket: Ticket| ticket.answer(Answer::Outcome(Outcome::Rejected(Rejection::Overloaded)));
+        match self {
+            Event::Client(batch) => batch.into_tickets().for_each(|(_, ticket)| refuse(ticket)),
+            Event::List { ticket, .. }
+            | Event::Peek { ticket, .. }
+            | Event::Info { ticket }
+            | Event::Report { ticket }
+            | Event::Topology { ticket }
+            | Event::Cluster { ticket, .. }
+            | Event::Backup { ticket } => refuse(ticket),
+            Event::Peer { .. }
+            | Event::PeerConnected(_)
+            | Event::PeerClosed(_)
+            | Event::Synced { .. }
+            | Event::JobDone { .. }
+            | Event::Died(_)
+            | Event::Stopping
+            | Event::AwaitForwards(_)
+            | Event::Stop => {}
         }
     }
 }
@@ -225,21 +295,23 @@ impl Inbox {
             // The next repair round resends the data.
             return Err(Full);
         }
-        let offered = self.offer(Event::Peer { from, message }, bytes, 1);
-        self.load.refused_frames.fetch_add(u64::from(offered.is_err()), Ordering::Relaxed);
-        offered
+        self.offer(Event::Peer { from, message }, bytes, 1).inspect_err(|Full| {
+            self.load.refused_frames.fetch_add(1, Ordering::Relaxed);
+        })
     }
 
-    /// Queues an event from a client.
-    pub fn offer_client(&self, event: Event) -> Result<(), Full> {
+    /// Queues an event from a client. If the inbox is full, responds to the event's requests with `Overloaded`.
+    pub fn offer_client(&self, event: Event) {
+        let size = |Asked { request, .. }: &Asked| request.key.len() + payload(&request.command);
         let bytes = match &event {
-            Event::Client { request, .. } => request.key.len() + payload(&request.command),
+            Event::Client(batch) => batch.requests.iter().map(size).sum(),
             Event::Peek { key, .. } | Event::List { from: (_, key), .. } => key.len(),
             _ => 0,
         };
-        let offered = self.offer(event, bytes, CLIENT_SHARE);
-        self.load.refused_requests.fetch_add(u64::from(offered.is_err()), Ordering::Relaxed);
-        offered
+        let count = event.count();
+        if self.offer(event, bytes, CLIENT_SHARE).is_err() {
+            self.load.refused_requests.fetch_add(count as u64, Ordering::Relaxed);
+        }
     }
 
     /// Adds `requests` to the number of client requests in progress.
@@ -297,20 +369,25 @@ impl Inbox {
     fn offer(&self, event: Event, bytes: usize, share: usize) -> Result<(), Full> {
         // The event is counted before the check so that two senders cannot both claim the last free position in the
         // queue.
-        let events = self.load.events.fetch_add(1, Ordering::Relaxed) + 1;
+        let count = event.count();
+        let events = self.load.events.fetch_add(count, Ordering::Relaxed) + count;
         let total = self.load.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let fits = events <= EVENTS_MAX / share && total <= BYTES_MAX / share;
-        if fits && self.queue.send(Queued { event, bytes: Some(bytes) }).is_ok() {
-            return Ok(());
-        }
-        self.load.remove(bytes);
+        let refused = match events <= EVENTS_MAX / share && total <= BYTES_MAX / share {
+            true => match self.queue.send(Queued { event, bytes: Some(bytes) }) {
+                Ok(()) => return Ok(()),
+                Err(unsent) => unsent.0.event,
+            },
+            false => event,
+        };
+        self.load.remove(count, bytes);
+        refused.refuse();
         Err(Full)
     }
 }
 
 impl Load {
-    fn remove(&self, bytes: usize) {
-        self.events.fetch_sub(1, Ordering::Relaxed);
+    fn remove(&self, events: usize, bytes: usize) {
+        self.events.fetch_sub(events, Ordering::Relaxed);
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
@@ -369,7 +446,7 @@ impl Outlet {
 
     fn taken(&self, queued: Queued) -> Event {
         if let Some(bytes) = queued.bytes {
-            self.load.remove(bytes);
+            self.load.remove(queued.event.count(), bytes);
         }
         queued.event
     }
@@ -395,22 +472,44 @@ mod tests {
     use crate::node::request::Options;
     use crate::ring::layout::LayoutId;
 
-    fn get(replies: &UnboundedSender<(u64, u16, Answer)>) -> Event {
+    fn gets(count: u64, replies: &Replies) -> Event {
         let request = Request {
             key: Bytes::from("key"),
             command: Command::Get { context: None },
             options: Options::default(),
             id: None,
         };
-        Event::Client { request, ticket: Ticket { seq: 0, part: 0, replies: replies.clone() } }
+        let asked =
+            |seq| Asked { origin: Origin { seq, part: 0 }, request: request.clone(), wants_context: true };
+        Event::Client(Batch { requests: (0..count).map(asked).collect(), replies: replies.clone() })
+    }
+
+    fn get(replies: &Replies) -> Event {
+        gets(1, replies)
+    }
+
+    #[test]
+    fn a_batch_takes_one_place_per_request_and_is_refused_as_a_whole() {
+        let (inbox, mut outlet) = new();
+        let (replies, mut answers) = tokio::sync::mpsc::unbounded_channel();
+        inbox.offer_client(gets(EVENTS_MAX as u64 / 2 - 2, &replies));
+        inbox.offer_client(gets(3, &replies));
+        let refused = std::iter::from_fn(|| answers.try_recv().ok()).flatten().map(|(origin, answer)| {
+            assert_eq!(answer.outcome(), Some(Outcome::Rejected(Rejection::Overloaded)));
+            origin.seq
+        });
+        assert_eq!(refused.collect::<Vec<_>>(), [0, 1, 2]);
+        assert_eq!((outlet.refused(), outlet.queue().events), ((3, 0), EVENTS_MAX / 2 - 2));
+        outlet.take().expect("the first batch is queued");
+        assert_eq!((outlet.queue().events, outlet.queue().bytes), (0, 0));
     }
 
     #[test]
     fn clients_can_fill_half_the_inbox_and_peers_can_fill_all_of_it() {
         let (inbox, mut outlet) = new();
         let (replies, _answers) = tokio::sync::mpsc::unbounded_channel();
-        let taken = (0..EVENTS_MAX).take_while(|_| inbox.offer_client(get(&replies)).is_ok()).count();
-        assert_eq!(taken, EVENTS_MAX / 2);
+        (0..EVENTS_MAX).for_each(|_| inbox.offer_client(get(&replies)));
+        assert_eq!(outlet.queue().events, EVENTS_MAX / 2);
         let peer = || inbox.offer(get(&replies), 100, 1);
         assert_eq!((0..EVENTS_MAX).take_while(|_| peer().is_ok()).count(), EVENTS_MAX / 2);
         assert_eq!(peer(), Err(Full));
@@ -418,7 +517,8 @@ mod tests {
 
         let drained = std::iter::from_fn(|| outlet.take()).count();
         assert_eq!(drained, EVENTS_MAX + 1, "the stop event is accepted even though the inbox is full");
-        assert_eq!(inbox.offer_client(get(&replies)), Ok(()), "there is room again");
+        inbox.offer_client(get(&replies));
+        assert!(outlet.take().is_some(), "there is room again");
     }
 
     #[test]
@@ -431,7 +531,7 @@ mod tests {
         assert_eq!(offer(), Ok(()));
         assert_eq!(offer(), Err(Full));
         assert_eq!(outlet.refused(), (0, 0), "`offer` itself counts nothing");
-        assert_eq!(inbox.offer_client(get(&replies)), Err(Full));
+        inbox.offer_client(get(&replies));
         assert_eq!(outlet.refused(), (1, 0));
     }
 
@@ -452,7 +552,8 @@ mod tests {
         };
         let stored = (0..1000).take_while(|_| store(NO_REPLY).is_ok()).count();
         assert!(stored << 20 <= BYTES_MAX / CLIENT_SHARE);
-        assert_eq!((store(OpId(1)), inbox.offer_client(get(&replies))), (Ok(()), Ok(())));
+        assert_eq!(store(OpId(1)), Ok(()));
+        inbox.offer_client(get(&replies));
         assert_eq!(outlet.refused(), (0, 0));
         while outlet.take().is_some() {}
         assert_eq!(store(NO_REPLY), Ok(()));

@@ -10,11 +10,11 @@ use tokio::sync::oneshot;
 use tracing::info;
 
 use crate::base::id::NodeId;
-use crate::base::map::Map;
 use crate::node::input::Env;
 use crate::node::outbox::Outbox;
 use crate::node::{Node, identity};
 use crate::real::config::NodeConfig;
+use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::error::ServeError;
@@ -114,8 +114,7 @@ impl Member {
             clock,
             outlet,
             counters: Counters::default(),
-            waiting: Map::default(),
-            next_tag: 0,
+            callers: Callers::default(),
             founding: None,
             gauges: Gauges::spawn(config.data.clone())?,
             forwards_ended: None,

@@ -1,6 +1,7 @@
 //! A real node's runtime environment: its owner, its threads, and the machine's disk, clocks and sockets.
 
 pub mod backup;
+pub mod callers;
 pub mod clock;
 pub mod close;
 pub mod cluster;

@@ -11,29 +11,28 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::ClientTag;
-use crate::base::map::Map;
-use crate::base::time::{Instant, Now};
 use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
 use crate::node::outbox::{Halt, Outbox};
 use crate::node::request::Rejection;
 use crate::real::host::backup;
+use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::cluster;
 use crate::real::host::disk::RealDisk;
-use crate::real::host::inbox::{Answer, Event, Outlet, Ticket};
+use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
 use crate::real::host::report::Report;
 use crate::real::host::topology::Topology;
 use crate::real::host::usage::Gauges;
 use crate::real::peers::link::Links;
+use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::storage::{Job, JobId, SyncRequest};
 
-/// The maximum number of inputs to process before sending the resulting frames and yielding to other tasks.
+/// The number of inputs after which the owner sends the resulting frames and yields to other tasks.
 const BATCH: usize = 256;
 /// The batch size at which the node counts as busy. The owner then polls the sockets once more before finishing the
 /// batch, because each sync and each write to a peer costs about the same regardless of how many inputs it serves.
@@ -54,9 +53,7 @@ pub struct Owner {
     pub syncs: Sender<SyncRequest>,
     pub jobs: Sender<(JobId, Job)>,
     pub counters: Counters,
-    /// The reply ticket and arrival time of each in-flight request.
-    pub waiting: Map<ClientTag, (Ticket, Instant)>,
-    pub next_tag: u64,
+    pub callers: Callers,
     /// The founding ID of the cluster against which this node's settings were last checked.
     pub founding: Option<u32>,
     pub gauges: Gauges,
@@ -121,11 +118,11 @@ impl Owner {
             if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
         let (mut left, mut has_polled) = (BATCH, false);
         while let Some(event) = next {
+            left = left.saturating_sub(event.count());
             let ended = self.handle(event);
             if ended.is_some() {
                 return ended;
             }
-            left -= 1;
             next = if left > 0 { self.outlet.take() } else { None };
             if next.is_none() && (1..=BATCH - BUSY).contains(&left) && !has_polled {
                 tokio::task::yield_now().await;
@@ -133,7 +130,7 @@ impl Owner {
             }
         }
         // The last step fires any due timers and starts a single sync for all writes in the batch.
-        let ended = self.step_at(self.clock.now(), Input::Wake, false);
+        let ended = self.step_as(Input::Wake, false);
         if left == 0 && ended.is_none() {
             self.links.flush();
             tokio::task::yield_now().await;
@@ -141,12 +138,25 @@ impl Owner {
         ended
     }
 
-    /// Records where to send a request's response, then passes the request to the node with a new tag.
-    fn begin(&mut self, ticket: Ticket, input: impl FnOnce(ClientTag) -> Input) -> Option<Ended> {
-        let (tag, now) = (ClientTag(self.next_tag), self.clock.now());
-        self.next_tag += 1;
-        self.waiting.insert(tag, (ticket, now.mono));
-        self.step_at(now, input(tag), true)
+    /// Passes a connection's requests to the node, one step each. The outcomes that are ready after the last step are
+    /// sent back together.
+    fn begin(&mut self, Batch { requests, replies }: Batch) -> Option<Ended> {
+        let (now, usage) = (self.clock.now(), self.gauges.read());
+        let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
+        for (tag, Asked { request, wants_context, .. }) in tags.zip(requests) {
+            let mut env = Env { is_followed: true, usage, ..Env::new(now, &mut self.disk, &mut self.out) };
+            self.node.step(Input::Client { tag, request, wants_context }, &mut env);
+            // The next step may change the sender details, so frames must be sent before that step.
+            if !self.out.sends.is_empty() && self.execute().is_some() {
+                break;
+            }
+        }
+        self.drain()
+    }
+
+    fn list(&mut self, from: Place, max: u16, Ticket { origin, replies }: Ticket) -> Option<Ended> {
+        let tag = self.callers.enter([origin].into(), replies, self.clock.mono()).next();
+        self.step(Input::List { tag: tag.expect("one request has one tag"), from, max })
     }
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
@@ -157,8 +167,8 @@ impl Owner {
                 None
             }
             Event::PeerClosed(node) => self.step(Input::PeerClosed { node }),
-            Event::Client { request, ticket } => self.begin(ticket, |tag| Input::Client { tag, request }),
-            Event::List { from, max, ticket } => self.begin(ticket, |tag| Input::List { tag, from, max }),
+            Event::Client(batch) => self.begin(batch),
+            Event::List { from, max, ticket } => self.list(from, max, ticket),
             Event::Synced { ticket, result, took } => {
                 self.counters.sync_times.add(took);
                 self.step(Input::Synced { ticket, result })
@@ -215,11 +225,11 @@ impl Owner {
     }
 
     fn step(&mut self, input: Input) -> Option<Ended> {
-        self.step_at(self.clock.now(), input, true)
+        self.step_as(input, true)
     }
 
-    fn step_at(&mut self, now: Now, input: Input, is_followed: bool) -> Option<Ended> {
-        let mut env = Env { is_followed, ..Env::new(now, &mut self.disk, &mut self.out) };
+    fn step_as(&mut self, input: Input, is_followed: bool) -> Option<Ended> {
+        let mut env = Env { is_followed, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
         env.usage = self.gauges.read();
         self.node.step(input, &mut env);
         self.drain()
@@ -236,7 +246,14 @@ impl Owner {
     /// Executes a step's effects. If the step halted the node, sends only the client replies, so that clients need not
     /// wait for their requests to time out.
     fn drain(&mut self) -> Option<Ended> {
-        self.drain_replies();
+        if !self.out.replies.is_empty() {
+            self.callers.answer(&mut self.out.replies, self.clock.mono(), &mut self.counters);
+        }
+        self.execute()
+    }
+
+    /// Executes all effects except client replies.
+    fn execute(&mut self) -> Option<Ended> {
         if self.out.facts.contains(&Fact::DuplicateMet)
             && let Some(address) = self.node.look().duplicates().met()
         {
@@ -306,19 +323,6 @@ impl Owner {
                 in_force = %layout.strong,
                 "this node's list of strong prefixes has no effect: correct `strong` in its configuration"
             );
-        }
-    }
-
-    fn drain_replies(&mut self) {
-        if self.out.replies.is_empty() {
-            return;
-        }
-        let now = self.clock.mono();
-        for reply in self.out.replies.drain(..) {
-            let (ticket, since) =
-                self.waiting.remove(&reply.tag).expect("each request gets exactly one reply");
-            self.counters.outcome(&reply.outcome, now.since(since));
-            ticket.answer(Answer::Outcome(reply.outcome));
         }
     }
 

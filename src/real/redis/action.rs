@@ -1,16 +1,19 @@
 //! [`Action`]: what a connection does in response to a command.
 
 use std::string::String;
-use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::node::request::{Command, Options, Request};
 use crate::real::redis::clients::About;
 use crate::real::redis::resp::{Dialect, Value};
 use crate::real::redis::shape::{Shape, Show};
 use crate::real::redis::task::Task;
 use crate::real::redis::users::Login;
+
+/// The requests of one command.
+pub type Requests = Few<Request, 1>;
 
 /// The action that a connection takes in response to a command.
 #[derive(Debug, PartialEq)]
@@ -31,7 +34,7 @@ pub enum Action {
     Acl(Acl),
     /// Send all requests to the node and combine the outcomes into a single reply.
     Ask {
-        requests: Vec<Request>,
+        requests: Requests,
         shape: Shape,
         /// Whether the reply is the map described in [`full_reply`](crate::real::redis::full_reply).
         full: bool,
@@ -54,13 +57,13 @@ pub enum Action {
 
 impl Action {
     /// Returns an action that sends `requests` to the node. The reply has the same format as in Redis.
-    pub fn ask(shape: Shape, requests: Vec<Request>) -> Action {
+    pub fn ask(shape: Shape, requests: Requests) -> Action {
         Action::Ask { requests, shape, full: false }
     }
 
     /// Returns an action that reads a key, passes its value to `show`, and replies with the result.
     pub fn look(key: &[u8], show: Show) -> Action {
-        Action::ask(Shape::Look(show), vec![get(key)])
+        Action::ask(Shape::Look(show), Requests::one(get(key)))
     }
 
     /// Returns an action that replies with `OK`.

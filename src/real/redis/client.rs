@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::real::host::inbox::Answer;
+use crate::real::host::inbox::Answers;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
 use crate::real::redis::clients::Ends;
@@ -124,7 +124,7 @@ struct Connection {
     session: Session,
     /// The proof to accept once the client has logged in, or `None` if the proof has already been accepted.
     proof: Option<Proof>,
-    answers: UnboundedReceiver<(u64, u16, Answer)>,
+    answers: UnboundedReceiver<Answers>,
     transport: Transport,
     /// Bytes read but not yet consumed by the session.
     input: Vec<u8>,
@@ -167,10 +167,10 @@ impl Connection {
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
-                Some((seq, part, answer)) = self.answers.recv() => {
-                    self.session.answer(seq, part, answer);
-                    while let Ok((seq, part, answer)) = self.answers.try_recv() {
-                        self.session.answer(seq, part, answer);
+                Some(answers) = self.answers.recv() => {
+                    self.session.answer(answers);
+                    while let Ok(answers) = self.answers.try_recv() {
+                        self.session.answer(answers);
                     }
                 }
                 () = sleep_until(self.rests_until), if self.rests_until.is_some() => self.rests_until = None,
@@ -250,7 +250,7 @@ mod tests {
     use crate::base::bytes::Bytes;
     use crate::node::config::Config;
     use crate::node::request::{Outcome, Rejection};
-    use crate::real::host::inbox::{self, Event, Inbox, Outlet};
+    use crate::real::host::inbox::{self, Answer, Event, Inbox, Outlet};
     use crate::real::host::socket::{Listener, connect};
     use std::string::{String, ToString};
 
@@ -267,13 +267,16 @@ mod tests {
         client
     }
 
-    /// Responds to the next request and returns its key.
+    /// Responds to the next batch of requests and returns their concatenated keys.
     async fn next(outlet: &mut Outlet) -> Bytes {
         loop {
             match outlet.take() {
-                Some(Event::Client { request, ticket }) => {
-                    ticket.answer(Answer::Outcome(Outcome::Rejected(Rejection::Stopping)));
-                    return request.key;
+                Some(Event::Client(batch)) => {
+                    let keys = batch.into_tickets().flat_map(|(request, ticket)| {
+                        ticket.answer(Answer::Outcome(Outcome::Rejected(Rejection::Stopping)));
+                        request.key.to_vec()
+                    });
+                    return keys.collect::<Vec<u8>>().into();
                 }
                 Some(other) => panic!("{other:?}"),
                 None => tokio::time::sleep(Duration::from_millis(1)).await,
@@ -306,7 +309,7 @@ mod tests {
         outlet.set_rest(rest);
         let begun = std::time::Instant::now();
         writer.write_all(b"SET a v\r\nSET b v\r\n").await.expect("the connection is open");
-        assert_eq!((&*next(&mut outlet).await, &*next(&mut outlet).await), (&b"a"[..], &b"b"[..]));
+        assert_eq!(&*next(&mut outlet).await, b"ab");
         writer.write_all(b"SET c v\r\n").await.expect("the connection is open");
         for _ in 0..5 {
             reader.write_all(b"GET r\r\n").await.expect("the connection is open");

@@ -16,15 +16,16 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::node::request::{Found, Outcome, Sources};
+use crate::real::redis::reply::Outcomes;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::Shape;
 use crate::real::redis::{reply, view};
 
 /// Returns the full reply to a single-key command. `shape` is the format of the command's normal reply.
-pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
-    assert!(outcomes.len() == 1, "options::parse accepts FULL only for single-key commands");
+pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
+    assert!(outcomes.as_ref().len() == 1, "options::parse accepts FULL only for single-key commands");
     let has_result = matches!(shape, Shape::Result | Shape::Count(..) | Shape::Old);
-    match (&outcomes[0].without_old_value(), shape) {
+    match (&outcomes.as_ref()[0].without_old_value(), shape) {
         (Outcome::Written { dot, acks, hints, durable, rounds, context, .. }, _) => {
             let mut pairs = Vec::from([
                 ("context", Value::Bulk(context.clone())),
@@ -103,7 +104,7 @@ mod tests {
 
     fn resp3(shape: Shape, outcome: Outcome) -> String {
         let mut out = Vec::new();
-        write(&reply(&shape, [outcome].into()), Dialect::Resp3, &mut out);
+        write(&reply(&shape, [outcome]), Dialect::Resp3, &mut out);
         String::from_utf8(out).expect("tests use text").replace("\r\n", " ")
     }
 

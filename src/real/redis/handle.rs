@@ -14,7 +14,7 @@ use crate::causal::types::edit::Edit;
 use crate::node::listing::Listed;
 use crate::node::request::{Command, Options, Outcome, Rejection, Request};
 use crate::quorum::need::Knob;
-use crate::real::host::inbox::{Answer, Event, Inbox, Ticket};
+use crate::real::host::inbox::{Answer, Asked, Event, Inbox, Origin, Replies, Ticket};
 use crate::real::redis::held::Held;
 use crate::real::redis::server::Server;
 use crate::real::redis::users::User;
@@ -95,8 +95,12 @@ impl Handle {
 
     async fn ask_together(&self, requests: Vec<Request>) -> Vec<Outcome> {
         let writes: Vec<bool> = requests.iter().map(|request| request.command.is_write()).collect();
-        let events = requests.into_iter().map(|request| |ticket| Event::Client { request, ticket });
-        let answers = self.inquire(events.collect()).await;
+        let asked = (0..).zip(requests).map(|(seq, request)| Asked {
+            origin: Origin { seq, part: 0 },
+            request,
+            wants_context: true,
+        });
+        let answers = self.collect(writes.len(), |replies| self.server.ask(asked.collect(), &replies)).await;
         let outcomes = answers.into_iter().zip(writes).map(|(answer, is_write)| match answer {
             Some(Answer::Outcome(outcome)) => outcome,
             // The node has stopped, but it may already have started the write.
@@ -106,31 +110,30 @@ impl Handle {
         outcomes.collect()
     }
 
-    /// Posts events to the inbox and returns the answers in the same order. An answer is `None` if the node stopped
-    /// before responding.
-    async fn inquire<E: FnOnce(Ticket) -> Event>(&self, events: Vec<E>) -> Vec<Option<Answer>> {
-        let count = events.len();
+    /// Calls `post` to send `count` requests to the node, and returns the answers by sequence number. An answer is
+    /// `None` if the node stopped before responding.
+    async fn collect(&self, count: usize, post: impl FnOnce(Replies)) -> Vec<Option<Answer>> {
         let _begun = Begun::new(&self.server.inbox, count);
         let mut answers: Vec<Option<Answer>> = core::iter::repeat_with(|| None).take(count).collect();
         let (replies, mut received) = unbounded_channel();
-        for (seq, event) in (0..).zip(events) {
-            let event = event(Ticket { seq, part: 0, replies: replies.clone() });
-            if self.server.offer(event).is_err() {
-                let refused = Answer::Outcome(Outcome::Rejected(Rejection::Overloaded));
-                let _received = replies.send((seq, 0, refused));
+        // This function keeps no sender, so the channel closes once the node has dropped all of its senders.
+        post(replies);
+        while let Some(some) = received.recv().await {
+            for (origin, answer) in some {
+                answers[origin.seq as usize] = Some(answer);
             }
-        }
-        // Drop this sender so that the channel closes once the node has dropped all tickets.
-        drop(replies);
-        while let Some((seq, _, answer)) = received.recv().await {
-            answers[seq as usize] = Some(answer);
         }
         answers
     }
 
+    async fn inquire(&self, event: impl FnOnce(Ticket) -> Event) -> Option<Answer> {
+        let post = |replies| self.server.offer(event(Ticket { origin: Origin::default(), replies }));
+        self.collect(1, post).await.pop().flatten()
+    }
+
     /// Sends the node a query (neither a read nor a write) and returns the answer.
     pub async fn question(&self, event: impl FnOnce(Ticket) -> Event) -> Result<Answer, String> {
-        match self.inquire(Vec::from([event])).await.pop().flatten() {
+        match self.inquire(event).await {
             Some(Answer::Outcome(failure)) => Err(reply::error(&failure)),
             Some(Answer::Refused(error)) => Err(error),
             Some(answer) => Ok(answer),
@@ -140,8 +143,7 @@ impl Handle {
 
     /// Returns a page of up to `max` keys, starting at `from`. Omits keys that the user is not allowed to access.
     pub async fn list(&self, from: Place, max: u16) -> Result<Listed, String> {
-        let answer =
-            self.inquire(Vec::from([|ticket| Event::List { from, max, ticket }])).await.pop().flatten();
+        let answer = self.inquire(|ticket| Event::List { from, max, ticket }).await;
         match answer.and_then(Answer::outcome) {
             Some(Outcome::Listed(mut listed)) => {
                 listed.keys.retain(|(key, _)| self.user.may_use(key));

@@ -1,10 +1,13 @@
 //! [`Keys`]: the keys that a connection's commands are using.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::hash::BuildHasher;
 
 use foldhash::fast::RandomState;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::node::request::Request;
 
 /// A command's access to a single key or to the entire keyspace.
@@ -39,6 +42,17 @@ impl Touch {
     }
 }
 
+/// An access that stores a hash of its key instead of a copy. A hash collision merely makes a command wait
+/// unnecessarily.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim {
+    hash: Option<u64>,
+    pub writes: bool,
+}
+
+/// The claims of one command.
+pub type Claims = Few<Claim, 1>;
+
 #[derive(Debug, Default)]
 struct Use {
     reads: usize,
@@ -59,8 +73,8 @@ impl Use {
 /// The keys in use, with read and write counts for each.
 #[derive(Debug, Default)]
 pub struct Keys {
-    /// Accesses to individual keys. Each request hashes its key four times, so the default hasher would be too slow.
-    each: HashMap<Bytes, Use, RandomState>,
+    /// Accesses to individual keys, by hash.
+    each: HashMap<u64, Use, RandomState>,
     /// All accesses, whether to a single key or to the entire keyspace.
     any: Use,
     /// Keyspace-wide accesses only, from commands such as `SCAN`.
@@ -68,40 +82,51 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Returns whether a command that accesses these keys must wait, either because one of the keys is being written or
-    /// because the command would write a key that is being read.
-    pub fn conflict(&self, touches: &[Touch]) -> bool {
-        touches.iter().any(|touch| match &touch.key {
-            None => self.any.conflicts(touch.writes),
-            Some(key) => {
-                self.all.conflicts(touch.writes)
-                    || self.each.get(key).is_some_and(|open| open.conflicts(touch.writes))
+    /// Returns the claim for an access to `key`, or to the entire keyspace if `key` is `None`.
+    pub fn claim(&self, key: Option<&Bytes>, writes: bool) -> Claim {
+        Claim { hash: key.map(|key| self.each.hasher().hash_one(key)), writes }
+    }
+
+    pub fn claims(&self, touches: &[Touch]) -> Claims {
+        touches.iter().map(|touch| self.claim(touch.key(), touch.writes)).collect()
+    }
+
+    /// Returns whether a command with these claims must wait, either because one of its keys is being written or
+    /// because the command would write one that is being read.
+    pub fn conflict(&self, claims: &[Claim]) -> bool {
+        claims.iter().any(|&Claim { hash, writes }| match hash {
+            _ if !self.any.conflicts(writes) => false,
+            None => true,
+            Some(hash) => {
+                self.all.conflicts(writes) || self.each.get(&hash).is_some_and(|open| open.conflicts(writes))
             }
         })
     }
 
-    pub fn begin(&mut self, touches: &[Touch]) {
-        for touch in touches {
-            let open = match &touch.key {
+    pub fn begin(&mut self, claims: &[Claim]) {
+        for &Claim { hash, writes } in claims {
+            let open = match hash {
                 None => &mut self.all,
-                Some(key) => self.each.entry(key.clone()).or_default(),
+                Some(hash) => self.each.entry(hash).or_default(),
             };
-            *open.count(touch.writes) += 1;
-            *self.any.count(touch.writes) += 1;
+            *open.count(writes) += 1;
+            *self.any.count(writes) += 1;
         }
     }
 
-    pub fn end(&mut self, touches: &[Touch]) {
-        for touch in touches {
-            *self.any.count(touch.writes) -= 1;
-            let Some(key) = &touch.key else {
-                *self.all.count(touch.writes) -= 1;
+    pub fn end(&mut self, claims: &[Claim]) {
+        for &Claim { hash, writes } in claims {
+            *self.any.count(writes) -= 1;
+            let Some(hash) = hash else {
+                *self.all.count(writes) -= 1;
                 continue;
             };
-            let open = self.each.get_mut(key).expect("only a key in use can be released");
-            *open.count(touch.writes) -= 1;
-            if open.reads == 0 && open.writes == 0 {
-                self.each.remove(key);
+            let Entry::Occupied(mut open) = self.each.entry(hash) else {
+                panic!("only a key in use can be released");
+            };
+            *open.get_mut().count(writes) -= 1;
+            if !open.get().conflicts(true) {
+                open.remove();
             }
         }
     }
@@ -111,33 +136,38 @@ impl Keys {
 mod tests {
     use super::*;
 
+    /// Returns the claims of a read and of a write.
+    fn claims(keys: &Keys, key: Option<&str>) -> [[Claim; 1]; 2] {
+        [false, true].map(|writes| [keys.claim(key.map(Bytes::from).as_ref(), writes)])
+    }
+
     #[test]
     fn reads_of_a_key_run_concurrently_but_writes_are_exclusive() {
-        let touch = |key: &str, writes| [Touch { key: Some(key.into()), writes }];
         let mut keys = Keys::default();
-        keys.begin(&touch("k", false));
-        assert!(!keys.conflict(&touch("k", false)) && keys.conflict(&touch("k", true)));
-        assert!(!keys.conflict(&touch("l", true)));
-        keys.end(&touch("k", false));
-        keys.begin(&touch("k", true));
-        assert!(keys.conflict(&touch("k", false)) && keys.conflict(&touch("k", true)));
-        keys.end(&touch("k", true));
+        let ([read, write], [_, write_other]) = (claims(&keys, Some("k")), claims(&keys, Some("l")));
+        keys.begin(&read);
+        assert!(!keys.conflict(&read) && keys.conflict(&write));
+        assert!(!keys.conflict(&write_other));
+        keys.end(&read);
+        keys.begin(&write);
+        assert!(keys.conflict(&read) && keys.conflict(&write));
+        keys.end(&write);
         assert!(keys.each.is_empty(), "an idle connection must hold no keys");
     }
 
     #[test]
     fn a_keyspace_wide_access_conflicts_with_every_key() {
-        let (key, all) = ("k".into(), |writes| [Touch::all(writes)]);
         let mut keys = Keys::default();
-        keys.begin(&[Touch::read(&key)]);
-        assert!(!keys.conflict(&all(false)) && keys.conflict(&all(true)));
-        keys.end(&[Touch::read(&key)]);
-        keys.begin(&all(false));
-        assert!(!keys.conflict(&[Touch::read(&key)]) && keys.conflict(&[Touch::write(&key)]));
-        keys.end(&all(false));
-        keys.begin(&all(true));
-        assert!(keys.conflict(&[Touch::read(&key)]) && keys.conflict(&all(false)));
-        keys.end(&all(true));
-        assert!(!keys.conflict(&all(true)));
+        let ([read, write], [read_all, write_all]) = (claims(&keys, Some("k")), claims(&keys, None));
+        keys.begin(&read);
+        assert!(!keys.conflict(&read_all) && keys.conflict(&write_all));
+        keys.end(&read);
+        keys.begin(&read_all);
+        assert!(!keys.conflict(&read) && keys.conflict(&write));
+        keys.end(&read_all);
+        keys.begin(&write_all);
+        assert!(keys.conflict(&read) && keys.conflict(&read_all));
+        keys.end(&write_all);
+        assert!(!keys.conflict(&write_all));
     }
 }

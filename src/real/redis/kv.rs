@@ -4,12 +4,11 @@
 use std::borrow::ToOwned;
 use std::format;
 use std::string::String;
-use std::vec;
-use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::node::request::{Command, Options, Request};
-use crate::real::redis::action::{Action, request};
+use crate::real::redis::action::{Action, Requests, request};
 use crate::real::redis::options::{self, Taker, Wishes};
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Met, Shape};
@@ -20,20 +19,20 @@ use crate::ring::strong::StrongPrefixes;
 /// Parses `KV.GET key [option...]`.
 pub fn get(key: &[u8], words: &[&[u8]]) -> Result<Action, String> {
     let wishes = options::parse(Taker::KvGet, "KV.GET", words)?;
-    grant(Shape::KvGet, vec![request(key, Command::Get { context: None })], wishes)
+    grant(Shape::KvGet, Few::one(request(key, Command::Get { context: None })), wishes)
 }
 
 /// Parses `KV.PUT key value [option...]`.
 pub fn put(key: &[u8], value: &[u8], words: &[&[u8]]) -> Result<Action, String> {
     let wishes = options::parse(Taker::KvWrite, "KV.PUT", words)?;
     let command = Command::put(Bytes::new(value), None);
-    grant(Shape::KvWrite, vec![request(key, command)], wishes)
+    grant(Shape::KvWrite, Few::one(request(key, command)), wishes)
 }
 
 /// Parses `KV.DEL key [option...]`.
 pub fn delete(key: &[u8], words: &[&[u8]]) -> Result<Action, String> {
     let wishes = options::parse(Taker::KvWrite, "KV.DEL", words)?;
-    grant(Shape::KvWrite, vec![request(key, Command::Delete { context: None })], wishes)
+    grant(Shape::KvWrite, Few::one(request(key, Command::Delete { context: None })), wishes)
 }
 
 /// Parses `KV.CAS key revision value [option...]`.
@@ -62,7 +61,7 @@ fn condition(key: &[u8], revision: &[u8], strong: &StrongPrefixes, name: &str) -
 fn compared(key: &[u8], command: Command, name: &str, words: &[&[u8]]) -> Result<Action, String> {
     let wishes = options::parse(Taker::Write, name, words)?;
     let request = Request { options: wishes.options, id: wishes.id, ..request(key, command) };
-    Ok(Action::Ask { requests: vec![request], shape: Shape::If(Met::Revision), full: wishes.full })
+    Ok(Action::Ask { requests: Few::one(request), shape: Shape::If(Met::Revision), full: wishes.full })
 }
 
 /// Parses `KV.WITH [option...] DO command...`, which sets options for a single command. The inner command can be any
@@ -108,13 +107,13 @@ pub fn defaults(words: &[&[u8]]) -> Result<Action, String> {
 const TWICE: &str = "ERR the command has its own options: specify all options in one place";
 
 /// Applies the options in `wishes` to `requests`. Fails if a request already has its own options.
-fn grant(shape: Shape, mut requests: Vec<Request>, wishes: Wishes) -> Result<Action, String> {
+fn grant(shape: Shape, mut requests: Requests, wishes: Wishes) -> Result<Action, String> {
     // In a conditional request, the context represents the condition and does not count as an option.
     let is_conditional = matches!(shape, Shape::If(_));
     if requests.iter().any(|request| has_options(request) || !is_conditional && has_context(request)) {
         return Err(TWICE.to_owned());
     }
-    for request in &mut requests {
+    for request in requests.iter_mut() {
         request.options = wishes.options.clone();
         request.id = wishes.id;
         match &mut request.command {

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 use std::format;
+use std::vec;
 use std::vec::Vec;
 
-use crate::real::host::inbox::Answer;
+use crate::real::host::inbox::{Answer, Origin};
 use crate::real::redis::form::Form;
-use crate::real::redis::keys::Touch;
+use crate::real::redis::keys::Claims;
 use crate::real::redis::resp::{self, Dialect, Value};
 
 /// The maximum length of a reply, in bytes.
@@ -36,23 +37,36 @@ enum State {
 /// A command that is waiting for responses from the node.
 #[derive(Debug)]
 pub struct Waiting {
-    pub touches: Vec<Touch>,
+    claims: Claims,
     /// The reply format, or `None` for a [`Task`](crate::real::redis::task::Task), which builds its own reply.
-    pub form: Option<Form>,
-    /// One entry per request: the response, or `None` if it has not arrived yet.
-    pub answers: Vec<Option<Answer>>,
+    form: Option<Form>,
+    /// One entry per request: the response, or `None` if it has not arrived yet. Empty for a command with only one
+    /// request, whose response never has to wait for another.
+    answers: Vec<Option<Answer>>,
 }
 
 impl Waiting {
-    /// Returns the reply. Every request must already have a response.
-    fn reply(&mut self) -> Value {
-        let mut answers = core::mem::take(&mut self.answers).into_iter().flatten();
-        match &self.form {
-            Some(form) => form.reply(answers.filter_map(Answer::outcome).collect()),
-            None => match answers.next() {
-                Some(Answer::Reply(value)) => value,
-                other => unreachable!("expected the task's own reply, got {other:?}"),
-            },
+    pub fn new(claims: Claims, form: Option<Form>, requests: usize) -> Waiting {
+        assert!(requests > 0, "only a command with requests has to wait");
+        let answers = if requests == 1 { Vec::new() } else { vec![None; requests] };
+        Waiting { claims, form, answers }
+    }
+
+    /// Records the response to request `part`. Returns the reply if no other response is outstanding.
+    fn answer(&mut self, part: u16, answer: Answer) -> Option<Value> {
+        match (&self.form, answer) {
+            (None, Answer::Reply(value)) => Some(value),
+            (None, other) => unreachable!("a task produces its own reply, not {other:?}"),
+            (Some(form), Answer::Outcome(outcome)) if self.answers.is_empty() => Some(form.reply([outcome])),
+            (Some(form), answer) => {
+                let before = self.answers[usize::from(part)].replace(answer);
+                assert!(before.is_none(), "part {part} has already been answered");
+                self.answers.iter().all(Option::is_some).then(|| {
+                    form.reply(
+                        self.answers.drain(..).flatten().filter_map(Answer::outcome).collect::<Vec<_>>(),
+                    )
+                })
+            }
         }
     }
 }
@@ -82,27 +96,22 @@ impl Pending {
 
     /// Adds a command that is awaiting responses and returns its sequence number.
     pub fn wait(&mut self, dialect: Dialect, waiting: Waiting) -> u64 {
-        assert!(!waiting.answers.is_empty(), "a waiting command has at least one request");
         self.slots.push_back(Slot { dialect, state: State::Waiting(waiting) });
         self.first + self.slots.len() as u64 - 1
     }
 
-    /// Records the response to request `part` of command `seq`. If no other response is outstanding, returns the keys
-    /// that the command accessed.
-    pub fn answer(&mut self, seq: u64, part: u16, answer: Answer) -> Option<Vec<Touch>> {
+    /// Records the response to a request. If the request's command now has all its responses, returns the command's
+    /// claims.
+    pub fn answer(&mut self, Origin { seq, part }: Origin, answer: Answer) -> Option<Claims> {
         let at = seq.checked_sub(self.first).and_then(|at| usize::try_from(at).ok());
         let slot = at.and_then(|at| self.slots.get_mut(at)).expect("the node answers each request once");
         let State::Waiting(waiting) = &mut slot.state else {
             panic!("command {seq} has already been answered");
         };
-        let before = waiting.answers[usize::from(part)].replace(answer);
-        assert!(before.is_none(), "part {part} of command {seq} has already been answered");
-        if waiting.answers.iter().any(Option::is_none) {
-            return None;
-        }
-        let touches = core::mem::take(&mut waiting.touches);
-        slot.state = State::Done(limited(waiting.reply()));
-        Some(touches)
+        let reply = waiting.answer(part, answer)?;
+        let claims = core::mem::take(&mut waiting.claims);
+        slot.state = State::Done(limited(reply));
+        Some(claims)
     }
 
     /// Appends replies to `out` in command order. Stops at the first reply that is not ready, or once `out` contains at

@@ -24,7 +24,7 @@ pub async fn perform(action: Action, handle: &Handle) -> Value {
         Action::Reply(value) => value,
         Action::Ask { requests, shape, full } => {
             let inherited = handle.inherited(&requests[0].options);
-            let outcomes = handle.ask(requests).await;
+            let outcomes = handle.ask(requests.into_iter().collect()).await;
             outcomes.map_or_else(Value::Error, |outcomes| Form { shape, full, inherited }.reply(outcomes))
         }
         Action::Task(task) => task.run(handle).await,

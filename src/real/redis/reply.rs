@@ -11,9 +11,15 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Met, Shape, Show};
 use crate::real::redis::{options, view};
 
+/// The outcomes of a command's requests. Most commands have one request and pass its outcome in an array to save an
+/// allocation.
+pub trait Outcomes: AsRef<[Outcome]> + IntoIterator<Item = Outcome> {}
+
+impl<T: AsRef<[Outcome]> + IntoIterator<Item = Outcome>> Outcomes for T {}
+
 /// Builds a command's reply from the `outcomes` of its requests. `shape` is the format of the reply.
-pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
-    assert!(!outcomes.is_empty(), "each command has at least one request");
+pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
+    assert!(!outcomes.as_ref().is_empty(), "each command has at least one request");
     match shape {
         Shape::KvGet => one(outcomes, siblings),
         Shape::Get => one(outcomes, |outcome| text_of(Held::of(outcome).map_err(|failure| error(&failure))?)),
@@ -36,8 +42,8 @@ pub fn reply(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
 }
 
 /// Returns the reply to a single-request command.
-fn one(mut outcomes: Vec<Outcome>, reply: impl FnOnce(Outcome) -> Result<Value, String>) -> Value {
-    let outcome = outcomes.pop().expect("each command has at least one request");
+fn one(outcomes: impl Outcomes, reply: impl FnOnce(Outcome) -> Result<Value, String>) -> Value {
+    let outcome = outcomes.into_iter().next().expect("each command has at least one request");
     reply(outcome).unwrap_or_else(Value::Error)
 }
 
@@ -95,8 +101,8 @@ fn old_value(outcome: Outcome) -> Result<Value, String> {
 }
 
 /// Returns the reply to a write command.
-fn written(shape: &Shape, outcomes: Vec<Outcome>) -> Value {
-    let parts = outcomes.len();
+fn written(shape: &Shape, outcomes: impl Outcomes) -> Value {
+    let parts = outcomes.as_ref().len();
     let (mut written, mut sum) = (0, 0);
     let mut failure = None;
     for outcome in outcomes {

@@ -12,6 +12,7 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::base::limits::VALUE_MAX;
 use crate::real::redis::inline;
 
@@ -37,7 +38,7 @@ pub enum Parsed<'a> {
     /// The request is incomplete. Its total length is at least `needed` bytes.
     Incomplete { needed: usize },
     /// A complete request that occupies `used` bytes. An empty line or array has no arguments and is skipped.
-    Request { args: Vec<&'a [u8]>, used: usize },
+    Request { args: Few<&'a [u8], 4>, used: usize },
 }
 
 /// The reason the input is not valid RESP. The parser cannot recover, so the connection is closed after this error.
@@ -61,7 +62,7 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
     }
     // As in Redis, arrays of zero or negative length are skipped.
     let count = usize::try_from(count).unwrap_or(0);
-    let mut args = Vec::new();
+    let mut args = Few::new();
     while args.len() < count {
         let Some((length, start)) = header(input, at, b'$')? else {
             // A long request arrives in many chunks. It is reparsed only once enough bytes have arrived to hold all its
@@ -93,7 +94,29 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
 
 /// Returns the number on the line that starts at `at`, and the position of the next line. The line must begin with
 /// `sigil`. Returns `None` if the line is incomplete.
+#[inline(always)]
 fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, ProtocolError> {
+    // Nearly every header is complete and has only a few digits.
+    if let Some([first, rest @ ..]) = input.get(at..)
+        && *first == sigil
+    {
+        let mut number = 0;
+        for (digits, &byte) in rest.iter().take(HEADER_MAX - 2).enumerate() {
+            match byte {
+                b'0'..=b'9' => number = 10 * number + i64::from(byte - b'0'),
+                b'\r' if digits > 0 && rest.get(digits + 1) == Some(&b'\n') => {
+                    return Ok(Some((number, at + digits + 3)));
+                }
+                _ => break,
+            }
+        }
+    }
+    unusual_header(input, at, sigil)
+}
+
+/// Like [`header`], but for a line that is incomplete, negative or invalid.
+#[cold]
+fn unusual_header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, ProtocolError> {
     let Some(line) = input.get(at..).filter(|line| !line.is_empty()) else { return Ok(None) };
     if line[0] != sigil {
         let got = line[..1].escape_ascii();
@@ -124,7 +147,7 @@ fn parse_inline<'a>(input: &'a [u8], text: &'a mut Vec<u8>) -> Result<Parsed<'a>
         return if head.len() == INLINE_MAX { refuse("too big inline request") } else { Ok(more(input)) };
     };
     match inline::split(&input[..end], text) {
-        Some(args) => Ok(Parsed::Request { args, used: end + 1 }),
+        Some(args) => Ok(Parsed::Request { args: args.into_iter().collect(), used: end + 1 }),
         None => refuse("unbalanced quotes in request"),
     }
 }
@@ -202,7 +225,7 @@ pub fn write(value: &Value, dialect: Dialect, out: &mut Vec<u8>) {
         Value::Error(text) => line(b'-', &text.replace(char::is_control, " "), out),
         Value::Integer(number) => line(b':', &number.to_string(), out),
         Value::Bulk(bytes) => {
-            line(b'$', &bytes.len().to_string(), out);
+            counted(b'$', bytes.len(), out);
             out.extend_from_slice(bytes);
             out.extend_from_slice(b"\r\n");
         }
@@ -211,14 +234,14 @@ pub fn write(value: &Value, dialect: Dialect, out: &mut Vec<u8>) {
         Value::Null | Value::NullArray => line(b'_', "", out),
         Value::Array(items) | Value::Set(items) => {
             let is_set = matches!(value, Value::Set(_)) && dialect == Dialect::Resp3;
-            line(if is_set { b'~' } else { b'*' }, &items.len().to_string(), out);
+            counted(if is_set { b'~' } else { b'*' }, items.len(), out);
             items.iter().for_each(|item| write(item, dialect, out));
         }
         Value::Map(pairs) | Value::Pairs(pairs) => {
             let is_map = matches!(value, Value::Map(_));
             match dialect {
-                Dialect::Resp2 => line(b'*', &(pairs.len() * 2).to_string(), out),
-                Dialect::Resp3 => line(if is_map { b'%' } else { b'*' }, &pairs.len().to_string(), out),
+                Dialect::Resp2 => counted(b'*', pairs.len() * 2, out),
+                Dialect::Resp3 => counted(if is_map { b'%' } else { b'*' }, pairs.len(), out),
             }
             for (key, item) in pairs {
                 if !is_map && dialect == Dialect::Resp3 {
@@ -229,6 +252,19 @@ pub fn write(value: &Value, dialect: Dialect, out: &mut Vec<u8>) {
             }
         }
     }
+}
+
+/// Appends a length line. Unlike `to_string`, this function does not allocate.
+fn counted(sigil: u8, count: usize, out: &mut Vec<u8>) {
+    fn digits(number: usize, out: &mut Vec<u8>) {
+        if number >= 10 {
+            digits(number / 10, out);
+        }
+        out.push(b'0' + (number % 10) as u8);
+    }
+    out.push(sigil);
+    digits(count, out);
+    out.extend_from_slice(b"\r\n");
 }
 
 fn line(sigil: u8, text: &str, out: &mut Vec<u8>) {
@@ -244,7 +280,7 @@ mod tests {
     use std::vec;
 
     fn request<'a>(args: &[&'a [u8]], used: usize) -> Result<Parsed<'a>, ProtocolError> {
-        Ok(Parsed::Request { args: args.to_vec(), used })
+        Ok(Parsed::Request { args: args.iter().copied().collect(), used })
     }
 
     fn encoded(args: &[Vec<u8>]) -> Vec<u8> {
@@ -282,8 +318,7 @@ mod tests {
         ] {
             assert!(parse(input.as_bytes(), &mut Vec::new()).is_err(), "{input:?}");
         }
-        let largest = Parsed::Incomplete { needed: 8 + (6 << 16) };
-        assert_eq!(parse(b"*65536\r\n", &mut Vec::new()), Ok(largest));
+        assert_eq!(parse(b"*65536\r\n", &mut Vec::new()), Ok(Parsed::Incomplete { needed: 8 + (6 << 16) }));
         assert_eq!(
             parse(b"*1\r\n$1114112\r\n", &mut Vec::new()),
             Ok(Parsed::Incomplete { needed: 14 + 1_114_112 + 2 })

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 use std::time::Duration;
+use std::vec::Vec;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
 
 use crate::base::id::NodeId;
 use crate::node::config::Config;
-use crate::node::request::Request;
 use crate::real::hex;
-use crate::real::host::inbox::{Event, Full, Inbox};
+use crate::real::host::inbox::{Asked, Batch, Event, Inbox, Replies};
 use crate::real::redis::clients::Roll;
 use crate::real::redis::script::scripts::Scripts;
 use crate::real::redis::traffic::Traffic;
@@ -76,19 +76,38 @@ impl Server {
         Server { inbox, members, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
     }
 
-    /// Queues an event for a member of the process. To save a hop, a request is routed to a replica of its key if the
-    /// process hosts one. The first member answers all queries, so that every connection gets the same answers.
-    pub fn offer(&self, event: Event) -> Result<(), Full> {
+    /// Queues requests for the members of the process, as one batch per member.
+    pub fn ask(&self, mut requests: Vec<Asked>, replies: &Replies) {
+        while let Some(first) = requests.first() {
+            let inbox = self.inbox_for(&first.request.key);
+            let is_elsewhere = |asked: &mut Asked| !core::ptr::eq(self.inbox_for(&asked.request.key), inbox);
+            let rest = match self.members.len() {
+                1 => Vec::new(),
+                _ => requests.extract_if(1.., is_elsewhere).collect(),
+            };
+            inbox.offer_client(Event::Client(Batch { requests, replies: replies.clone() }));
+            requests = rest;
+        }
+    }
+
+    /// Queues a query for a member of the process. The first member answers all queries about the node, so that all
+    /// connections get the same answers.
+    pub fn offer(&self, event: Event) {
         let inbox = match &event {
-            _ if self.members.len() == 1 => &self.members[0].1,
-            Event::Client { request: Request { key, .. }, .. } | Event::Peek { key, .. } => {
-                let slot = slot_of(key);
-                self.inboxes().find(|inbox| inbox.keeps(slot)).unwrap_or(&self.inbox)
-            }
-            Event::List { .. } => &self.inbox,
+            Event::Peek { key, .. } => self.inbox_for(key),
+            Event::List { .. } if self.members.len() > 1 => &self.inbox,
             _ => &self.members[0].1,
         };
-        inbox.offer_client(event)
+        inbox.offer_client(event);
+    }
+
+    /// Returns the inbox for a key. To save a hop, chooses a replica of the key if the process hosts one.
+    fn inbox_for(&self, key: &[u8]) -> &Inbox {
+        if let [(_, only)] = &*self.members {
+            return only;
+        }
+        let slot = slot_of(key);
+        self.inboxes().find(|inbox| inbox.keeps(slot)).unwrap_or(&self.inbox)
     }
 
     /// Returns how long a connection must wait after each write: the delay required by the slowest member.

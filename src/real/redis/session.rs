@@ -5,6 +5,8 @@
 //! concurrently, but two commands on the same key run in order if either is a write. As in Redis, a `GET k` pipelined
 //! after a `SET k` therefore returns the new value. Pipelined writes to the same key are serialised.
 //!
+//! The requests that can start together travel to the node as one [`Batch`](crate::real::host::inbox::Batch).
+//!
 //! The number of commands that run concurrently depends on the total load across all connections
 //! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline advances as its own responses arrive, so its
 //! commands are never rejected just because other connections are busy.
@@ -15,21 +17,18 @@ use std::format;
 use std::string::String;
 use std::sync::Arc;
 use std::time::Duration;
-use std::vec;
 use std::vec::Vec;
 
-use tokio::sync::mpsc::UnboundedSender;
-
 use crate::base::bytes::Bytes;
-use crate::node::request::{Options, Outcome, Rejection, Request};
-use crate::real::host::inbox::{Answer, Event, Ticket};
-use crate::real::redis::action::{Acl, Action, Step};
+use crate::node::request::Options;
+use crate::real::host::inbox::{Answer, Answers, Asked, Origin, Replies, Ticket};
+use crate::real::redis::action::{Acl, Action, Requests, Step};
 use crate::real::redis::clients::{About, Ends};
 use crate::real::redis::command::interpret;
 use crate::real::redis::commands::refused::has_subcommands;
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::Handle;
-use crate::real::redis::keys::{Keys, Touch};
+use crate::real::redis::keys::{Claim, Claims, Keys};
 use crate::real::redis::pending::{Pending, Waiting};
 use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::resp::{self, Dialect, Parsed, ProtocolError, Value};
@@ -44,6 +43,9 @@ use crate::real::redis::{info, options};
 /// The per-connection limit on both in-flight commands and in-flight requests. At this limit, the session stops reading
 /// commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
 const OPEN_MAX: usize = 128;
+/// The number of input bytes after which the session sends its batch of requests. The inbox refuses a batch as a whole,
+/// so a batch must be small compared with the inbox.
+const BATCH_BYTES: usize = 64 << 10;
 /// The maximum size of the output buffer for a slow client, in bytes. At this limit, the session stops reading the
 /// client's commands.
 const OUTPUT_MAX: usize = 1 << 20;
@@ -58,7 +60,7 @@ pub struct Session {
     /// The connection's ID.
     number: u64,
     user: Arc<User>,
-    replies: UnboundedSender<(u64, u16, Answer)>,
+    replies: Replies,
     dialect: Dialect,
     /// The options set with `KV.DEFAULTS`.
     defaults: Options,
@@ -66,6 +68,10 @@ pub struct Session {
     keys: Keys,
     /// The number of requests in flight to the node.
     open: usize,
+    /// The requests that the current call to [`Session::feed`] has started but not yet sent.
+    batch: Vec<Asked>,
+    /// The number of requests in the previous batch. The next batch is likely to be the same size.
+    batched: usize,
     /// A lower bound on the length of the next command, in bytes.
     needed: usize,
     /// Whether the next command must wait for all in-flight requests to complete.
@@ -83,7 +89,7 @@ pub struct Session {
 
 impl Session {
     /// Creates the session for a new connection. The node sends its responses through `replies`.
-    pub fn new(server: Server, ends: Ends, replies: UnboundedSender<(u64, u16, Answer)>) -> Session {
+    pub fn new(server: Server, ends: Ends, replies: Replies) -> Session {
         Session {
             number: server.roll.enter(ends),
             user: server.users.newcomer(),
@@ -94,6 +100,8 @@ impl Session {
             pending: Pending::default(),
             keys: Keys::default(),
             open: 0,
+            batch: Vec::new(),
+            batched: 0,
             needed: 1,
             waits_for_all: false,
             writes: 0,
@@ -108,10 +116,15 @@ impl Session {
     /// caller retries with the remaining input once more data arrives, the node responds, or replies have been sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
         let (mut used, mut commands) = (0, 0);
-        let strong = self.server.inbox.strong();
+        let (mut sent, mut depth) = (0, self.server.inbox.depth(OPEN_MAX));
+        let mut strong = None;
         let output_max = if self.is_known() { OUTPUT_MAX } else { STRANGER_MAX };
         while !self.closing && self.pending.len() < OPEN_MAX && output_waiting < output_max {
-            if self.open >= self.server.inbox.depth(OPEN_MAX) || self.waits_for_all && self.open > 0 {
+            if used - sent >= BATCH_BYTES {
+                self.send_batch();
+                (sent, depth) = (used, self.server.inbox.depth(OPEN_MAX));
+            }
+            if self.open >= depth || self.waits_for_all && self.open > 0 {
                 break;
             }
             self.waits_for_all = false;
@@ -132,7 +145,8 @@ impl Session {
                 Ok(Parsed::Request { args, used: bytes }) => {
                     if !args.is_empty() {
                         self.call(&args);
-                        if !self.begin(interpret(&args, &self.user, &strong), &args, bytes) {
+                        let strong = strong.get_or_insert_with(|| self.server.inbox.strong());
+                        if !self.begin(interpret(&args, &self.user, strong), &args, bytes) {
                             break;
                         }
                         commands += 1;
@@ -147,13 +161,22 @@ impl Session {
             }
         }
         if commands > 0 {
+            self.send_batch();
             self.server.traffic.commands.add(commands);
             self.show();
         }
         used
     }
 
-    /// Records a command's name and any subcommand.
+    fn send_batch(&mut self) {
+        if !self.batch.is_empty() {
+            self.batched = self.batch.len();
+            self.server.inbox.begun(self.batched);
+            self.server.ask(core::mem::take(&mut self.batch), &self.replies);
+        }
+    }
+
+    /// Records a command's name and subcommand, if any.
     fn call(&mut self, args: &[&[u8]]) {
         fn start(word: &[u8]) -> &[u8] {
             word.get(..32).unwrap_or(word)
@@ -205,12 +228,14 @@ impl Session {
         self.pending.is_empty()
     }
 
-    /// Handles the node's response to request `part` of command `seq`.
-    pub fn answer(&mut self, seq: u64, part: u16, answer: Answer) {
-        self.open -= 1;
-        self.server.inbox.ended(1);
-        if let Some(touches) = self.pending.answer(seq, part, answer) {
-            self.keys.end(&touches);
+    /// Handles responses from the node.
+    pub fn answer(&mut self, answers: Answers) {
+        self.open -= answers.len();
+        self.server.inbox.ended(answers.len());
+        for (origin, answer) in answers {
+            if let Some(claims) = self.pending.answer(origin, answer) {
+                self.keys.end(&claims);
+            }
         }
     }
 
@@ -367,7 +392,7 @@ impl Session {
             }
             (Step::Exec, Some(transaction)) => {
                 let touches = transaction.touches(&self.watches);
-                if self.keys.conflict(&touches) {
+                if self.keys.conflict(&self.keys.claims(&touches)) {
                     return false;
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
@@ -404,25 +429,29 @@ impl Session {
         Ok(options::shown(&self.defaults))
     }
 
-    fn ask(&mut self, mut requests: Vec<Request>, shape: Shape, full: bool) -> bool {
-        let touches: Vec<Touch> = requests.iter().map(Touch::of).collect();
-        if !self.reserve(&touches) {
+    fn ask(&mut self, mut requests: Requests, shape: Shape, full: bool) -> bool {
+        let mut claims = Claims::new();
+        for request in requests.iter() {
+            claims.push(self.keys.claim(Some(&request.key), request.command.is_write()));
+        }
+        if !self.reserve(&claims) {
             return false;
         }
-        // All of a command's requests have the same options.
-        let inherited = self.defaults.except(&requests[0].options);
+        let mut form = Form { shape, full, inherited: Options::default() };
         if self.defaults != Options::default() {
+            // All of a command's requests have the same options.
+            form.inherited = self.defaults.except(&requests[0].options);
             let strong = self.server.inbox.strong();
             requests.iter_mut().for_each(|request| options::inherit(request, &self.defaults, &strong));
         }
-        let form = Some(Form { shape, full, inherited });
-        let seq = self.wait(Waiting { form, touches, answers: vec![None; requests.len()] });
-        for (part, request) in requests.into_iter().enumerate() {
-            let part = u16::try_from(part).expect("a command sends at most OPEN_MAX requests at once");
-            let ticket = Ticket { seq, part, replies: self.replies.clone() };
-            if self.server.offer(Event::Client { request, ticket }).is_err() {
-                self.answer(seq, part, Answer::Outcome(Outcome::Rejected(Rejection::Overloaded)));
-            }
+        let wants_context = form.shows_context();
+        self.open += requests.len();
+        let seq = self.pending.wait(self.dialect, Waiting::new(claims, Some(form), requests.len()));
+        if self.batch.is_empty() {
+            self.batch.reserve_exact(self.batched);
+        }
+        for (part, request) in (0..).zip(requests.drain(..)) {
+            self.batch.push(Asked { origin: Origin { seq, part }, request, wants_context });
         }
         true
     }
@@ -435,13 +464,15 @@ impl Session {
 
     /// Starts a task that must first lock `lanes`. The lanes are shared with tasks on other connections.
     fn run_in(&mut self, lanes: BTreeSet<usize>, mut task: Task) -> bool {
-        if !self.reserve(&task.touches) {
+        let claims = self.keys.claims(&core::mem::take(&mut task.touches));
+        if !self.reserve(&claims) {
             return false;
         }
-        let touches = core::mem::take(&mut task.touches);
-        let seq = self.wait(Waiting { form: None, touches, answers: vec![None] });
+        self.open += 1;
+        self.server.inbox.begun(1);
+        let seq = self.pending.wait(self.dialect, Waiting::new(claims, None, 1));
         let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone());
-        let ticket = Ticket { seq, part: 0, replies: self.replies.clone() };
+        let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         tokio::spawn(async move {
             let _turn = handle.server.turns.take(lanes).await;
             ticket.answer(Answer::Reply(task.run(&handle).await));
@@ -450,21 +481,14 @@ impl Session {
     }
 
     /// Reserves a command's keys. Returns false if the command must wait for an earlier command.
-    fn reserve(&mut self, touches: &[Touch]) -> bool {
-        if self.keys.conflict(touches) {
+    fn reserve(&mut self, claims: &[Claim]) -> bool {
+        if self.keys.conflict(claims) {
             return false;
         }
-        self.keys.begin(touches);
-        let writes = touches.iter().filter(|touch| touch.writes).count();
+        self.keys.begin(claims);
+        let writes = claims.iter().filter(|claim| claim.writes).count();
         self.writes = self.writes.saturating_add(writes as u32);
         true
-    }
-
-    fn wait(&mut self, waiting: Waiting) -> u64 {
-        let requests = waiting.answers.len();
-        self.open += requests;
-        self.server.inbox.begun(requests);
-        self.pending.wait(self.dialect, waiting)
     }
 
     fn done(&mut self, value: Value) {
@@ -476,7 +500,7 @@ impl Drop for Session {
     /// Removes a closed connection and its requests from the node's counts. The requests are still executed, but their
     /// responses are discarded.
     fn drop(&mut self) {
-        self.server.inbox.ended(self.open);
+        self.server.inbox.ended(self.open - self.batch.len());
         self.server.roll.leave(self.number);
     }
 }

@@ -16,6 +16,7 @@ pub fn of(session: &Session) -> String {
         Edit::Next(Change::Omit) => format!("{at}; omit; "),
         Edit::Next(Change::Delay(by)) => format!("{at}; delay {}ns; ", by.0),
         Edit::Reseed(salt) => format!("{at}; reseed {salt}; "),
+        Edit::Calm => format!("{at}; calm; "),
         Edit::Faults { typed, .. } => format!("{at}; fault {typed}; "),
     });
     format!("{}{}:{}", edits.collect::<String>(), session.events(), fingerprint(session.world()))
@@ -28,7 +29,7 @@ pub fn fingerprint(world: &World) -> String {
 /// Returns the commands that lead from the start of a run to the moment at `address`.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
-        Some("omit" | "delay" | "fault" | "reseed" | "") => part.into(),
+        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "") => part.into(),
         _ => format!("goto {part}"),
     })
 }

@@ -3,6 +3,7 @@
 //! To go back, the session restores an earlier snapshot and replays from there. The simulation is deterministic, so it
 //! reaches exactly the same state as before.
 
+use core::mem;
 use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
@@ -18,11 +19,11 @@ use crate::sim::explain::words;
 use crate::sim::report::story;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::fault::Fault;
-use crate::sim::world::{Change, World};
+use crate::sim::world::{Bookmark, Change, World};
 
 /// The initial number of events between snapshots. The interval doubles whenever there are too many snapshots.
 const COPY_EVERY: u64 = 2_000;
-const COPIES_MAX: usize = 64;
+const COPIES_MAX: usize = 256;
 /// The number of events between the nearby snapshot and the target of a jump.
 const NEARBY: u64 = 500;
 
@@ -33,19 +34,39 @@ pub enum Edit {
     Next(Change),
     /// Reseeds the random streams with this value for the rest of the run.
     Reseed(u64),
+    /// Stops the clients and ends all faults, as in a healed copy.
+    Calm,
     /// Injects the faults that the user specified in `typed`.
     Faults { typed: String, faults: Vec<Fault> },
+}
+
+/// An earlier moment of the run. When restored, a snapshot takes its history from the current moment.
+struct Snapshot {
+    simulation: Simulation,
+    history: Bookmark,
+}
+
+impl Snapshot {
+    fn of(simulation: &Simulation) -> Snapshot {
+        let mut simulation = simulation.clone();
+        let history = simulation.world.drop_history();
+        Snapshot { simulation, history }
+    }
+
+    fn world(&self) -> &World {
+        &self.simulation.world
+    }
 }
 
 pub struct Session {
     now: Simulation,
     /// A description of the last event.
     last: Option<String>,
-    copies: BTreeMap<u64, Simulation>,
+    copies: BTreeMap<u64, Snapshot>,
     copy_every: u64,
     /// A snapshot from shortly before the target of the last long jump. It is kept because the next move is often a
     /// small step back.
-    nearby: Option<Simulation>,
+    nearby: Option<Snapshot>,
     /// The changes to the run, each with the number of events that precede it. Each change is reapplied whenever a
     /// replay passes that point.
     edits: Vec<(u64, Edit)>,
@@ -53,8 +74,8 @@ pub struct Session {
 
 impl Session {
     pub fn new(scenario: Arc<Scenario>, seed: u64) -> Session {
-        let now = Simulation::new(scenario, seed);
-        let copies = BTreeMap::from([(0, now.clone())]);
+        let now = begin(scenario, seed);
+        let copies = BTreeMap::from([(0, Snapshot::of(&now))]);
         Session { now, last: None, copies, copy_every: COPY_EVERY, nearby: None, edits: Vec::new() }
     }
 
@@ -104,7 +125,7 @@ impl Session {
             .filter(|(at, _)| *at == events)
             .for_each(|(_, edit)| apply(&mut self.now.world, edit));
         if events.is_multiple_of(self.copy_every) && !self.copies.contains_key(&events) {
-            self.copies.insert(events, self.now.clone());
+            self.copies.insert(events, Snapshot::of(&self.now));
             if self.copies.len() > COPIES_MAX {
                 self.copy_every *= 2;
                 self.copies.retain(|at, _| at.is_multiple_of(self.copy_every));
@@ -121,7 +142,7 @@ impl Session {
         }
         while self.events() < before && self.step() {
             if self.events() + NEARBY == before {
-                self.nearby = Some(self.now.clone());
+                self.nearby = Some(Snapshot::of(&self.now));
             }
         }
         self.last = None;
@@ -139,7 +160,7 @@ impl Session {
     /// Moves to just after the last event due at or before `at`.
     pub fn go_to_time(&mut self, at: Instant) {
         if self.world().now() > at {
-            let earlier = self.copies.iter().rev().find(|(_, copy)| copy.world.now() <= at);
+            let earlier = self.copies.iter().rev().find(|(_, copy)| copy.world().now() <= at);
             self.rewind(earlier.map_or(0, |(event, _)| *event));
         }
         while self.world().next_at().is_some_and(|next| next <= at) && self.step() {}
@@ -152,11 +173,15 @@ impl Session {
         self.go_to(self.events());
     }
 
-    /// Rewinds to the last snapshot taken at or before `event`.
+    /// Rewinds to the last snapshot taken at or before both `event` and the current moment.
     fn rewind(&mut self, event: u64) {
+        let event = event.min(self.events());
         let copy = self.copies.range(..=event).next_back().expect("the initial snapshot is always kept");
-        let nearby = self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world.events()));
-        self.now = nearby.unwrap_or(copy.1).clone();
+        let nearby =
+            self.nearby.as_ref().filter(|nearby| (*copy.0..=event).contains(&nearby.world().events()));
+        let Snapshot { simulation, history } = nearby.unwrap_or(copy.1);
+        let later = mem::replace(&mut self.now, simulation.clone());
+        self.now.world.restore_history(history, later.world);
     }
 
     /// Returns the moments of all snapshots up to the current moment, latest first.
@@ -191,7 +216,7 @@ impl Session {
         self.copies.retain(|at, _| *at < events);
         self.nearby = None;
         if events == 0 {
-            self.copies.insert(0, self.now.clone());
+            self.copies.insert(0, Snapshot::of(&self.now));
         }
     }
 
@@ -203,9 +228,9 @@ impl Session {
         self.nearby = None;
         if at == 0 {
             let world = self.world();
-            self.now = Simulation::new(Arc::new(world.scenario().clone()), world.seed());
+            self.now = begin(Arc::new(world.scenario().clone()), world.seed());
             self.edits.iter().for_each(|(_, edit)| apply(&mut self.now.world, edit));
-            self.copies.insert(0, self.now.clone());
+            self.copies.insert(0, Snapshot::of(&self.now));
         }
         self.rewind(at);
         self.go_to(at);
@@ -213,10 +238,19 @@ impl Session {
     }
 }
 
+/// Returns the start of a run. Audits are disabled to save time, because verdicts come from separate runs
+/// ([`Session::end_with`]).
+fn begin(scenario: Arc<Scenario>, seed: u64) -> Simulation {
+    let mut simulation = Simulation::new(scenario, seed);
+    simulation.judge.stop_audits();
+    simulation
+}
+
 fn apply(world: &mut World, edit: &Edit) {
     match edit {
         Edit::Next(change) => world.change_next(*change),
         Edit::Reseed(salt) => world.reseed(*salt),
+        Edit::Calm => world.calm_next(),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
 }
@@ -250,6 +284,21 @@ mod tests {
         assert!(session.world().now() <= Instant::ZERO + Duration::from_secs(1));
         session.go_to_time(at);
         assert!(session.events() >= 2_501 && session.world().now() == at);
+    }
+
+    /// Snapshots do not contain the history, so restoring a snapshot must reopen the operations that have since ended.
+    #[test]
+    fn a_restored_snapshot_has_the_history_of_its_moment() {
+        let mut session = session();
+        session.go_to(2_000);
+        while session.world().waiting() == 0 {
+            assert!(session.step());
+        }
+        let (events, there) = (session.events(), session.simulation().state_hash());
+        session.copies.insert(events, Snapshot::of(&session.now));
+        session.go_to(events + 500);
+        session.rewind(events);
+        assert_eq!((session.events(), session.simulation().state_hash()), (events, there));
     }
 
     #[test]

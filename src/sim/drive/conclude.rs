@@ -38,7 +38,9 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
         let reason = format!("the limit of {} events was reached at {}", world.events(), world.now());
         let cluster = scenario.nodes[0].cluster;
         let quorums = Quorums::of_clients(scenario);
-        let checks = check::of_history(cluster, world.history(), Some(quorums), judge.ghost());
+        let mut checks = check::of_history(cluster, world.history(), Some(quorums), judge.ghost());
+        checks.extend([check::nodes(scenario, judge.violations()), judge.audit().check()]);
+        checks.extend(judge.vote_ledger().check().into_iter().chain(judge.chains().check()));
         let broken = failed(&checks);
         let verdict = if broken.is_empty() { Verdict::Budget } else { Verdict::Safety };
         return (verdict, if broken.is_empty() { std::vec![reason] } else { broken }, checks);

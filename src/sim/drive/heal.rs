@@ -124,6 +124,16 @@ impl Heals {
     }
 }
 
+/// Repeats the healing on a clone of `simulation` and calls `tell` before each event and after the last one. The first
+/// event ends the faults.
+pub fn retell(simulation: &Simulation, tell: &mut dyn FnMut(&World)) {
+    let mut clone = simulation.clone();
+    clone.judge.stop_audits();
+    clone.world.calm_next();
+    recover_told(&mut clone, simulation.world.now() + simulation.world.scenario().settle, tell);
+    tell(&clone.world);
+}
+
 /// Returns the total number of fault starts and ends so far.
 fn turns(world: &World) -> usize {
     let effects = world.effects().iter();
@@ -132,6 +142,10 @@ fn turns(world: &World) -> usize {
 
 /// Runs a calm simulation until the cluster has recovered. Returns false if `end` or the event limit is reached first.
 fn recover(simulation: &mut Simulation, end: Instant) -> bool {
+    recover_told(simulation, end, &mut |_| {})
+}
+
+fn recover_told(simulation: &mut Simulation, end: Instant, tell: &mut dyn FnMut(&World)) -> bool {
     let (mut ask, mut recovery) = (simulation.world.now(), Recovery::default());
     loop {
         ask = (ask + ASK_EVERY).min(end);
@@ -139,6 +153,7 @@ fn recover(simulation: &mut Simulation, end: Instant) -> bool {
             if simulation.world.events() >= simulation.world.scenario().events_max {
                 return false;
             }
+            tell(&simulation.world);
             simulation.step();
         }
         if recovery.is_complete(&simulation.world, ask == end) {

@@ -41,6 +41,13 @@ pub struct Ended {
     pub state_hash: u64,
 }
 
+impl Ended {
+    /// Returns whether the run ended because a healed copy of its last moment failed a check.
+    pub fn failed_in_copy(&self) -> bool {
+        self.checks.iter().any(|check| check.name == "heal" && !check.ok)
+    }
+}
+
 /// A simulation being run to completion, with a twin if determinism is being verified.
 struct Driver<'a> {
     simulation: Simulation,

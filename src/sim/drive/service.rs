@@ -11,7 +11,6 @@ use crate::base::id::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
-use crate::sim::drive::heal::ASK_EVERY;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::operation::Class;
@@ -21,6 +20,8 @@ use crate::sim::world::workload::script::Script;
 /// The time within which every node must serve a read and a write. Nodes may need most of this time to detect that
 /// another node is back.
 const WITHIN: Duration = Duration::from_secs(60);
+/// The interval at which the check examines the responses, in virtual time.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The maximum number of nodes to test.
 const NODES_MAX: usize = 100;
 
@@ -33,8 +34,10 @@ pub fn check(recovered: &Simulation) -> Check {
     let strong = simulation.world.scenario().nodes[0].strong.clone();
     simulation.world.employ(ClientPlan { strong, ..plan(nodes, began) });
     let mut unserved: BTreeSet<(usize, bool)> = BTreeSet::new();
-    while simulation.world.now() < began + WITHIN {
-        simulation.run_until(simulation.world.now() + ASK_EVERY);
+    let mut until = began;
+    while until < began + WITHIN {
+        until += LOOK_EVERY;
+        simulation.run_until(until);
         unserved = (0..nodes).flat_map(|node| [(node, false), (node, true)]).collect();
         for operation in &simulation.world.history()[earlier..] {
             if operation.class() == Class::Ok {

@@ -49,6 +49,14 @@ pub fn explain(world: &World) -> Vec<Finding> {
         add(Finding::new("rebuilding", text).on([node]));
         concerned.insert(node);
     }
+    for node in nodes.iter().filter(|node| node.hands_over()).map(|node| node.id()) {
+        let text = format!("{node} has joined another cluster but has not finished handing over its data");
+        add(Finding::new("handing-over", text).on([node]));
+        concerned.insert(node);
+    }
+    for node in nodes.iter().filter(|node| node.is_counting()).map(|node| node.id()) {
+        add(Finding::new("counting", format!("{node} is still computing its Merkle trees")).on([node]));
+    }
     let pairs: Vec<(Slot, NodeId, NodeId)> = differing(&nodes).take(SHOWN).collect();
     for (slot, one, other) in pairs {
         concerned.extend([one, other]);

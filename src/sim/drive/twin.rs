@@ -176,7 +176,7 @@ mod tests {
             let (now, host) = (world.now(), &mut world.hosts[2]);
             let command = Command::put("v".into(), None);
             let request = Request { key: "k1".into(), command, options: Options::default(), id: None };
-            let input = Input::Client { tag: ClientTag(u64::MAX), request };
+            let input = Input::Client { tag: ClientTag(u64::MAX), request, wants_context: true };
             host.busy_until = now;
             host.step(input, now, &mut Outbox::default());
         });

@@ -52,6 +52,11 @@ impl Causes {
         self.scheduled.push(world.scheduled());
     }
 
+    /// Returns the number of the last event whose cause was recorded.
+    pub fn noted(&self) -> u64 {
+        self.causes.len() as u64
+    }
+
     /// Returns the number of the event that caused `event`, or `None` if `event` was scheduled before the run.
     pub fn of(&self, event: u64) -> Option<u64> {
         *self.causes.get(usize::try_from(event.checked_sub(1)?).ok()?)?

@@ -1,5 +1,6 @@
 //! [`Explanation`]: everything that `kvsim explain` discovers about a failure.
 
+use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::{String, ToString};
@@ -19,6 +20,7 @@ use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::report::failure::{self, Suggestion, Summary};
 use crate::sim::report::{Setting, page, story, wrap};
+use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
@@ -27,6 +29,8 @@ use crate::sim::world::Change;
 const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
+/// The maximum number of distinct frames listed for a cluster that does not recover.
+const FRAMES_MAX: usize = 6;
 
 pub struct Explanation<'a> {
     ended: &'a Ended,
@@ -37,6 +41,8 @@ pub struct Explanation<'a> {
     key: Option<String>,
     rows: Vec<Row>,
     needed: Needed,
+    /// The frames that nodes receive while the cluster fails to recover.
+    last_frames: Option<String>,
     /// The nearest passing run. Its rows start at the changed event.
     nearest: Option<Nearest>,
 }
@@ -53,24 +59,43 @@ impl<'a> Explanation<'a> {
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
         let (_, Recorder { mut rows, causes, .. }) = trial.record(key.clone(), None);
         let end = finding.as_ref().and_then(end_of);
-        rows.retain(|row| row.event <= ended.world.events() && end.is_none_or(|end| row.at <= end));
+        let last = ended.world.events();
+        // The recorder is one event ahead of the run.
+        rows.retain(|row| row.event < causes.noted());
+        let last_frames = (ended.verdict == Verdict::Liveness).then(|| last_frames(&rows));
+        rows.retain(|row| end.is_none_or(|end| row.at <= end));
+        if let Some(calm) = rows.iter_mut().find(|row| row.event > last) {
+            calm.what.insert_str(0, "in a copy of the world, ");
+        }
         let most = EVENTS_MAX / (ended.world.events() + ended.heals.effort().1 + EVENTS_OF_START);
-        let needed = Needed::find(&trial, &rows, &causes, most.max(40) as usize, map);
+        let needed = Needed::find(&trial, &rows, &causes, last, most.max(40) as usize, map);
         let mut nearest = needed.nearest(&trial, key.as_ref());
         if end.is_none() {
             let matters = |row: &Row| {
-                row.kind == Kind::Response || !row.changes.is_empty() || needed.marks.contains_key(&row.event)
+                row.kind == Kind::Response
+                    || row.event == last + 1
+                    || !row.changes.is_empty()
+                    || needed.marks.contains_key(&row.event)
             };
             rows.truncate(rows.iter().rposition(matters).map_or(rows.len(), |last| last + 1));
         }
         show_new_facts(&mut rows);
-        rows.extend(healed_copy(ended));
         if let Some(Nearest { event, rows, .. }) = &mut nearest {
             rows.retain(|row| row.event >= *event && row.concerns_key);
             rows.truncate(ROWS_MAX);
         }
         let key = key.map(|key| key.escape_ascii().to_string());
-        Some(Explanation { ended, setting, from, failure: trial.failure, key, rows, needed, nearest })
+        Some(Explanation {
+            ended,
+            setting,
+            from,
+            failure: trial.failure,
+            key,
+            rows,
+            needed,
+            last_frames,
+            nearest,
+        })
     }
 
     fn diagram(&self) -> Diagram<'_> {
@@ -81,7 +106,13 @@ impl<'a> Explanation<'a> {
     /// liveness failures.
     fn stuck(&self) -> Vec<&str> {
         let findings = self.ended.checks.iter().flat_map(|check| &check.findings);
-        findings.filter(|finding| finding.check == "stuck").map(|finding| finding.text.as_str()).collect()
+        let stuck = findings.filter(|finding| finding.check == "stuck").map(|finding| finding.text.as_str());
+        stuck.chain(self.last_frames.as_deref()).collect()
+    }
+
+    /// Returns the last event before the healed copy in which the failure was found, if there is such a copy.
+    fn copied_after(&self) -> Option<u64> {
+        self.ended.failed_in_copy().then(|| self.ended.world.events())
     }
 
     pub fn text(&self) -> String {
@@ -106,6 +137,9 @@ impl<'a> Explanation<'a> {
                 text.push_str(&format!("\n{title}\n{body}"));
             }
         }
+        if let Some(legend) = legend(&text) {
+            text.push_str(&format!("\nnotation\n{}", wrap::beside("  ", legend, width)));
+        }
         text + &failure::next(&self.suggestions(), width)
     }
 
@@ -127,6 +161,7 @@ impl<'a> Explanation<'a> {
             story => story.collect::<Vec<_>>(),
             diagram => self.svg(),
             causes => causes(&self.needed),
+            legend => self.ended.reasons.iter().find_map(|reason| legend(reason)),
             nearest => self.way_out(),
             passing => passing,
         };
@@ -145,6 +180,7 @@ impl<'a> Explanation<'a> {
             "summary": Summary::of(self.ended),
             "story": narrative::tell(&diagram),
             "needed": self.needed,
+            "copied_after": self.copied_after(),
             "stuck": self.stuck(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {
@@ -178,6 +214,8 @@ impl<'a> Explanation<'a> {
         let run = &self.setting.replay;
         let debug = run.replacen("kvsim run", "kvsim debug", 1);
         let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
+        let copy = self.copied_after().filter(|copy| *copy < last);
+        let last = copy.map_or(last.to_string(), |copy| format!("'{copy}; calm; {last}'"));
         let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the run at its last event")];
         let passing = self.nearest.as_ref().map(|nearest| format!("{debug} --at '{}'", address(nearest)));
         commands.extend(passing.map(|command| (command, "opens the passing run")));
@@ -220,20 +258,39 @@ fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
 }
 
-/// Returns the final diagram row for a failure that was found in a healed copy. The copy's own events are not listed.
-fn healed_copy(ended: &Ended) -> Option<Row> {
-    ended.checks.iter().find(|check| check.name == "heal" && !check.ok)?;
-    let world = &ended.world;
-    let starts = (1..).zip(world.hosts()).filter_map(|(number, host)| match (host.is_up(), host.doomed) {
-        (true, None) => None,
-        (true, Some(_)) => Some(format!(", n{number} crashes and restarts")),
-        (false, _) => Some(format!(", n{number} restarts")),
+/// Lists what the nodes send to each other after the last request or fault. If a cluster does not recover because a
+/// node fails to act, no event is to blame, but this list shows what is missing.
+fn last_frames(rows: &[Row]) -> String {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    let last = rows.iter().rfind(|row| matches!(row.kind, Kind::Request | Kind::Fault));
+    let last = last.map_or(0, |row| row.event);
+    for row in rows.iter().filter(|row| row.event > last && row.kind == Kind::Frame) {
+        *counts.entry(&row.what).or_default() += 1;
+    }
+    let mut counts: Vec<(&str, usize)> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    let others = counts.split_off(counts.len().min(FRAMES_MAX));
+    let mut listed: Vec<String> = counts.iter().map(|(what, count)| format!("{count} × {what}")).collect();
+    listed.push(match others.iter().map(|(_, count)| count).sum::<usize>() {
+        0 if listed.is_empty() => "none".into(),
+        0 => "no other frames".into(),
+        count => format!("{count} other frames"),
     });
-    let what = format!(
-        "clients stop, all faults end{}, and the checks then fail (in a copy)",
-        starts.collect::<String>()
-    );
-    Some(Row::new(world.events(), world.now(), Kind::Fault, what))
+    format!("frames received after the last request or fault (#{last}): {}", listed.join("; "))
+}
+
+/// Explains the dot notation if `text` contains a dot, such as `n1/2a:1.9f.3`.
+fn legend(text: &str) -> Option<&'static str> {
+    let is_dot = |word: &str| {
+        let Some((node, rest)) = word.trim_start_matches(['{', '+', '(', '[']).split_once('/') else {
+            return false;
+        };
+        node.strip_prefix('n').is_some_and(|number| number.parse::<u64>().is_ok()) && rest.contains(':')
+    };
+    text.split_whitespace().any(is_dot).then_some(
+        "n1/2a:1.9f.3 names a write: number 3 in series 1.9f, coordinated by n1 as actor 2a. {…} is a clock: the \
+         latest write that a replica has seen from each actor.",
+    )
 }
 
 /// Shows each event in which a node first reports a fact, such as a flush or a suspicion, even if the event does not

@@ -77,11 +77,12 @@ pub struct Nearest {
 }
 
 impl Needed {
-    /// Finds the needed events among `rows`, from the first request or fault onwards. `most` limits the number of
-    /// trials of each kind.
-    pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, most: usize, map: &Map) -> Needed {
+    /// Finds the needed events among `rows`, from the first request or fault onwards. Events after `last` belong to a
+    /// healed copy, so no trial changes them. `most` limits the number of trials of each kind.
+    pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, last: u64, most: usize, map: &Map) -> Needed {
         let begins = |row: &Row| matches!(row.kind, Kind::Request | Kind::Fault);
-        let rows = &rows[rows.iter().position(begins).unwrap_or_default()..];
+        let all = &rows[rows.iter().position(begins).unwrap_or_default()..];
+        let rows = &all[..all.partition_point(|row| row.event <= last)];
         let omitted = candidates(rows, &[Kind::Request, Kind::Fault, Kind::Frame, Kind::Job], most);
         let fails = map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit));
         let mut needed = Needed { tried: omitted.len(), ..Needed::default() };
@@ -98,7 +99,7 @@ impl Needed {
         }
         needed.find_late(trial, rows, most, map);
         needed.find_alike(trial, groups.into_iter().collect(), map);
-        needed.mark(rows, causes);
+        needed.mark(all, causes);
         needed
     }
 

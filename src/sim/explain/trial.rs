@@ -8,7 +8,9 @@ use super::record::Recorder;
 use super::words;
 use crate::base::bytes::Bytes;
 use crate::node::wire;
+use crate::sim::drive::heal;
 use crate::sim::drive::run::{self, Ended};
+use crate::sim::drive::simulation::Simulation;
 use crate::sim::scenario::Scenario;
 use crate::sim::shrink::attempt::Seen;
 use crate::sim::shrink::failure::Failure;
@@ -49,7 +51,8 @@ impl Trial {
         Seen::of(&ended, &self.failure).is_some()
     }
 
-    /// Reruns the simulation with at most one event changed and records the result.
+    /// Reruns the simulation with at most one event changed and records the result. If a healed copy fails, its events
+    /// follow those of the run.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {
@@ -59,7 +62,12 @@ impl Trial {
                 recorder.note(world);
             }
         });
-        recorder.note(&ended.world);
+        if ended.failed_in_copy() {
+            let last = Simulation { world: ended.world.clone(), judge: ended.judge.clone() };
+            heal::retell(&last, &mut |world| recorder.note(world));
+        } else {
+            recorder.note(&ended.world);
+        }
         (ended, recorder)
     }
 }

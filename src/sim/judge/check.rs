@@ -100,7 +100,8 @@ pub fn safety(
     let cluster = scenario.nodes[0].cluster;
     let quorums = Quorums::of_clients(scenario);
     checks.extend(of_replies(cluster, history, quorums, ghost));
-    checks.push(levels::check(scenario, history));
+    let periods = ghost.steady.all();
+    checks.push(levels::check(scenario, history, periods));
     // A replica with a new disk cannot report what a write replaces. If the other replicas are slow, a write that
     // relies on such a replica may leave an older version in place, so the next two checks ignore the write.
     let is_blind = |write: &Operation| !ghost.is_quiet() && ghost.overlaps_blind_ack(write);
@@ -108,7 +109,7 @@ pub fn safety(
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
     let history = before_forgetting(history, ghost);
-    checks.push(recency::check_some("recency", cluster, &history, quorums, counts));
+    checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
     checks.extend(results::check(&ghost.without_lost(&history), quorums, counts));
     checks.push(registers);
     checks
@@ -123,10 +124,8 @@ pub fn of_world(
     ghost: &Ghost,
 ) -> Vec<Check> {
     let cluster = scenario.nodes[0].cluster;
-    let mut nodes = Findings::default();
-    violations.iter().for_each(|violation| nodes.add(|| violation.clone()));
     let mut checks = std::vec![
-        nodes.conclude("nodes", format!("{} nodes, no unexplained failure", scenario.nodes.len())),
+        nodes(scenario, violations),
         match ghost.are_dots_comparable() {
             true => durable::check(cluster, &without_forked_registers(history, ghost), probe, ghost),
             false => handover::check(history, probe, ghost),
@@ -139,6 +138,13 @@ pub fn of_world(
     checks.push(siblings::held(cluster, &kept, probe));
     checks.push(actors::check(probe, ghost));
     checks
+}
+
+/// Reports the node failures that no fault explains.
+pub fn nodes(scenario: &Scenario, violations: &[Finding]) -> Check {
+    let mut findings = Findings::default();
+    violations.iter().for_each(|violation| findings.add(|| violation.clone()));
+    findings.conclude("nodes", format!("{} nodes, no unexplained failure", scenario.nodes.len()))
 }
 
 /// Returns the history for the checks that compare dots with clocks. The result is empty if [`handover`] replaces those

@@ -19,7 +19,7 @@ use crate::sim::judge::check::judgement::Held;
 use crate::sim::judge::check::staleness::{self, Missed};
 use crate::sim::report::percentiles::Percentiles;
 use crate::sim::report::stats::{self, SlowestSecond};
-use crate::sim::scenario::expectation::{Expect, Limits};
+use crate::sim::scenario::expectation::{Availability, Expect, Limits};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, Operation};
 
@@ -55,8 +55,8 @@ fn hold(
 pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> Vec<Check> {
     let mut checks = Vec::new();
     let nanos = |nanos| Duration(nanos).to_string();
-    if let Some(least) = expect.availability {
-        checks.push(available(least, history));
+    if let Some(limit) = expect.availability {
+        checks.push(available(limit, history));
     }
     checks.extend(expect.throughput.map(|least| throughput(least, history)));
     if !expect.latency.is_empty() {
@@ -114,13 +114,17 @@ pub fn demonstrations(expect: &Expect, cluster: ClusterId, history: &[Operation]
     expect.breaks.iter().map(check).collect()
 }
 
-fn available(least: Ppm, history: &[Operation]) -> Check {
+fn available(limit: Availability, history: &[Operation]) -> Check {
     let mut findings = Findings::default();
     let ok = history.iter().filter(|operation| operation.class() == Class::Ok).count() as u64;
     let all = history.len() as u64;
+    let least = match limit {
+        Availability::Share(least) => least.to_string(),
+        Availability::Failures(most) => all.saturating_sub(most).to_string(),
+    };
     if all == 0 {
         findings.add(|| Finding::new(NOT_MEASURED, "there were no operations".into()));
-    } else if ok * 1_000_000 < all * u64::from(least.0) {
+    } else if all - ok > limit.failures_max(all) {
         let failed = history.iter().find(|operation| operation.class() != Class::Ok).expect("some failed");
         let why: Vec<String> = stats::failures(history)
             .into_iter()
@@ -202,7 +206,10 @@ mod tests {
     fn each_limit_passes_at_its_boundary_and_fails_just_beyond_it() {
         let limits = |p50, max| Limits { p50: Some(p50), max: Some(max), ..Limits::default() };
         let latency = |kind, max| Expect { latency: [(kind, limits(5, max))].into(), ..Expect::default() };
-        let available = |ppm| Expect { availability: Some(Ppm(ppm)), ..Expect::default() };
+        let available =
+            |ppm| Expect { availability: Some(Availability::Share(Ppm(ppm))), ..Expect::default() };
+        let failures =
+            |most| Expect { availability: Some(Availability::Failures(most)), ..Expect::default() };
         let versions = |max| Expect { stale_versions: limits(0, max), ..Expect::default() };
         let time = |max| Expect { stale_time: limits(0, max), ..Expect::default() };
         for (good, bad, told) in [
@@ -211,6 +218,7 @@ mod tests {
                 available(995_001),
                 "succeeded, less than 99.5001% (1 rejected: connection refused)",
             ),
+            (failures(1), failures(0), "199 of 200 operations succeeded, less than 200"),
             (latency(Kind::Get, 900), latency(Kind::Get, 899), "max is 900ns, above 899ns"),
             (latency(Kind::Put, 5), latency(Kind::Put, 4), "put latency: max is 5ns, above 4ns"),
             (latency(Kind::Put, 5), latency(Kind::Delete, 5), "no del latency was measured"),

@@ -27,6 +27,7 @@ use crate::causal::dot::Dot;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::stable::host_of;
+use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::face::Remains;
@@ -78,6 +79,7 @@ pub struct Ghost {
     underway: Vec<(usize, Dot, u8)>,
     /// The number of disks that were replaced with empty ones because they were too badly damaged for a node to start.
     pub replaced: u64,
+    pub steady: SteadyPeriods,
 }
 
 impl Ghost {
@@ -104,6 +106,11 @@ impl Ghost {
     /// Returns whether a fault damaged any disk at or after `since`.
     pub fn has_harmed_since(&self, since: Instant) -> bool {
         self.harms.iter().any(|harm| harm.at >= since)
+    }
+
+    /// Returns whether a fault damaged any disk at or before `until`.
+    pub fn has_harmed_by(&self, until: Instant) -> bool {
+        self.harms.first().is_some_and(|harm| harm.at <= until)
     }
 
     /// Returns whether a fault has damaged this node's disk.

@@ -116,17 +116,24 @@ impl Promise {
             false => Places::asked(&scenario.nodes, asked, options, replicas, hints),
         };
         let hinted = if hints > 0 { replicas } else { &[] }.to_vec();
-        let (mut disks, mut places) = (disks + hints, places);
-        if scenario.changes_layout() {
-            // During a layout change, more replicas than usual may have the write, and some of them will later discard
-            // it. In addition, the coordinator and the node that received the client's request may disagree about the
-            // replicas. The promise therefore covers at most as many copies as the client requested.
-            let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[asked].clone() };
-            disks = disks.min(Asked::of(options, &config).copies).min(config.n);
-            places = Places::default();
-        }
         let founding = world.hosts()[asked].node.as_ref().map_or(0, |node| node.sender().layout.founding);
-        Promise { key: operation.key.clone(), dot, disks, places, hinted, asked, founding }
+        Promise { key: operation.key.clone(), dot, disks: disks + hints, places, hinted, asked, founding }
+    }
+
+    /// Returns the part of the promise that also holds during layout changes.
+    ///
+    /// During a layout change, more replicas than usual may have the write, and some of them will later discard
+    /// it. In addition, the coordinator and the node that received the client's request may disagree about the
+    /// replicas. The promise therefore covers at most as many copies as the client requested.
+    pub fn across_changes(self, world: &World, operation: usize) -> Promise {
+        let scenario = world.scenario();
+        if !scenario.changes_layout() {
+            return self;
+        }
+        let group = world.clients[world.history()[operation].client as usize].group;
+        let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[self.asked].clone() };
+        let disks = self.disks.min(Asked::of(&scenario.clients[group].options, &config).copies).min(config.n);
+        Promise { disks, places: Places::default(), ..self }
     }
 
     /// Returns a weakened promise that allows for the loss of the write from `harmed` disks.

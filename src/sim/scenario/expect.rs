@@ -14,7 +14,7 @@ use super::text::As;
 use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::node::fact::Fact;
-use crate::sim::scenario::expectation::{self, Expect};
+use crate::sim::scenario::expectation::{self, Availability, Expect};
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::Kind;
 
@@ -28,6 +28,7 @@ pub(super) struct File {
     holds: Vec<Spanned<String>>,
     breaks: Vec<Spanned<String>>,
     availability: Option<As<Ppm>>,
+    failures: Option<Spanned<u64>>,
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
     staleness: Staleness,
@@ -81,6 +82,14 @@ pub(super) fn check(file: File) -> Checked<Expect> {
         let message = format!("{} cannot be both required and forbidden", both.0.get_ref());
         return refuse(both.0.span(), message, "each fact in only one of the two lists");
     }
+    let availability = match (file.availability, &file.failures) {
+        (Some(_), Some(most)) => {
+            let message = "availability and failures limit the same thing".into();
+            return refuse(most.span(), message, "only one of the two");
+        }
+        (Some(least), None) => Some(Availability::Share(least.0)),
+        (None, most) => most.as_ref().map(|most| Availability::Failures(*most.get_ref())),
+    };
     let nanos = |As(span): As<Duration>| span.0;
     let rounds = &file.news_rounds;
     let news_rounds = rounds.is_some().then(|| within("news_rounds", rounds, 1, 1, 1000)).transpose()?;
@@ -95,7 +104,7 @@ pub(super) fn check(file: File) -> Checked<Expect> {
             .collect::<Checked<Vec<(Fact, u64)>>>()?,
         holds,
         breaks,
-        availability: file.availability.map(|share| share.0),
+        availability,
         throughput: file.throughput.map(|share| share.0),
         latency: file
             .latency

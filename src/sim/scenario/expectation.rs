@@ -20,8 +20,7 @@ pub struct Expect {
     pub news_rounds: Option<u32>,
     pub holds: Vec<Guarantee>,
     pub breaks: Vec<Guarantee>,
-    /// The minimum fraction of operations that must succeed.
-    pub availability: Option<Ppm>,
+    pub availability: Option<Availability>,
     /// The minimum number of operations that must succeed in each second, as a fraction of the median.
     pub throughput: Option<Ppm>,
     /// Latency limits for successful operations, in nanoseconds.
@@ -32,6 +31,24 @@ pub struct Expect {
     pub stale_time: Limits,
     /// Whether to allow a vacuous run, in which a fault has no effect or no operation succeeds.
     pub idle: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Availability {
+    /// The minimum fraction of operations that must succeed.
+    Share(Ppm),
+    /// The maximum number of operations that may fail.
+    Failures(u64),
+}
+
+impl Availability {
+    /// Returns how many of `all` operations may fail.
+    pub fn failures_max(self, all: u64) -> u64 {
+        match self {
+            Availability::Share(least) => all.saturating_sub((all * u64::from(least.0)).div_ceil(1_000_000)),
+            Availability::Failures(most) => most,
+        }
+    }
 }
 
 /// The upper limit for each percentile.

@@ -130,6 +130,7 @@ pub(super) struct Clocks {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Regression {
+    #[serde(default)]
     pub seed: u64,
     pub verdict: Spanned<String>,
     pub trace_hash: Option<As<Hash64>>,

@@ -12,7 +12,8 @@ use crate::base::time::Instant;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::Scenario;
-use crate::sim::world::timing::{Choice, Timing};
+use crate::sim::world::operation::Class;
+use crate::sim::world::timing::Timing;
 
 /// The overhead of starting and judging a run, expressed in events.
 pub const EVENTS_OF_START: u64 = 300;
@@ -25,6 +26,10 @@ pub struct Seen {
     pub finding: Option<Finding>,
     /// The time at which the run ended.
     pub end: Instant,
+    /// Whether a healed copy failed, rather than the run itself.
+    pub is_in_copy: bool,
+    /// The client and start time of each operation that did not succeed.
+    pub failed: Vec<(u32, Instant)>,
 }
 
 impl Seen {
@@ -33,7 +38,9 @@ impl Seen {
         let all = Failure::all(ended);
         let is_main = all.first().is_some_and(|(first, _)| first.check == failure.check);
         let (_, finding) = all.into_iter().find(|(found, _)| is_main && found == failure)?;
-        Some(Seen { finding, end: ended.world.now() })
+        let failed = ended.world.history().iter().filter(|operation| operation.class() != Class::Ok);
+        let failed = failed.map(|operation| (operation.client, operation.start)).collect();
+        Some(Seen { finding, end: ended.world.now(), is_in_copy: ended.failed_in_copy(), failed })
     }
 }
 
@@ -53,21 +60,26 @@ pub struct Tried {
     pub found: Option<(Plan, Seen)>,
 }
 
-/// Runs a plan unchanged, then with calm timing, and then with timing drawn from successive seeds. Starts no further
-/// runs once `budget` events have been processed. `missed` contains the event counts of earlier misses; those runs are
-/// not repeated.
+/// Runs a plan unchanged, then with starved timing if the plan requests it, then with calm timing, and then with timing
+/// drawn from successive seeds. Starts no further runs once `budget` events have been processed. `missed` contains the
+/// event counts of earlier misses; those runs are not repeated.
 pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.
     let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
-    let run = |seed, timing: Option<&[Choice]>| {
-        let timing = timing.map_or_else(Timing::recorded, |choices| Timing::listed(choices.into()));
-        run::run(Arc::new(Scenario { timing, ..scenario.clone() }), seed, false, &mut |_| {})
-    };
-    let own = [plan.timing.as_deref(), Some(&[]), None].map(|timing| (plan.seed, timing));
+    let run =
+        |seed, timing| run::run(Arc::new(Scenario { timing, ..scenario.clone() }), seed, false, &mut |_| {});
+    let listed = plan.timing.as_deref().map(|choices| Timing::listed(choices.into()));
+    let own = [
+        Some(listed.unwrap_or_else(Timing::recorded)),
+        plan.is_starved.then(Timing::starved),
+        Some(Timing::listed(Vec::new())),
+        Some(Timing::recorded()),
+    ];
+    let own = own.into_iter().flatten().map(|timing| (plan.seed, timing));
     let (mut spent, mut identities) = (0, Vec::new());
-    for (seed, timing) in own.into_iter().chain((0..SEEDS_MAX).map(|seed| (seed, None))) {
-        let identity = checksum(state_hash(&(seed, timing)), text.as_bytes());
+    for (seed, timing) in own.chain((0..SEEDS_MAX).map(|seed| (seed, Timing::recorded()))) {
+        let identity = checksum(state_hash(&(seed, &timing)), text.as_bytes());
         if spent > budget || identities.contains(&identity) {
             continue;
         }
@@ -88,9 +100,14 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
         // Timing choices made in healed copies are not listed. If the failure depends on those choices, the plan keeps
         // its random timing.
         let made = ended.world.timing().made();
-        let is_enough = ended.heals.effort().0 == 0 || Seen::of(&run(seed, Some(&made)), failure).is_some();
-        let timing = if is_enough { Some(made.into()) } else { timing.map(Arc::from) };
-        tried.found = Some((Plan { table: plan.table, timing, seed }, seen));
+        let is_enough = ended.heals.effort().0 == 0
+            || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some();
+        let timing = match ended.world.scenario().timing.choices() {
+            _ if is_enough => Some(made.into()),
+            Some(_) if plan.is_starved => continue,
+            listed => listed,
+        };
+        tried.found = Some((Plan { timing, seed, ..plan }, seen));
         break;
     }
     tried

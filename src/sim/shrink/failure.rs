@@ -4,9 +4,13 @@ use core::fmt;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::sim::drive::run::Ended;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::scenario::verdict::Verdict;
+use crate::sim::world::World;
+use crate::sim::world::fault::spans;
+use crate::sim::world::operation::End;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failure {
@@ -15,10 +19,19 @@ pub struct Failure {
     pub check: String,
     /// The kind of finding or, for a panic, the panic message with digits removed.
     pub kind: String,
+    /// Whether the key was read and only a read could have repaired it. Without this read, the replicas would differ
+    /// even in a correct store.
+    pub despite_read: bool,
 }
 
 impl Failure {
-    /// Returns all failures in a run, each with the first finding that exhibits it. The primary failure comes first.
+    /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
+    /// settings and schedule.
+    pub fn is_over_limit(&self) -> bool {
+        ["availability", "throughput", "latency", "staleness", "never"].contains(&self.check.as_str())
+    }
+
+    /// Returns all failures of a run, each with the first finding that exhibits it. The primary failure comes first.
     /// The list is empty unless the verdict is `safety` or `liveness`.
     pub fn all(ended: &Ended) -> Vec<(Failure, Option<Finding>)> {
         let verdict = ended.verdict;
@@ -31,7 +44,10 @@ impl Failure {
                 // If a copy of the world did not recover, a single check contains the findings of several checks, and
                 // each finding names the check that produced it.
                 let check = if finding.check.is_empty() { check.name } else { finding.check };
-                let failure = Failure { verdict, check: check.into(), kind: finding.kind.into() };
+                let key = finding.key.as_ref().filter(|_| finding.kind == "data-differs");
+                let despite_read = key.is_some_and(|key| awaits_read_repair(&ended.world, key));
+                let failure =
+                    Failure { verdict, check: check.into(), kind: finding.kind.into(), despite_read };
                 if !all.iter().any(|(known, _)| *known == failure) {
                     all.push((failure, Some(finding.clone())));
                 }
@@ -41,16 +57,32 @@ impl Failure {
             let reason = ended.reasons.first().map_or("", |reason| reason.as_str());
             let message = reason.split_once(": ").map_or(reason, |(_, message)| message);
             let kind = message.chars().filter(|letter| !letter.is_ascii_digit()).collect();
-            all.push((Failure { verdict, check: "panic".into(), kind }, None));
+            all.push((Failure { verdict, check: "panic".into(), kind, despite_read: false }, None));
         }
         all
     }
 }
 
+/// Returns whether Merkle exchanges are too infrequent to repair a key and the key's last operation was a successful
+/// read. The read must have started long enough after all faults and writes to reach every replica.
+fn awaits_read_repair(world: &World, key: &Bytes) -> bool {
+    let scenario = world.scenario();
+    if scenario.nodes[0].exchange_every <= scenario.settle {
+        return false;
+    }
+    let mut operations = world.history().iter().rev().filter(|operation| operation.key == *key);
+    let Some(read) = operations.next().filter(|last| matches!(last.result, End::Found { .. })) else {
+        return false;
+    };
+    let written = operations.find(|operation| operation.is_write()).map(|write| write.start);
+    let ends = spans(world.faults(), world.effects(), world.now()).map(|(_, ended)| ended);
+    ends.chain(written).all(|end| read.start.since(end) > scenario.news_within())
+}
+
 /// Formats a failure as, for example, `safety, recency: stale-read`.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failure { verdict, check, kind } = self;
-        write!(f, "{verdict}, {check}: {kind}")
+        let Failure { verdict, check, kind, despite_read } = self;
+        write!(f, "{verdict}, {check}: {kind}{}", if *despite_read { " after a read" } else { "" })
     }
 }

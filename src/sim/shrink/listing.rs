@@ -21,6 +21,7 @@ use crate::node::consistency::Options;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::history;
 use crate::sim::scenario::Scenario;
+use crate::sim::scenario::swarm::draws;
 use crate::sim::world::World;
 use crate::sim::world::operation::{End, Kind, Operation};
 use crate::sim::world::timing::Timing;
@@ -81,8 +82,14 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
         groups.push(group);
     }
     table.insert("clients".into(), groups.into());
-    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed };
+    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed, is_starved: false };
     expect_only(&mut plan, failure);
+    // In a short enough run, one failed operation would violate a percentage limit, so the plan uses a count instead.
+    if let Some(limit) = scenario.expect.availability {
+        plan.table.get_mut("expect").and_then(Value::as_table_mut).and_then(|it| it.remove("availability"));
+        let most = limit.failures_max(world.history().len() as u64);
+        plan.set("expect", "failures", draws::number(most));
+    }
     plan
 }
 
@@ -180,7 +187,12 @@ mod tests {
         let scenario = Scenario::read(&text, "small").expect("a scenario");
         let run = |scenario: &Scenario| run::run(Arc::new(scenario.clone()), 42, false, &mut |_| {});
         let ended = run(&scenario);
-        let failure = Failure { verdict: Verdict::Safety, check: "none".into(), kind: "none".into() };
+        let failure = Failure {
+            verdict: Verdict::Safety,
+            check: "none".into(),
+            kind: "none".into(),
+            despite_read: false,
+        };
         let plan = of(&scenario, &text, &ended, &failure);
         // The listed timing replaces these settings.
         let plan = plan

@@ -45,6 +45,8 @@ pub struct Plan {
     pub timing: Option<Arc<[Choice]>>,
     /// The seed for everything that the plan does not list, such as the nodes' random numbers.
     pub seed: u64,
+    /// Whether attempts also try [starved](timing::Timing::starved) timing.
+    pub is_starved: bool,
 }
 
 impl Plan {
@@ -98,7 +100,7 @@ impl Plan {
             list(&mut table, "clients").push(group.into());
         }
         let timing = self.timing.as_ref().map(|all| kept(all, |index| is_kept(&Part::Choice(index))).into());
-        Plan { table, timing, seed: self.seed }
+        Plan { table, timing, ..*self }
     }
 
     pub fn choices(&self) -> &[Choice] {
@@ -117,6 +119,12 @@ impl Plan {
 
     pub fn faults(&self) -> &[Value] {
         self.table.get("fault").and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the time at which each fault starts.
+    pub fn fault_starts(&self) -> Vec<Duration> {
+        let bodies = self.faults().iter().filter_map(|fault| fault.as_table()?.values().next()?.as_table());
+        bodies.filter_map(|body| span(body, "at")).collect()
     }
 
     pub fn faults_mut(&mut self) -> &mut Vec<Value> {

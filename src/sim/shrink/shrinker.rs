@@ -25,6 +25,10 @@ use crate::base::time::Duration;
 const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
+/// Above this number of operations, shrinking piece by piece is slow, so the search first retries the small variants.
+const LARGE: usize = 256;
+/// The factor by which the budget for that retry exceeds the usual budget.
+const PERSISTENCE: u64 = 4;
 /// The maximum number of pauses that are shortened individually.
 const PAUSES_MAX: usize = 40;
 
@@ -61,7 +65,7 @@ impl<'a> Shrinker<'a> {
         tell: &'a dyn Fn(&Plan, u64),
     ) -> Shrinker<'a> {
         let (missed, met) = Default::default();
-        let best = Plan { table: Table::new(), timing: None, seed: 0 };
+        let best = Plan { table: Table::new(), timing: None, seed: 0, is_starved: false };
         Shrinker { failure, best, seen, missed, runs: 0, met, search, tell }
     }
 
@@ -71,31 +75,41 @@ impl<'a> Shrinker<'a> {
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
         };
-        Ok(self.focus(listed)? || self.adopt(2, 0, &whole)?.is_some())
+        Ok(self.focus(listed, usize::MAX, 1)? || self.adopt(2, 0, &whole)?.is_some())
     }
 
     /// Shrinks the plan until it is 1-minimal.
     pub fn shrink(&mut self) -> Progress<()> {
         let size = |plan: &Plan| plan.operations() + plan.faults().len() + plan.nodes();
+        if self.best.operations() > LARGE {
+            self.focus(&self.best.clone(), LARGE / 4, PERSISTENCE)?;
+        }
         loop {
             let before = size(&self.best);
             self.end_earlier()?;
             self.remove(Plan::fault_parts)?;
             self.remove(Plan::operation_parts)?;
-            self.shorten_pauses()?;
-            self.remove_nodes()?;
-            self.remove(Plan::setting_parts)?;
-            self.tidy()?;
+            if !self.failure.is_over_limit() {
+                self.shorten_pauses()?;
+                self.remove_nodes()?;
+                self.remove(Plan::setting_parts)?;
+                self.tidy()?;
+            }
             if size(&self.best) == before {
                 break;
             }
-            self.focus(&self.best.clone())?;
+            self.focus(&self.best.clone(), usize::MAX, 1)?;
         }
         loop {
             let before = self.best.clone();
-            for parts in [Plan::choice_parts, Plan::fault_parts, Plan::operation_parts, Plan::setting_parts] {
+            for parts in [Plan::choice_parts, Plan::fault_parts, Plan::operation_parts] {
                 self.remove(parts)?;
             }
+            if !self.failure.is_over_limit() {
+                self.remove(Plan::setting_parts)?;
+            }
+            let unseeded = Plan { seed: 0, ..self.best.clone() };
+            self.adopt(1, 0, &|_| Some(unseeded.clone()))?;
             if self.best == before {
                 return Ok(());
             }
@@ -116,6 +130,7 @@ impl<'a> Shrinker<'a> {
             // The only difference is that the plan lists fewer timing choices. Redrawing them would undo that
             // reduction.
             Some(plan) if plan.choices().len() < best.choices().len() => attempt(plan, 0, failure, missed),
+            Some(plan) if plan.seed != best.seed => attempt(plan, 0, failure, missed),
             _ => Tried::default(),
         });
         let mut adopted = None;
@@ -140,11 +155,13 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Tries variants of the plan that keep only a few operations. Returns whether any variant fails in the same way.
-    fn focus(&mut self, plan: &Plan) -> Progress<bool> {
-        let focus = Focus::new(plan, &self.seen);
-        let budget = (EVENTS_TO_FOCUS / focus.count().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
-        Ok(self.adopt(focus.count(), budget, &|number| focus.plan(number))?.is_some())
+    /// Tries variants of the plan that keep at most `most` operations, with `effort` times the usual budget. Returns
+    /// whether any variant fails in the same way.
+    fn focus(&mut self, plan: &Plan, most: usize, effort: u64) -> Progress<bool> {
+        let focus = Focus::new(plan, &self.seen, &self.failure);
+        let count = focus.count(most);
+        let budget = effort * (EVENTS_TO_FOCUS / count.max(1) as u64).min(EVENTS_TO_REWRITE * 3);
+        Ok(self.adopt(count, budget, &|number| focus.plan(number))?.is_some())
     }
 
     /// Tries to end the run shortly after the failure. Also tries to disable healed copies of the world, because a

@@ -54,6 +54,8 @@ pub enum Observation {
     RewriteStarted { host: usize },
     /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
     BlindAck,
+    /// A node adopted or retired a layout.
+    Adopted,
     /// A node founded a cluster.
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.

@@ -109,13 +109,15 @@ pub struct Timing {
     used: Vec<bool>,
     /// The choices drawn so far, if recording is enabled.
     drawn: Option<Vec<Choice>>,
+    /// See [`Timing::starved`].
+    is_starved: bool,
 }
 
 /// The hash excludes the recorded choices, because they have no effect on a run.
 impl Hash for Timing {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if let Some(listed) = &self.listed {
-            (listed, &self.used).hash(hasher);
+            (listed, &self.used, self.is_starved).hash(hasher);
         }
     }
 }
@@ -123,7 +125,7 @@ impl Hash for Timing {
 impl Timing {
     pub fn listed(mut choices: Vec<Choice>) -> Timing {
         choices.sort_by_key(|choice| (choice.subject, choice.at));
-        Timing { used: std::vec![false; choices.len()], listed: Some(choices.into()), drawn: None }
+        Timing { used: std::vec![false; choices.len()], listed: Some(choices.into()), ..Timing::default() }
     }
 
     /// Returns a source that draws its choices from the seed and records them.
@@ -131,9 +133,31 @@ impl Timing {
         Timing { drawn: Some(Vec::new()), ..Timing::default() }
     }
 
+    /// Returns a source that drops and records every repair frame sent while no client is waiting. Everything else is
+    /// calm. A few lost frames can thus mimic a long backlog.
+    pub fn starved() -> Timing {
+        Timing { is_starved: true, drawn: Some(Vec::new()), ..Timing::listed(Vec::new()) }
+    }
+
+    /// Returns the course of a frame that is lost because the source is [starved](Timing::starved).
+    #[inline]
+    pub fn starve(&mut self, subject: Subject, now: Instant, is_idle: impl Fn() -> bool) -> Option<Course> {
+        if !(self.is_starved && matches!(subject.kind, "store" | "exchange") && is_idle()) {
+            return None;
+        }
+        let course = Course { is_lost: true, ..Course::taking(Duration::ZERO) };
+        self.drawn.as_mut()?.push(Choice { subject, at: now, course });
+        Some(course)
+    }
+
     /// Returns whether the choices are known, because they are either listed in the scenario or being recorded.
     pub fn is_known(&self) -> bool {
         self.listed.is_some() || self.drawn.is_some()
+    }
+
+    /// Returns the listed choices, or `None` if choices are drawn from the seed.
+    pub fn choices(&self) -> Option<Arc<[Choice]>> {
+        self.listed.clone()
     }
 
     /// Returns the course of a frame, sync, request or response that starts now. `drawn` is the course drawn from the
@@ -180,6 +204,19 @@ impl Timing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_starved_source_records_the_repairs_that_it_loses() {
+        let frame = |kind| Subject { kind, from: 0, to: 1 };
+        let mut timing = Timing::starved();
+        let mut is_lost = |kind, is_idle| timing.starve(frame(kind), Instant(7), || is_idle).is_some();
+        assert!(is_lost("store", true) && !is_lost("store", false) && !is_lost("gossip", true));
+        let mut replayed = Timing::listed(timing.made());
+        assert_eq!(replayed.starve(frame("store"), Instant(7), || true), None);
+        let calm = Course::taking(Duration(1));
+        let lost = [(); 2].map(|()| replayed.choose(frame("store"), Instant(7), calm, calm.takes).is_lost);
+        assert_eq!(lost, [true, false]);
+    }
 
     #[test]
     fn a_listed_choice_applies_once_to_an_event_near_its_time() {

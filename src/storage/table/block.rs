@@ -16,12 +16,15 @@ use core::ops::Range;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::Malformed;
+use crate::storage::preload::{CACHE_LINE, preload};
 
 /// The maximum distance between two restart points, in entries.
 const RESTART_INTERVAL: u32 = 16;
 /// The number of bytes after which the next entry becomes a restart point. A search scans linearly from a restart
 /// point, and each long entry costs a cache miss.
 const RESTART_BYTES: usize = 384;
+/// The maximum number of restart points that a search preloads. A data block rarely has more.
+const PRELOADED_MAX: usize = 16;
 const ENTRY_HEADER: usize = 8;
 const DELETED: u32 = u32::MAX;
 
@@ -84,13 +87,113 @@ impl BlockBuilder {
     }
 }
 
+/// A borrowed block.
+#[derive(Clone, Copy)]
+pub struct Block<'a> {
+    entries: &'a [u8],
+    /// The offset of each restart point.
+    restarts: &'a [[u8; 4]],
+}
+
+/// One entry of a block.
+struct BlockEntry<'a> {
+    /// The length of the prefix that the key shares with the previous key.
+    shared: usize,
+    rest: &'a [u8],
+    /// The value, or `None` if the entry is a delete.
+    value: Option<&'a [u8]>,
+    /// The offset of the next entry.
+    end: usize,
+}
+
+/// The first entry whose key is at or after the target of a search.
+pub struct BlockMatch<'a> {
+    /// Whether the entry's key is the target.
+    pub is_exact: bool,
+    /// The value, or `None` if the entry is a delete.
+    pub value: Option<&'a [u8]>,
+    at: usize,
+    /// The length of the prefix that the key shares with the previous key. The target has the same prefix.
+    shared: usize,
+}
+
+impl<'a> Block<'a> {
+    pub fn new(bytes: &'a [u8]) -> Result<Block<'a>, Malformed> {
+        let (rest, count) = bytes.split_last_chunk().ok_or(Malformed)?;
+        let len = (u32::from_le_bytes(*count) as usize).checked_mul(4).ok_or(Malformed)?;
+        let (entries, restarts) = rest.split_at(rest.len().checked_sub(len).ok_or(Malformed)?);
+        Ok(Block { entries, restarts: restarts.as_chunks().0 })
+    }
+
+    /// Returns the first entry whose key is at or after `target`, if any.
+    pub fn find(self, target: &[u8]) -> Result<Option<BlockMatch<'a>>, Malformed> {
+        let mut at = self.last_restart_before(target)?;
+        self.preload((at..).step_by(CACHE_LINE).take(RESTART_BYTES / CACHE_LINE + 2));
+        // Skipped keys are never reconstructed. It is enough to know how many bytes the previous key has in common with
+        // the target: any key that shares a longer prefix with the previous key is also less than the target.
+        let (mut matched, mut previous) = (0, 0);
+        while at < self.entries.len() {
+            let BlockEntry { shared, rest, value, end } = entry(self.entries, at, previous)?;
+            previous = shared + rest.len();
+            if shared <= matched {
+                let wanted = &target[shared..];
+                let same = common_prefix(rest, wanted);
+                let order = rest.get(same).cmp(&wanted.get(same));
+                if order.is_ge() {
+                    return Ok(Some(BlockMatch { is_exact: order.is_eq(), value, at, shared }));
+                }
+                matched = shared + same;
+            }
+            at = end;
+        }
+        Ok(None)
+    }
+
+    /// Returns the offset of the last restart point whose key is less than `target`, or 0 if there is none.
+    fn last_restart_before(self, target: &[u8]) -> Result<usize, Malformed> {
+        let offset = |restart: &[u8; 4]| u32::from_le_bytes(*restart) as usize;
+        if self.restarts.len() <= PRELOADED_MAX {
+            self.preload(self.restarts.iter().map(offset));
+        }
+        let (mut left, mut before) = (self.restarts, 0);
+        while let (lower, [middle, upper @ ..]) = left.split_at(left.len() / 2) {
+            let key = entry(self.entries, offset(middle), 0)?.rest;
+            let same = common_prefix(key, target);
+            (left, before) =
+                if key.get(same) < target.get(same) { (upper, offset(middle)) } else { (lower, before) };
+        }
+        Ok(before)
+    }
+
+    fn preload(self, offsets: impl Iterator<Item = usize>) {
+        preload(offsets.filter_map(|at| self.entries.get(at)).map(|&byte| byte.into()));
+    }
+}
+
+/// Parses the entry at offset `at`, which follows a key of `previous` bytes.
+#[inline]
+fn entry(entries: &[u8], at: usize, previous: usize) -> Result<BlockEntry<'_>, Malformed> {
+    let (header, tail) =
+        entries.get(at..).and_then(<[u8]>::split_first_chunk::<ENTRY_HEADER>).ok_or(Malformed)?;
+    let header = u64::from_le_bytes(*header);
+    let (shared, rest, value_len) =
+        (usize::from(header as u16), usize::from((header >> 16) as u16), (header >> 32) as u32);
+    let (rest, tail) = tail.split_at_checked(rest).filter(|_| shared <= previous).ok_or(Malformed)?;
+    let (value, tail) = match value_len {
+        DELETED => (None, tail),
+        len => {
+            tail.split_at_checked(len as usize).map(|(value, tail)| (Some(value), tail)).ok_or(Malformed)?
+        }
+    };
+    Ok(BlockEntry { shared, rest, value, end: entries.len() - tail.len() })
+}
+
 /// A position in a block: before the first entry, at an entry, or after the last entry.
 #[derive(Clone, Debug, Hash)]
 pub struct BlockCursor {
     block: Bytes,
     /// The offset of the restart point list, which is also where the entries end.
     restarts_at: usize,
-    restarts: usize,
     /// The offset of the next entry.
     next: usize,
     key: Vec<u8>,
@@ -99,31 +202,12 @@ pub struct BlockCursor {
     on_entry: bool,
 }
 
-/// The positions of an entry's fields within its block.
-struct BlockEntry {
-    /// The length of the prefix that the key shares with the previous key.
-    shared: usize,
-    rest: Range<usize>,
-    value: Option<Range<usize>>,
-    end: usize,
-}
-
 impl BlockCursor {
     /// Returns a cursor positioned before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to
     /// move to an entry.
     pub fn new(block: Bytes) -> Result<BlockCursor, Malformed> {
-        let end = block.len().checked_sub(4).ok_or(Malformed)?;
-        let restarts = read_u32(&block, end)? as usize;
-        let restarts_at = restarts.checked_mul(4).and_then(|len| end.checked_sub(len)).ok_or(Malformed)?;
-        Ok(BlockCursor {
-            block,
-            restarts_at,
-            restarts,
-            next: 0,
-            key: Vec::new(),
-            value: None,
-            on_entry: false,
-        })
+        let restarts_at = Block::new(&block)?.entries.len();
+        Ok(BlockCursor { block, restarts_at, next: 0, key: Vec::new(), value: None, on_entry: false })
     }
 
     pub fn is_on_entry(&self) -> bool {
@@ -144,91 +228,27 @@ impl BlockCursor {
             self.on_entry = false;
             return Ok(());
         }
-        let BlockEntry { shared, rest, value, end } = self.next_entry(self.key.len())?;
+        let BlockEntry { shared, rest, value, end } =
+            entry(&self.block[..self.restarts_at], self.next, self.key.len())?;
         self.key.truncate(shared);
-        self.key.extend_from_slice(self.block.get(rest).ok_or(Malformed)?);
-        (self.value, self.next, self.on_entry) = (value, end, true);
+        self.key.extend_from_slice(rest);
+        (self.value, self.next, self.on_entry) = (value.map(|value| end - value.len()..end), end, true);
         Ok(())
-    }
-
-    /// Parses the next entry. `previous` is the length of the preceding key.
-    #[inline]
-    fn next_entry(&self, previous: usize) -> Result<BlockEntry, Malformed> {
-        let at = self.next;
-        let (shared, rest, value_len) = entry_header(&self.block, at)?;
-        let key_end = (at + ENTRY_HEADER).checked_add(rest).ok_or(Malformed)?;
-        let value_size = if value_len == DELETED { 0 } else { value_len as usize };
-        let end = key_end.checked_add(value_size).filter(|end| *end <= self.restarts_at).ok_or(Malformed)?;
-        if shared > previous {
-            return Err(Malformed);
-        }
-        let value = (value_len != DELETED).then_some(key_end..end);
-        Ok(BlockEntry { shared, rest: at + ENTRY_HEADER..key_end, value, end })
     }
 
     /// Moves to the first entry whose key is at or after `target`, or past the end if there is none.
     pub fn seek(&mut self, target: &[u8]) -> Result<(), Malformed> {
-        // Find the last restart point whose key is less than the target. The search then scans at most 16 entries after
-        // that point.
-        let (mut low, mut high) = (0, self.restarts);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if self.restart_key(middle)? < target { low = middle + 1 } else { high = middle }
-        }
-        self.next = if low == 0 { 0 } else { self.restart(low - 1)? };
+        let found = Block::new(&self.block)?.find(target)?;
+        let (at, shared) = found.map_or((self.restarts_at, 0), |found| (found.at, found.shared));
+        self.next = at;
         self.key.clear();
-        // The search never reconstructs skipped keys. It tracks only the length of the prefix that the previous key
-        // shares with the target. A key that shares a longer prefix than that with the previous key is also less than
-        // the target.
-        let (mut matched, mut previous) = (0, 0);
-        while self.next < self.restarts_at {
-            let BlockEntry { shared, rest, end, .. } = self.next_entry(previous)?;
-            previous = shared + rest.len();
-            if shared <= matched {
-                let (rest, wanted) = (self.block.get(rest).ok_or(Malformed)?, &target[shared..]);
-                let same = common_prefix(rest, wanted);
-                if rest.get(same) >= wanted.get(same) {
-                    self.key.reserve(previous);
-                    self.key.extend_from_slice(&target[..shared]);
-                    break;
-                }
-                matched = shared + same;
-            }
-            self.next = end;
-        }
+        self.key.extend_from_slice(&target[..shared]);
         self.advance()
-    }
-
-    fn restart(&self, n: usize) -> Result<usize, Malformed> {
-        assert!(n < self.restarts, "the restart point must exist");
-        Ok(read_u32(&self.block, self.restarts_at + 4 * n)? as usize)
-    }
-
-    fn restart_key(&self, n: usize) -> Result<&[u8], Malformed> {
-        let at = self.restart(n)?;
-        let (shared, rest, _) = entry_header(&self.block, at)?;
-        let start = at + ENTRY_HEADER;
-        if shared != 0 || start + rest > self.restarts_at {
-            return Err(Malformed);
-        }
-        self.block.get(start..start + rest).ok_or(Malformed)
     }
 }
 
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(a, b)| a == b).count()
-}
-
-fn read_u32(bytes: &[u8], at: usize) -> Result<u32, Malformed> {
-    let field = at.checked_add(4).and_then(|end| bytes.get(at..end)).ok_or(Malformed)?;
-    Ok(u32::from_le_bytes(field.try_into().map_err(|_| Malformed)?))
-}
-
-/// Reads the header of the entry at `at`. Returns the lengths of the shared prefix, the key suffix and the value.
-fn entry_header(bytes: &[u8], at: usize) -> Result<(usize, usize, u32), Malformed> {
-    let lengths = read_u32(bytes, at)?;
-    let value_len = read_u32(bytes, at + 4)?;
-    Ok(((lengths & 0xffff) as usize, (lengths >> 16) as usize, value_len))
 }
 
 #[cfg(test)]

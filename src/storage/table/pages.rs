@@ -25,15 +25,27 @@ impl Pages<'_> {
     /// valid blocks. A failed read is retried once, because the cause may be transient. After a second failure, the
     /// block is treated as damaged, whatever the error.
     pub fn fetch(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
+        self.look(file, handle, Bytes::clone)
+    }
+
+    /// Like [`Pages::fetch`], but lends the bytes to `look`. A clone would have to update the reference count, which
+    /// costs a CPU cache miss.
+    pub fn look<T>(
+        &mut self,
+        file: FileName,
+        handle: Handle,
+        look: impl FnOnce(&Bytes) -> T,
+    ) -> Result<T, ReadError> {
         let id = (file.number, handle.offset);
         if let Some(block) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {
-            return Ok(block);
+            return Ok(look(block));
         }
         let block = self.read_twice(file, handle)?;
+        let seen = look(&block);
         if let Some(cache) = self.cache.as_deref_mut() {
-            cache.insert(id, block.clone());
+            cache.insert(id, block);
         }
-        Ok(block)
+        Ok(seen)
     }
 
     fn read_twice(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
@@ -99,7 +111,7 @@ impl Pages<'_> {
     fn filter(&mut self, file: FileName, handle: Handle) -> Bytes {
         let id = (file.number, handle.offset);
         if let Some(filter) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {
-            return filter;
+            return filter.clone();
         }
         let filter = self.read_twice(file, handle).unwrap_or_else(|_damaged| {
             self.note(|events| events.filter_lost = true);

@@ -8,25 +8,35 @@ use crate::base::codec::{self, Malformed};
 use crate::storage::cache::BlockId;
 use crate::storage::error::ReadError;
 use crate::storage::record::Record;
-use crate::storage::table::block::BlockCursor;
+use crate::storage::table::block::{Block, BlockCursor};
 use crate::storage::table::pages::Pages;
 use crate::storage::table::{Footer, Handle, KeyRange, TableMeta};
 
-/// Returns a block cursor positioned at the entry for `key` (a value or a delete), or `None` if the table has no such
-/// entry. `hash` is the key's [hash](super::filter::hash).
-pub fn find(
+/// Looks up `key` and passes its value to `take`. Returns `None` if the table has no entry for the key, and
+/// `Some(None)` if the entry is a delete. `hash` is the key's [hash](super::filter::hash).
+pub fn find<T>(
     table: &TableMeta,
     key: &[u8],
     hash: u64,
+    take: impl FnOnce(&[u8]) -> T,
     pages: &mut Pages,
-) -> Result<Option<BlockCursor>, ReadError> {
+) -> Result<Option<Option<T>>, ReadError> {
     if !pages.may_contain(table, hash)? {
         return Ok(None);
     }
-    let footer = pages.footer(table)?;
-    let mut cursor = TableCursor::open(table, &footer, pages)?;
-    cursor.seek(table, key, pages)?;
-    Ok(cursor.block.filter(|block| block.is_on_entry() && block.key() == key))
+    let index = pages.footer(table)?.index;
+    let bad_index = damaged(table, index);
+    let handle = pages.look(table.file(), index, |bytes| {
+        let found = Block::new(bytes)?.find(key)?;
+        found.map(|found| codec::decode::<Handle>(found.value.ok_or(Malformed)?)).transpose()
+    })?;
+    let Some(handle) = handle.map_err(|Malformed| bad_index)? else { return Ok(None) };
+    pages.look(table.file(), handle, |bytes| {
+        let found = Block::new(bytes).and_then(|block| block.find(key));
+        // The index contains the last key of each block, so the block has an entry at or after the key.
+        let found = found.map_err(|Malformed| damaged(table, handle))?.ok_or(bad_index)?;
+        Ok(found.is_exact.then(|| found.value.map(take)))
+    })?
 }
 
 fn damaged(table: &TableMeta, part: Handle) -> ReadError {

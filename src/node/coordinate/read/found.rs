@@ -5,14 +5,15 @@ use crate::base::id::ClusterId;
 use crate::causal::context;
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
+use crate::node::coordinate::answer::Asker;
 use crate::node::request::{Found, Outcome, Rejection, Sources};
 
 /// Returns the outcome of a read that found `stored` under `key`. Expired values are omitted.
-pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> Outcome {
+pub fn found(key: &[u8], stored: &Siblings, sources: Sources, asker: Asker, ctx: &Context) -> Outcome {
     let rest = stored.without_expired(ctx.now.wall);
     let siblings = rest.as_ref().unwrap_or(stored);
     if !siblings.parts().is_empty()
-        && let Some(outcome) = typed(key, siblings, sources, ctx.identity.cluster)
+        && let Some(outcome) = typed(key, siblings, sources, asker, ctx.identity.cluster)
     {
         return outcome;
     }
@@ -27,21 +28,27 @@ pub fn found(key: &[u8], stored: &Siblings, sources: Sources, ctx: &Context) -> 
     let is_deleted = last.is_some_and(|last| last.value.is_none() || !siblings.holds(last.dot));
     // A client that overwrites a deleted counter needs a context that covers the counter's remaining state.
     let seal = if stored.is_typed() { context::seal_typed } else { context::seal };
-    let context = match ctx.is_strong(key) {
+    let context = asker.context(|| match ctx.is_strong(key) {
         true => context::seal_revision(siblings.clock()),
         false => seal(ctx.identity.cluster, key, siblings.clock()),
-    };
+    });
     Outcome::Found { values, is_deleted, context, sources }
 }
 
 /// Returns the outcome for a key that holds either a value of a convergent type or values of several types. Returns
 /// `None` for any other key.
-fn typed(key: &[u8], siblings: &Siblings, sources: Sources, cluster: ClusterId) -> Option<Outcome> {
+fn typed(
+    key: &[u8],
+    siblings: &Siblings,
+    sources: Sources,
+    asker: Asker,
+    cluster: ClusterId,
+) -> Option<Outcome> {
     let mut holds = siblings.holds_all().into_iter().rev();
     match (holds.next()?, holds.next()) {
         (holds, Some(_)) => Some(Outcome::Rejected(Rejection::Type { holds })),
         (holds, None) => {
-            let context = context::seal_typed(cluster, key, siblings.clock());
+            let context = asker.context(|| context::seal_typed(cluster, key, siblings.clock()));
             let until = siblings.until();
             siblings.view(holds).map(|view| Outcome::Typed { view, until, context, sources })
         }

@@ -25,7 +25,6 @@ pub mod found;
 pub mod state;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -33,6 +32,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
+use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::node::consistency::Consistency;
@@ -59,7 +59,7 @@ use crate::ring::token::slot_of;
 /// The reads that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Reads {
-    open: BTreeMap<OpId, Box<Read>>,
+    open: SortedQueue<OpId, Box<Read>>,
 }
 
 impl Reads {
@@ -73,7 +73,7 @@ impl Reads {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         if matches!(request.command, Command::Get { context: None })
-            && let Some(outcome) = read_alone(route, &request.key, &consistency, replica, ctx)
+            && let Some(outcome) = read_alone(asker, route, &request.key, &consistency, replica, ctx)
         {
             answer(asker, outcome, ctx);
             return Ok(());
@@ -365,6 +365,7 @@ fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
 /// Returns the outcome of a read in a single-node cluster, which needs neither a tally nor timers. Returns `None` for
 /// any other cluster, or if the read has to wait or may fail.
 fn read_alone(
+    asker: Asker,
     route: &Route,
     key: &Bytes,
     consistency: &Consistency,
@@ -379,7 +380,7 @@ fn read_alone(
         return None;
     }
     let siblings = replica.read(route.slot, ctx, |store, disk| store.load(key, disk))?;
-    let outcome = found(key, &siblings, Sources { replicas: 1, unheard: 0 }, ctx);
+    let outcome = found(key, &siblings, Sources { replicas: 1, unheard: 0 }, asker, ctx);
     (!matches!(outcome, Outcome::Rejected(_))).then_some(outcome)
 }
 
@@ -510,5 +511,34 @@ fn repair_replicas(read: &Read, replica: &mut Replica, ctx: &mut Context) {
             let (key, siblings) = (read.key.clone(), merged.clone());
             ctx.send(*node, Message::Store { op: NO_REPLY, key, siblings, early: false });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::{ClientTag, Zone};
+    use crate::node::request::Options;
+    use crate::node::testing::{Bench, ME};
+
+    #[test]
+    fn a_stand_in_that_ignores_a_read_is_bypassed_by_later_requests() {
+        let (mut bench, mut reads) = (Bench::new(5), Reads::default());
+        let key = bench.key(true);
+        let (command, replicas) = (Command::Get { context: None }, bench.others(&key));
+        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+        let begun = bench.act(|replica, ctx| {
+            replicas.iter().for_each(|&node| ctx.note_closed(node));
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+            reads.begin(Asker::Client(ClientTag(1)), &route, request, Consistency::default(), replica, ctx)
+        });
+        begun.expect("stand-ins are available");
+        let asked = bench.sent().into_iter().find(|(node, _)| *node != ME && !replicas.contains(node));
+        let Some((stand_in, Message::Fetch { op, .. })) = asked else { panic!("{asked:?}") };
+        assert!(bench.act(|_, ctx| ctx.responds(stand_in)));
+        bench.pass(bench.shared.responses.read_patience());
+        bench.act(|replica, ctx| reads.hurry(op, replica, ctx));
+        assert!(!bench.act(|_, ctx| ctx.responds(stand_in)));
     }
 }

@@ -152,7 +152,7 @@ impl Read {
     fn found(&self, goal: &Goal, ctx: &Context) -> Outcome {
         let replicas = goal.merged.min(goal.holders.len()) as u8;
         let sources = Sources { replicas, unheard: self.tally.unheard() };
-        found(&self.key, &goal.siblings, sources, ctx)
+        found(&self.key, &goal.siblings, sources, self.asker, ctx)
     }
 
     /// Returns the outcome of a read that failed to produce a result.

@@ -313,3 +313,20 @@ fn a_rejected_proposal_for_a_swept_key_is_not_retried_with_an_empty_state() {
     assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
     assert_eq!(proposer.bench.sent(), []);
 }
+
+#[test]
+fn an_unanswered_query_is_resent_at_doubling_intervals() {
+    let mut proposer = Proposer::new();
+    proposer.add(1);
+    let query = proposer.asked();
+    let mut waits = Vec::new();
+    for _ in 0..4 {
+        let Proposer { bench, registers, key, .. } = &mut proposer;
+        let wait = registers.rounds[&*key].late.since(bench.now.mono);
+        bench.pass(wait);
+        bench.act(|replica, ctx| registers.hurry(query.0, replica, ctx));
+        assert_eq!(proposer.asked(), query);
+        waits.push(wait);
+    }
+    assert_eq!(waits, [1, 1, 2, 4].map(|times| waits[0].saturating_mul(times)));
+}

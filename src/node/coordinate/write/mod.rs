@@ -19,14 +19,14 @@ pub mod number;
 pub mod state;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::{ClusterId, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
+use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
@@ -51,7 +51,7 @@ use crate::ring::token::slot_of;
 /// The writes that this node coordinates.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Writes {
-    open: BTreeMap<OpId, Box<WriteOp>>,
+    open: SortedQueue<OpId, Box<WriteOp>>,
     questions: Questions,
 }
 
@@ -102,12 +102,13 @@ impl Writes {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         assert!(route.placement.owns(ctx.me(), route.slot), "the coordinator must be a replica of the key");
-        let demands = write_demands(route, consistency, ctx)?;
+        let replicas = route.replicas();
+        let demands = write_demands(route, &replicas, consistency, ctx)?;
         if !replica.completeness.is_complete(route.slot, ctx) {
             ctx.fact(Fact::RebuildingRefused);
             return Err(Rejection::Rebuilding);
         }
-        let Some((numbered, position)) = number_and_store(request, certainty, replica, ctx)? else {
+        let Some((numbered, position)) = number_and_store(request, route, certainty, replica, ctx)? else {
             if replica.store.engine.is_full() {
                 // This node would be unable to store the other replicas' answers, so there is no point in querying
                 // them.
@@ -120,7 +121,7 @@ impl Writes {
         let is_foreign = numbered.again && actor.node != ctx.me();
         let record = if is_foreign { Proof::Majority } else { Proof::Either };
         ctx.out.facts.extend((actor.is_spare() && !numbered.again).then_some(Fact::SpareActorUsed));
-        let tally = WriteTally::new(route.replicas(), demands, counting(consistency), ctx.me(), record);
+        let tally = WriteTally::new(replicas, demands, counting(consistency), ctx.me(), record);
         let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, ctx);
         let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
         replica.reply_when_durable(position, ctx.me(), reply);
@@ -141,7 +142,8 @@ impl Writes {
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
         assert!(!route.placement.owns(ctx.me(), route.slot), "a replica must not act as a stand-in");
-        let demands = write_demands(route, consistency, ctx)?;
+        let replicas = route.replicas();
+        let demands = write_demands(route, &replicas, consistency, ctx)?;
         if ctx.identity.loss().is_some() {
             ctx.fact(Fact::RebuildingRefused);
             return Err(Rejection::Rebuilding);
@@ -149,7 +151,7 @@ impl Writes {
         let numbered = number_hints(request, route.placement.replicas(route.slot), replica, ctx)?;
         ctx.fact(Fact::StoodIn);
         let counting = counting(consistency);
-        let tally = WriteTally::new(route.replicas(), demands, counting, ctx.me(), Proof::Either);
+        let tally = WriteTally::new(replicas, demands, counting, ctx.me(), Proof::Either);
         let is_new = !numbered.again;
         let op = self.open(asker, route, request, consistency, numbered, Source::Hints, tally, ctx);
         if is_new {
@@ -217,16 +219,17 @@ impl Writes {
             deadline,
             late: started,
             key: request.key.clone(),
+            slot: route.slot,
             siblings: Arc::new(numbered.siblings),
             dot: numbered.dot,
-            context: numbered.context,
+            seen: numbered.seen,
             result: numbered.result,
             id: request.id,
             source,
             kind: kind(&request.command),
             tally,
             keepers: Vec::new(),
-            forgetful: PerReplica::new(),
+            forgetful: Vec::new(),
             is_hasty: false,
             is_held_back: false,
             beside: None,
@@ -262,7 +265,7 @@ impl Writes {
     /// Sends a write to every replica and to a stand-in for each unresponsive replica.
     fn spread(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
         let placement = ctx.placement.expect("a write has a route");
-        let (slot, me, counting) = (slot_of(&write.key), ctx.me(), write.tally.counting());
+        let (slot, me, counting) = (write.slot, ctx.me(), write.tally.counting());
         let responds = |node| if counting.sloppy { ctx.responds(node) } else { ctx.usable(node) };
         let replicas = placement.replicas(slot).iter().copied();
         let absent = replicas.clone().filter(|&node| !responds(node)).collect();
@@ -307,7 +310,7 @@ impl Writes {
         for op in open.map(|(&op, _)| op).collect::<Vec<_>>() {
             let Some(write) = self.open.get(&op) else { continue };
             let zone = write.zone.clone();
-            let route = Route { placement, slot: slot_of(&write.key), zone: &zone };
+            let route = Route { placement, slot: write.slot, zone: &zone };
             if route.replicas() == *write.tally.replicas() {
                 continue;
             }
@@ -317,7 +320,7 @@ impl Writes {
             let Ok(demands) = demands else {
                 // The new layout has too few zones to satisfy the request.
                 ctx.end_op(op, write.deadline);
-                let outcome = write.unknown();
+                let outcome = write.unknown(ctx.identity.cluster);
                 reply(op, &mut write, outcome, ctx);
                 continue;
             };
@@ -456,11 +459,11 @@ impl Writes {
                 return self.write_again(op, replica, ctx);
             }
             ctx.clients.note(ctx.now.mono.since(write.started));
-            reply(op, write, write.written(), ctx);
+            reply(op, write, write.written(ctx.identity.cluster), ctx);
         } else if !write.replied && write.tally.is_hopeless() {
             // The write is stored locally and may still reach other replicas, so its outcome is unknown, regardless of
             // how those replicas respond.
-            reply(op, write, write.unknown(), ctx);
+            reply(op, write, write.unknown(ctx.identity.cluster), ctx);
         }
         if !write.is_open()
             && let Some(write) = self.open.remove(&op)
@@ -477,7 +480,11 @@ impl Writes {
         let Ok(Some((numbered, position))) = numbered else {
             // If a later write has overwritten the value, this write counts as successful. If this node cannot store
             // the second round, the outcome is unknown.
-            let outcome = if numbered.is_ok() { first.written() } else { first.unknown() };
+            let outcome = if numbered.is_ok() {
+                first.written(ctx.identity.cluster)
+            } else {
+                first.unknown(ctx.identity.cluster)
+            };
             reply(op, &mut first, outcome, ctx);
             self.open.insert(op, first);
             return self.advance(op, replica, ctx);
@@ -489,7 +496,7 @@ impl Writes {
         let write = Box::new(WriteOp {
             siblings: Arc::new(numbered.siblings),
             dot: numbered.dot,
-            context: numbered.context,
+            seen: numbered.seen,
             kind: WriteKind::Again,
             tally: first.tally.afresh(),
             beside: None,
@@ -529,7 +536,7 @@ impl Writes {
         ctx.fact(Fact::WriteExpired);
         if !write.replied {
             ctx.clients.note_timeout();
-            let outcome = write.unknown();
+            let outcome = write.unknown(ctx.identity.cluster);
             reply(op, &mut write, outcome, ctx);
         }
         let missing = write.tally.missing().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>();
@@ -538,9 +545,9 @@ impl Writes {
     }
 
     /// Abandons all writes on shutdown and returns an outcome for each waiting client.
-    pub fn abandon(&mut self) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
+    pub fn abandon(&mut self, cluster: ClusterId) -> impl Iterator<Item = (OpId, Asker, Outcome)> {
         let open = core::mem::take(&mut self.open).into_iter().filter(|(_, write)| !write.replied);
-        let open = open.map(|(op, write)| (op, write.asker, write.unknown()));
+        let open = open.map(move |(op, write)| (op, write.asker, write.unknown(cluster)));
         let asked = self.questions.abandon();
         open.chain(asked.map(|(op, asker)| (op, asker, Outcome::Rejected(Rejection::Stopping))))
     }
@@ -548,7 +555,7 @@ impl Writes {
     /// Forces all in-flight writes to time out, so that a node that is shutting down stores hints for the replicas that
     /// missed them.
     pub fn expire_all(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        while let Some(&op) = self.open.keys().next() {
+        while let Some((&op, _)) = self.open.first_key_value() {
             self.expire(op, replica, ctx);
         }
     }
@@ -628,7 +635,7 @@ fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context
     }
     // If the layout has changed, the next node clockwise may already be receiving this write as a replica. Such a node
     // cannot also be a stand-in.
-    let next = next_stand_in(placement, slot_of(&write.key), |node| ctx.responds(node), write.tally.seated());
+    let next = next_stand_in(placement, write.slot, |node| ctx.responds(node), write.tally.seated());
     if let Some(node) = next {
         ctx.fact(Fact::PassedOver);
         write.tally.stand_in(node, target);
@@ -649,6 +656,7 @@ mod tests {
     use crate::node::message::NO_REPLY;
     use crate::node::request::{Command, Options};
     use crate::node::testing::{Bench, ME, written};
+    use crate::ring::placement::Placement;
 
     /// Starts a plain write to a key while no replica is responding, and stores this node's hint for the write. Returns
     /// the operation and the dot of the write.
@@ -676,6 +684,27 @@ mod tests {
         let (op, target, siblings) = own.expect("this node keeps a hint");
         bench.act(|replica, ctx| hints.on_hint((ME, op), target, key, &siblings, replica, ctx));
         (op, siblings.versions()[0].dot)
+    }
+
+    #[test]
+    fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_layout_change() {
+        let (mut bench, mut writes) = (Bench::new(3), Writes::default());
+        let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
+        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+        let begun = bench.act(|replica, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+            let (asker, consistency) = (Asker::Client(ClientTag(1)), Consistency::default());
+            writes.begin_if_sure(asker, &route, &request, &consistency, Certainty::Asked, replica, ctx)
+        });
+        begun.expect("all replicas are up");
+        let own = bench.sync();
+        assert!(matches!(own[..], [(ME, Message::Stored { .. })]), "{own:?}");
+        let layout = bench.placement.layout();
+        let next = layout.next(2, layout.members()[..2].to_vec(), Vec::new()).expect("a valid layout");
+        bench.placement = Placement::of(&next);
+        bench.act(|replica, ctx| writes.relocate(replica, ctx));
+        assert!(bench.sync().into_iter().chain(bench.sent()).any(|message| message == own[0]));
     }
 
     /// The hint from the first round does not contain the second round's dot.
@@ -721,7 +750,8 @@ mod tests {
         let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
         let key = bench.key(false);
         let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        let (first, replicas) = (writes.open[&op].siblings.clone(), bench.others(&key));
+        let (first, replicas) =
+            (writes.open.get(&op).expect("an open write").siblings.clone(), bench.others(&key));
         let other = (2..=5).map(NodeId).find(|node| !replicas.contains(node)).expect("a second stand-in");
         bench.pass(Duration::from_secs(1));
         bench.act(|replica, ctx| {

@@ -1,7 +1,6 @@
 //! Assigns a dot to a write. Also determines the write's stamp, the versions that it replaces, and the context returned
 //! to the client.
 
-use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::limits::{ACTORS_MAX, SIBLINGS_MAX, siblings_bytes_max};
 use crate::base::time::WallTime;
@@ -11,6 +10,7 @@ use crate::causal::done::Replaced;
 use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 use crate::node::context::Context;
+use crate::node::coordinate::route::Route;
 use crate::node::coordinate::write::state::{Source, WriteOp};
 use crate::node::fact::Fact;
 use crate::node::replica::fingerprint::fingerprint;
@@ -19,7 +19,6 @@ use crate::node::replica::numbering::{Certainty, Numbering};
 use crate::node::replica::store::{StoreError, Stored};
 use crate::node::replica::{Replica, note_error};
 use crate::node::request::{Command, Expiry, Rejection, Request};
-use crate::ring::token::slot_of;
 use crate::storage::Position;
 
 /// A write that has been assigned a dot.
@@ -27,8 +26,8 @@ pub struct Numbered {
     /// The key's siblings after the write. Every replica merges them with its own.
     pub siblings: Siblings,
     pub dot: Dot,
-    /// The context token for the client. It covers this write and everything the client had seen before.
-    pub context: Bytes,
+    /// The clock for the client's context. It covers this write and everything the client had seen before.
+    pub seen: Clock,
     /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
     /// Whether the request is a retry of a write that already has a dot and is already stored on this node.
@@ -37,8 +36,9 @@ pub struct Numbered {
 
 /// The existing data from which a write's dot is derived.
 #[derive(Clone, Copy)]
-enum Basis {
-    Data(Certainty),
+enum Basis<'a> {
+    /// The data that this node holds as one of the given replicas.
+    Data(Certainty, &'a [NodeId]),
     Hints,
 }
 
@@ -47,12 +47,14 @@ enum Basis {
 /// node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
+    route: &Route,
     certainty: Certainty,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
-    let stored = replica.store.read_out(&request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
-    let kept = store(&stored, request, certainty, replica, ctx);
+    let &Route { placement, slot, .. } = route;
+    let stored = replica.store.read_out(slot, &request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
+    let kept = store(&stored, request, Basis::Data(certainty, placement.replicas(slot)), replica, ctx);
     replica.store.put_back(stored);
     kept
 }
@@ -60,15 +62,14 @@ pub fn number_and_store(
 fn store(
     stored: &Stored,
     request: &Request,
-    certainty: Certainty,
+    basis: Basis,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
     let mut before = stored.siblings().map_err(|error| refuse(error, ctx))?;
     let print = fingerprint(&before);
     before.raise_floor(stored.floor);
-    let source = Basis::Data(certainty);
-    let Some(numbered) = number(&before, source, request, &mut replica.numbering, ctx)? else {
+    let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
         return Ok(None);
     };
     if numbered.again {
@@ -138,7 +139,7 @@ pub fn number_again(
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
     };
     let actor = actor.expect("a spare actor is always available");
-    let beside = first.beside.as_ref().expect("a write is repeated only if it missed some versions");
+    let beside = first.beside.as_deref().expect("a write is repeated only if it missed some versions");
     siblings.join(beside);
     let mut met = beside.clock().clone();
     met.record(first.dot);
@@ -154,12 +155,12 @@ pub fn number_again(
     };
     let position = position.map_err(|error| refuse(error, ctx))?;
     // Besides the write itself, the client's context covers only the versions that were on this node when the write
-    // began and those that other nodes have reported since.
-    let mut seen = context::open(ctx.identity.cluster, &first.key, &first.context).unwrap_or_default();
+    // began and those that other nodes have reported since. A clock that exceeds the limits would make the
+    // context invalid, so it is left out.
+    let mut seen = if first.seen.is_valid() { first.seen.clone() } else { Clock::EMPTY };
     seen.join(&met);
     seen.record_after(&before_clock, dot);
-    let context = context::seal(ctx.identity.cluster, &first.key, &seen);
-    Ok(Some((Numbered { siblings, dot, context, result: 0, again: false }, position)))
+    Ok(Some((Numbered { siblings, dot, seen, result: 0, again: false }, position)))
 }
 
 /// Reports a failure of the local store and returns the rejection for the client. The write has had no effect.
@@ -186,16 +187,15 @@ fn number<V: Value>(
     let seen = seen_by_client(before, request, ctx)?;
     numbering.look_around(ctx);
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
-        return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot, ctx)));
+        return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot)));
     }
     let actor = match basis {
-        Basis::Data(certainty) => {
+        Basis::Data(certainty, replicas) => {
             let missing = seen.as_ref().and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
             numbering.note_missing(missing);
             if missing.is_some() && certainty == Certainty::Stored {
                 return Ok(None);
             }
-            let replicas = ctx.placement.map_or(&[][..], |all| all.replicas(slot_of(&request.key)));
             unused(before, || numbering.actor(before.clock(), certainty, replicas))
         }
         Basis::Hints => {
@@ -242,23 +242,16 @@ fn number<V: Value>(
         _ => seen.unwrap_or_else(|| before.clock().clone()),
     };
     seen.record_after(before.clock(), dot);
-    let context = seal(request, &seen, ctx);
-    Ok(Some(Numbered { siblings, dot, context, result, again: false }))
+    Ok(Some(Numbered { siblings, dot, seen, result, again: false }))
 }
 
 /// Returns the result of a retry whose first attempt already has `dot`.
-fn repeated<V: Value>(
-    before: &SiblingsOf<V>,
-    request: &Request,
-    mut seen: Clock,
-    dot: Dot,
-    ctx: &Context,
-) -> Numbered {
+fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock, dot: Dot) -> Numbered {
     // Only the dot itself is added. After a sweep, the clock no longer shows whether earlier writes by the same actor
     // are still siblings.
     seen.record(dot);
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
-    Numbered { siblings, dot, context: seal(request, &seen, ctx), result, again: true }
+    Numbered { siblings, dot, seen, result, again: true }
 }
 
 /// Calls `choose` to pick the actor for a new write to a key, retrying if the chosen actor belongs to an old version.
@@ -297,14 +290,6 @@ fn seen_by_client<V: Value>(
     if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
 }
 
-/// Returns the context token for a client that has seen the writes in `seen`, including the client's new write.
-fn seal(request: &Request, seen: &Clock, ctx: &Context) -> Bytes {
-    match request.command {
-        Command::Edit { .. } => context::seal_typed(ctx.identity.cluster, &request.key, seen),
-        _ => context::seal(ctx.identity.cluster, &request.key, seen),
-    }
-}
-
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
 /// the write. A key may already be over the limit because another node has a higher limit or because replicas have
 /// merged their data. A write to such a key is allowed as long as the key does not grow.
@@ -339,6 +324,7 @@ fn current<V: Value>(siblings: &SiblingsOf<V>, command: &Command) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::bytes::Bytes;
     use crate::base::id::RequestId;
     use crate::node::testing::{Bench, written};
 
@@ -353,10 +339,10 @@ mod tests {
         let command = Command::Put { value, context, expiry: Expiry::Never };
         let request = Request { key: Bytes::from("k"), command, options: Default::default(), id };
         Bench::new(3).act(|replica, ctx| {
-            let basis = Basis::Data(Certainty::Asked);
+            let basis = Basis::Data(Certainty::Asked, &[]);
             let retried = number(&siblings, basis, &request, &mut replica.numbering, ctx);
             let retried = retried.expect("a valid request").expect("the request is known");
-            let seen = ctx.open_token(&request.key, &retried.context).expect("a valid context");
+            let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");
         });
     }

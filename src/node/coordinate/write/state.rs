@@ -1,12 +1,14 @@
 //! The state of one write: its dot and the nodes that have stored the write.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, RequestId, Zone};
-use crate::base::limits::PerReplica;
+use crate::base::id::{ClusterId, NodeId, RequestId, Slot, Zone};
 use crate::base::time::{Duration, Instant};
+use crate::causal::clock::Clock;
+use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::Edit;
@@ -29,11 +31,12 @@ pub struct WriteOp {
     /// The time at which the write stops waiting for nodes that have not responded.
     pub late: Instant,
     pub key: Bytes,
+    pub slot: Slot,
     /// The key's siblings after the write. Every replica merges them with its own.
     pub siblings: Arc<Siblings>,
     pub dot: Dot,
-    /// The context token for the client. It covers this write and everything the client had seen before.
-    pub context: Bytes,
+    /// The clock for the client's context. It covers this write and everything the client had seen before.
+    pub seen: Clock,
     /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
     pub id: Option<RequestId>,
@@ -42,14 +45,14 @@ pub struct WriteOp {
     pub tally: WriteTally,
     /// The nodes that have not yet answered a query about the hints they hold for the key's replicas.
     pub keepers: Vec<NodeId>,
-    /// The replicas that have the write but have lost earlier data in the key's slot.
-    pub forgetful: PerReplica<NodeId>,
+    /// The replicas that have the write but have lost earlier data from the key's slot.
+    pub forgetful: Vec<NodeId>,
     /// Whether the write has stopped waiting for nodes to report the versions that it does not cover.
     pub is_hasty: bool,
     /// Whether the write is held back from the other nodes until it is durable on this node.
     pub is_held_back: bool,
     /// The versions that were already stored on the responding nodes and are not covered by the write.
-    pub beside: Option<Siblings>,
+    pub beside: Option<Box<Siblings>>,
     pub replied: bool,
 }
 
@@ -105,22 +108,32 @@ impl WriteOp {
         }
     }
 
+    /// Returns the context token for the client.
+    fn context(&self, cluster: ClusterId) -> Bytes {
+        match self.kind {
+            WriteKind::Count(_) | WriteKind::Edit => context::seal_typed(cluster, &self.key, &self.seen),
+            WriteKind::Plain | WriteKind::Again | WriteKind::WithContext => {
+                context::seal(cluster, &self.key, &self.seen)
+            }
+        }
+    }
+
     /// Returns the outcome of a write that has not met its quorum.
-    pub fn unknown(&self) -> Outcome {
+    pub fn unknown(&self, cluster: ClusterId) -> Outcome {
         let (unmet, needed) = match self.tally.shortfall() {
             Some(short) => (short.knob, short.needed),
             // The write is not on its coordinator's disk yet.
             None => (Knob::W, self.tally.acks() + 1),
         };
-        let write = Some((self.dot, self.context.clone()));
+        let write = Some((self.dot, self.context(cluster)));
         Outcome::Unknown { acks: self.tally.acks(), needed, unmet, write }
     }
 
-    pub fn written(&self) -> Outcome {
+    pub fn written(&self, cluster: ClusterId) -> Outcome {
         let result = match (&self.kind, &self.beside) {
             (WriteKind::Count(edit), Some(beside)) => {
                 let mut merged = (*self.siblings).clone();
-                merged.join(beside);
+                merged.join(&**beside);
                 merged.counted(edit)
             }
             _ => self.result,
@@ -131,7 +144,7 @@ impl WriteOp {
             hints: self.tally.hints(),
             durable: self.tally.durable(),
             rounds: if self.kind == WriteKind::Again { 2 } else { 1 },
-            context: self.context.clone(),
+            context: self.asker.context(|| self.context(cluster)),
             result,
         }
     }

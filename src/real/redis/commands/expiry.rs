@@ -5,6 +5,7 @@ use std::string::String;
 use std::vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::base::time::WallTime;
 use crate::causal::types::edit::Update;
 use crate::node::request::Expiry;
@@ -129,7 +130,7 @@ fn limit(
 fn getex(args: &[&[u8]]) -> Result<Action, String> {
     let [key, options @ ..] = args else { return Err(SYNTAX.into()) };
     if options.is_empty() {
-        return Ok(Action::ask(Shape::Get, vec![get(key)]));
+        return Ok(Action::ask(Shape::Get, Few::one(get(key))));
     }
     let (expiry, []) = lifetime::option(options, "getex", ("PERSIST", Expiry::Never))? else {
         return Err(SYNTAX.into());

@@ -5,6 +5,7 @@ use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::base::limits::EDITS_MAX;
 use crate::causal::types::edit::{Edit, Update};
 use crate::node::request::Command;
@@ -41,7 +42,7 @@ fn edit(field: Option<&[u8]>, update: Update) -> Edit {
 /// edits. If the edits do not fit in one request, they are applied in several steps.
 fn change(shape: Shape, key: &[u8], edits: Vec<Edit>) -> Action {
     if edits.len() <= EDITS_MAX {
-        return Action::ask(shape, vec![request(key, Command::Edit { edits })]);
+        return Action::ask(shape, Few::one(request(key, Command::Edit { edits })));
     }
     let key = Bytes::new(key);
     let touches = vec![Touch::write(&key)];

@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec;
-use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::few::Few;
 use crate::base::limits::VALUE_MAX;
 use crate::node::request::{Alteration, Command, Expiry, Request};
-use crate::real::redis::action::{Action, get, request};
+use crate::real::redis::action::{Action, Requests, get, request};
 use crate::real::redis::commands::wrong_number;
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::keys::Touch;
@@ -31,7 +31,7 @@ const ONLY_STRONG: &str = "Only for keys that begin with `strong:`.";
 pub const ATTEMPTS: usize = 100;
 
 pub const TABLE: &[Spec] = &[
-    Spec::new("GET", 2, "readonly fast", ONE, |args| Ok(Action::ask(Shape::Get, vec![get(args[0])]))),
+    Spec::new("GET", 2, "readonly fast", ONE, |args| Ok(Action::ask(Shape::Get, Few::one(get(args[0]))))),
     Spec::strong("SET", -3, "write denyoom", ONE, set)
         .differs(
             "`NX` and `XX` work only for keys that begin with `strong:`. Expiry times after the year 2554 are refused. \
@@ -39,7 +39,7 @@ pub const TABLE: &[Spec] = &[
         ),
     Spec::strong("SETNX", 3, "write denyoom fast", ONE, |args, strong| {
         condition(args[0], strong)?;
-        Ok(Action::ask(Shape::If(Met::One), vec![create(args[0], args[1], Expiry::Never)]))
+        Ok(Action::ask(Shape::If(Met::One), Few::one(create(args[0], args[1], Expiry::Never))))
     })
     .differs(ONLY_STRONG),
     Spec::new("SETEX", 4, "write denyoom", ONE, |args| setex(args, SECONDS, "setex")),
@@ -101,13 +101,13 @@ fn set(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     let expiry = expiry.unwrap_or_default();
     let (key, value) = (args[0], args[1]);
     Ok(match (exists, gets) {
-        (None, false) => Action::ask(Shape::Set, vec![put(key, value, expiry)]),
+        (None, false) => Action::ask(Shape::Set, Few::one(put(key, value, expiry))),
         (None, true) => exchange(key, value, expiry, strong),
-        (Some(false), false) => Action::ask(Shape::If(Met::Okay), vec![create(key, value, expiry)]),
+        (Some(false), false) => Action::ask(Shape::If(Met::Okay), Few::one(create(key, value, expiry))),
         (Some(true), false) => {
-            Action::ask(Shape::If(Met::Okay), vec![swap(key, Some(value), expiry, exists)])
+            Action::ask(Shape::If(Met::Okay), Few::one(swap(key, Some(value), expiry, exists)))
         }
-        (Some(_), true) => Action::ask(Shape::Old, vec![swap(key, Some(value), expiry, exists)]),
+        (Some(_), true) => Action::ask(Shape::Old, Few::one(swap(key, Some(value), expiry, exists))),
     })
 }
 
@@ -121,7 +121,7 @@ const KEEP: (&str, Expiry) = ("KEEPTTL", Expiry::Keep);
 /// Parses `SETEX key time value`, with the time in `unit`.
 fn setex(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
     let expiry = Expiry::At(unit.positive_time(args[1], name)?);
-    Ok(Action::ask(Shape::Set, vec![put(args[0], args[2], expiry)]))
+    Ok(Action::ask(Shape::Set, Few::one(put(args[0], args[2], expiry))))
 }
 
 /// Returns an error unless conditional writes to this key are allowed.
@@ -149,7 +149,7 @@ fn mset(pairs: &[&[u8]]) -> Result<Action, String> {
     // If a key appears more than once, only its last value is sent, because the requests run concurrently.
     let mut seen = HashSet::new();
     let last = pairs.chunks(2).rev().filter(|pair| seen.insert(pair[0]));
-    let mut puts: Vec<Request> = last.map(|pair| put(pair[0], pair[1], Expiry::Never)).collect();
+    let mut puts: Requests = last.map(|pair| put(pair[0], pair[1], Expiry::Never)).collect();
     puts.reverse();
     Ok(Action::ask(Shape::Set, puts))
 }
@@ -206,7 +206,7 @@ pub const BUSY: &str = "OVERLOADED too much contention on this key: try again la
 /// Returns an action that writes a value and replies with the previous value.
 fn exchange(key: &[u8], next: &[u8], expiry: Expiry, strong: &StrongPrefixes) -> Action {
     if strong.cover(key) {
-        return Action::ask(Shape::Old, vec![swap(key, Some(next), expiry, None)]);
+        return Action::ask(Shape::Old, Few::one(swap(key, Some(next), expiry, None)));
     }
     let next = Bytes::new(next);
     modify(key, expiry, move |old| Ok((Some(next.clone()), old.map_or(Value::Null, Value::Bulk))))
@@ -214,7 +214,7 @@ fn exchange(key: &[u8], next: &[u8], expiry: Expiry, strong: &StrongPrefixes) ->
 
 fn getdel(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     if strong.cover(args[0]) {
-        return Ok(Action::ask(Shape::Old, vec![swap(args[0], None, Expiry::Never, Some(true))]));
+        return Ok(Action::ask(Shape::Old, Few::one(swap(args[0], None, Expiry::Never, Some(true)))));
     }
     let key = Bytes::new(args[0]);
     let touches = vec![Touch::write(&key)];
@@ -232,7 +232,7 @@ fn append(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     if strong.cover(args[0]) {
         return Ok(Action::ask(
             Shape::Result,
-            vec![request(args[0], Command::Alter(Alteration::Append(more)))],
+            Few::one(request(args[0], Command::Alter(Alteration::Append(more)))),
         ));
     }
     Ok(modify(args[0], Expiry::Keep, move |old| {

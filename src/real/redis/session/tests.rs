@@ -3,21 +3,25 @@
 use super::*;
 use crate::base::few::Few;
 use crate::node::config::Config;
-use crate::node::request::Found;
+use crate::node::request::{Found, Outcome, Rejection, Request};
 use crate::real::host::inbox::Inbox;
-use crate::real::host::inbox::{self, Outlet};
+use crate::real::host::inbox::{self, Event, Outlet};
 use crate::real::redis::commands::strings::condition;
 use crate::real::redis::users::hash;
 use crate::ring::strong::StrongPrefixes;
+use std::collections::VecDeque;
+use std::vec;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 struct Bench {
     session: Session,
     outlet: Outlet,
-    answers: UnboundedReceiver<(u64, u16, Answer)>,
+    /// The requests that [`Bench::next`] has taken from the outlet but not yet answered.
+    unanswered: VecDeque<(Request, Ticket)>,
+    answers: UnboundedReceiver<Answers>,
 }
 
-fn connection(inbox: &Inbox) -> (Session, UnboundedReceiver<(u64, u16, Answer)>) {
+fn connection(inbox: &Inbox) -> (Session, UnboundedReceiver<Answers>) {
     let (replies, answers) = unbounded_channel();
     let mut node = Config::new(Default::default(), crate::base::id::Address("a:1".into()));
     node.n = 3;
@@ -33,17 +37,17 @@ impl Bench {
     fn new() -> Bench {
         let (inbox, outlet) = inbox::new();
         let (session, answers) = connection(&inbox);
-        Bench { session, outlet, answers }
+        Bench { session, outlet, unanswered: VecDeque::new(), answers }
     }
 
     /// Drains the requests that have reached the node.
     fn asked(&mut self) -> Vec<(Request, Ticket)> {
         let take = || self.outlet.take();
-        let events = std::iter::from_fn(take).map(|event| match event {
-            Event::Client { request, ticket } => (request, ticket),
+        let events = std::iter::from_fn(take).flat_map(|event| match event {
+            Event::Client(batch) => batch.into_tickets(),
             other => panic!("{other:?}"),
         });
-        events.collect()
+        self.unanswered.drain(..).chain(events).collect()
     }
 
     fn deliver(&mut self, ticket: Ticket, value: &str) {
@@ -54,8 +58,8 @@ impl Bench {
             until: None,
         };
         ticket.answer(Answer::Outcome(shown([found].into())));
-        let (seq, part, answer) = self.answers.try_recv().expect("the response must have been sent");
-        self.session.answer(seq, part, answer);
+        let answers = self.answers.try_recv().expect("the response must have been sent");
+        self.session.answer(answers);
     }
 
     fn output(&mut self) -> String {
@@ -78,6 +82,47 @@ fn replies_are_sent_in_command_order() {
     assert_eq!(bench.output(), "$2\r\nva\r\n+PONG\r\n$2\r\nvb\r\n");
 }
 
+/// Returns whether each request in each batch asks for a context.
+fn batches(input: &[u8]) -> Vec<Vec<bool>> {
+    let mut bench = Bench::new();
+    assert_eq!(bench.session.feed(input, 0), input.len());
+    let batches = std::iter::from_fn(|| bench.outlet.take()).map(|event| match event {
+        Event::Client(batch) => batch.requests.iter().map(|asked| asked.wants_context).collect(),
+        other => panic!("{other:?}"),
+    });
+    batches.collect()
+}
+
+#[test]
+fn a_pipeline_travels_as_one_batch_and_asks_only_for_the_contexts_that_it_shows() {
+    let input = b"GET a\r\nKV.GET b\r\nSET c v\r\nKV.PUT d v\r\nKV.WITH FULL DO GET e\r\n";
+    assert_eq!(batches(input), [[false, true, false, true, true]]);
+}
+
+#[test]
+fn each_member_receives_its_own_keys_as_one_batch() {
+    let mut bench = Bench::new();
+    let (inbox, outlet) = inbox::new();
+    let slot = crate::ring::token::slot_of(b"far");
+    outlet.set_kept(|kept| kept == slot);
+    let server = &mut bench.session.server;
+    server.members = [server.members[0].clone(), (Default::default(), inbox)].into();
+    bench.session.feed(b"GET a\r\nGET {far}1\r\nGET b\r\nGET {far}2\r\n", 0);
+    for (mut outlet, expected) in [(bench.outlet, [0, 2]), (outlet, [1, 3])] {
+        let Some(Event::Client(batch)) = outlet.take() else { panic!("no batch") };
+        assert_eq!(batch.requests.iter().map(|asked| asked.origin.seq).collect::<Vec<_>>(), expected);
+        assert!(outlet.take().is_none());
+    }
+}
+
+#[test]
+fn large_requests_travel_in_several_batches() {
+    let set = |key| format!("SET {key} {}\r\n", "v".repeat(BATCH_BYTES / 2));
+    let sizes: Vec<usize> =
+        batches((0..5).map(set).collect::<String>().as_bytes()).iter().map(Vec::len).collect();
+    assert_eq!(sizes, [2, 2, 1]);
+}
+
 #[test]
 fn a_read_waits_only_for_earlier_writes_to_its_key() {
     let mut bench = Bench::new();
@@ -87,8 +132,7 @@ fn a_read_waits_only_for_earlier_writes_to_its_key() {
     let asked = bench.asked();
     assert_eq!(asked.len(), 2);
     assert_eq!(bench.session.feed(&input[used..], 0), 0);
-    let (seq, part) = (asked[0].1.seq, asked[0].1.part);
-    bench.session.answer(seq, part, Answer::Outcome(Outcome::Rejected(Rejection::Stopping)));
+    bench.session.answer(vec![(asked[0].1.origin, Answer::Outcome(Outcome::Rejected(Rejection::Stopping)))]);
     assert_eq!(bench.session.feed(&input[used..], 0), 7);
     assert_eq!(bench.asked().len(), 1);
 }
@@ -123,8 +167,8 @@ async fn a_command_with_many_keys_sends_its_requests_in_batches() {
             asked += 1;
         }
     }
-    let (seq, part, answer) = bench.answers.recv().await.expect("the command must get a reply");
-    bench.session.answer(seq, part, answer);
+    let answers = bench.answers.recv().await.expect("the command must get a reply");
+    bench.session.answer(answers);
     assert_eq!(bench.output(), format!("*3000\r\n{}+PONG\r\n", "$-1\r\n".repeat(3000)));
 }
 
@@ -132,15 +176,20 @@ async fn a_command_with_many_keys_sends_its_requests_in_batches() {
 fn a_full_inbox_causes_immediate_overloaded_errors() {
     let mut bench = Bench::new();
     let (replies, _kept) = unbounded_channel();
-    let fill = || Event::Info { ticket: Ticket { seq: 0, part: 0, replies: replies.clone() } };
-    while bench.session.server.inbox.offer_client(fill()).is_ok() {}
+    let fill = || Event::Info { ticket: Ticket { origin: Origin::default(), replies: replies.clone() } };
+    while bench.outlet.refused() == (0, 0) {
+        bench.session.server.inbox.offer_client(fill());
+    }
     bench.session.feed(b"DEL a b\r\n", 0);
+    while let Ok(answers) = bench.answers.try_recv() {
+        bench.session.answer(answers);
+    }
     assert_eq!(
         bench.output(),
         "-OVERLOADED too much work is queued; try again later, or try another node\r\n"
     );
     assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must have been released");
-    assert_eq!(bench.session.open, 0);
+    assert_eq!(bench.session.open, 2, "only the second command is open");
 }
 
 /// Two hundred pipelines, each with a hundred commands, together exceed the inbox's capacity. Even so, no command is
@@ -154,8 +203,8 @@ fn many_deep_pipelines_complete_with_no_rejected_requests() {
     let mut replies = 0;
     while replies < clients.len() * COMMANDS {
         for ((session, answers), input) in &mut clients {
-            while let Ok((seq, part, answer)) = answers.try_recv() {
-                session.answer(seq, part, answer);
+            while let Ok(answers) = answers.try_recv() {
+                session.answer(answers);
             }
             let used = session.feed(input, 0);
             input.drain(..used);
@@ -166,8 +215,8 @@ fn many_deep_pipelines_complete_with_no_rejected_requests() {
             assert!(lines.iter().all(|&line| line == b"$-1\r\n"), "{}", lines[0].escape_ascii());
             replies += lines.len();
         }
-        while let Some(Event::Client { ticket, .. }) = outlet.take() {
-            ticket.answer(Answer::Outcome(shown([].into())));
+        while let Some(Event::Client(batch)) = outlet.take() {
+            batch.into_tickets().for_each(|(_, ticket)| ticket.answer(Answer::Outcome(shown([].into()))));
         }
     }
     assert_eq!(outlet.refused(), (0, 0));
@@ -249,8 +298,8 @@ fn an_error_indicates_whether_an_inherited_option_caused_it() {
         let asked = bench.asked();
         for (_, ticket) in asked {
             ticket.answer(Answer::Outcome(Outcome::Rejected(rejection)));
-            let (seq, part, answer) = bench.answers.try_recv().expect("the response must have been sent");
-            bench.session.answer(seq, part, answer);
+            let answers = bench.answers.try_recv().expect("the response must have been sent");
+            bench.session.answer(answers);
         }
         let output = bench.output();
         assert!(output.starts_with("-REJECTED"), "{output}");
@@ -273,8 +322,10 @@ impl Bench {
     /// Answers the next request and returns its key. Reads are answered with the value `v`.
     async fn next(&mut self) -> Bytes {
         loop {
-            match self.outlet.take() {
-                Some(Event::Client { request, ticket }) => {
+            let asked = self.asked();
+            self.unanswered.extend(asked);
+            match self.unanswered.pop_front() {
+                Some((request, ticket)) => {
                     let value = Found {
                         value: "v".into(),
                         stamp: Default::default(),
@@ -295,7 +346,6 @@ impl Bench {
                     }));
                     return request.key;
                 }
-                Some(other) => panic!("{other:?}"),
                 None => tokio::task::yield_now().await,
             }
         }
@@ -303,8 +353,8 @@ impl Bench {
 
     /// Waits for the next response and passes it to the session.
     async fn hear(&mut self) {
-        let (seq, part, answer) = self.answers.recv().await.expect("the session holds a sender");
-        self.session.answer(seq, part, answer);
+        let answers = self.answers.recv().await.expect("the session holds a sender");
+        self.session.answer(answers);
     }
 }
 

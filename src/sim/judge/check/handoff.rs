@@ -41,10 +41,10 @@ fn check_calm(
         let is_heard = !matches!(&operation.result, End::Found { sources, .. } if sources.unheard > 0);
         let is_calm =
             |&(began, ended): &(Instant, Instant)| began > end || operation.start.since(ended) > within;
-        let is_whole = !operation.is_write() || ghost.is_quiet();
+        let is_whole = !operation.is_write() || !ghost.has_harmed_by(end);
         is_heard && is_whole && !ghost.excuses(operation) && troubles.iter().all(is_calm)
     };
-    recency::check_some("handoff", cluster, history, Quorums::Seats { n, within }, counts)
+    recency::check_some("handoff", cluster, history, Quorums::Seats { n, within }, ghost.steady.all(), counts)
 }
 
 #[cfg(test)]

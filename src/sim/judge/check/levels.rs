@@ -6,6 +6,7 @@
 //! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
 //! stored on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
 
+use std::collections::BTreeMap;
 use std::format;
 use std::string::String;
 use std::vec::Vec;
@@ -14,14 +15,37 @@ use crate::node::config::Config;
 use crate::node::consistency::{Consistency, Durability, Options};
 use crate::quorum::tally::Level;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::steady::{Period, period_of};
 use crate::sim::scenario::{Asked, Scenario};
 use crate::sim::world::operation::{End, Operation};
 
 /// Checks every acknowledged write and every successful read issued by the scenario's clients.
-pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
+pub fn check(scenario: &Scenario, history: &[Operation], periods: &[Period]) -> Check {
     let mut findings = Findings::default();
     // Levels such as `quorum` and `all` depend on the actual number of replicas, which can be less than N.
-    let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[0].clone() };
+    let fewest = scenario.fewest_replicas();
+    let mut by_n: BTreeMap<u8, Vec<Asked>> = BTreeMap::new();
+    let (mut reads, mut writes) = (0u64, 0u64);
+    // Consistency levels have no effect on registers.
+    for operation in history.iter().filter(|operation| !operation.is_strong) {
+        let n = period_of(periods, operation).map_or(fewest, |period| period.n);
+        let asked = by_n.entry(n).or_insert_with(|| asked_by_clients(scenario, n));
+        let Some(asked) = asked.get(operation.client as usize) else { continue };
+        match operation.result {
+            End::Written { .. } => writes += 1,
+            End::Found { .. } => reads += 1,
+            _ => {}
+        }
+        if let Some((kind, why)) = short(&operation.result, asked) {
+            findings.add(|| Finding::new(kind, format!("{operation}: {why}")).by(operation));
+        }
+    }
+    findings.conclude("levels", format!("{writes} writes and {reads} reads, all at the requested level"))
+}
+
+/// Returns the levels that each client requests, assuming that every key has `n` replicas.
+fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
+    let config = Config { n, ..scenario.nodes[0].clone() };
     // Clients are numbered group by group.
     let groups = scenario.clients.iter().map(|plan| {
         // During a layout change, the requested zone count applies only to the newest layout. However, the coordinator
@@ -39,22 +63,7 @@ pub fn check(scenario: &Scenario, history: &[Operation]) -> Check {
         let at_least = Asked::of(&without_local_quorums(&options, &config), &config);
         (plan.count, Asked { acks: asked.acks, ..at_least })
     });
-    let asked: Vec<Asked> =
-        groups.flat_map(|(count, asked)| std::iter::repeat_n(asked, count as usize)).collect();
-    let (mut reads, mut writes) = (0u64, 0u64);
-    // Consistency levels have no effect on registers.
-    for operation in history.iter().filter(|operation| !operation.is_strong) {
-        let Some(asked) = asked.get(operation.client as usize) else { continue };
-        match operation.result {
-            End::Written { .. } => writes += 1,
-            End::Found { .. } => reads += 1,
-            _ => {}
-        }
-        if let Some((kind, why)) = short(&operation.result, asked) {
-            findings.add(|| Finding::new(kind, format!("{operation}: {why}")).by(operation));
-        }
-    }
-    findings.conclude("levels", format!("{writes} writes and {reads} reads, all at the requested level"))
+    groups.flat_map(|(count, asked)| std::iter::repeat_n(asked, count as usize)).collect()
 }
 
 /// Returns the options with each local quorum replaced by 0.
@@ -111,7 +120,7 @@ mod tests {
         if let End::Written { acks, durable, hints, .. } = &mut write.result {
             (*acks, *durable, *hints) = said;
         }
-        check(&Scenario::read(&text, "levels").expect("a valid scenario"), &sample.history)
+        check(&Scenario::read(&text, "levels").expect("a valid scenario"), &sample.history, &[])
     }
 
     #[test]
@@ -154,7 +163,7 @@ mod tests {
                 if let End::Found { sources, .. } = &mut sample.history[0].result {
                     sources.replicas = count;
                 }
-                check(&scenario, &sample.history).ok
+                check(&scenario, &sample.history, &[]).ok
             };
             assert!(checked(least) && !checked(least - 1), "{clients}");
         }

@@ -138,7 +138,7 @@ fn too_hard(key: &Bytes, answer: Answer) -> String {
         Answer::TooConcurrent { open } => {
             format!("{open} operations were in flight concurrently; the limit is {}", search::OPEN_MAX)
         }
-        _ => format!("the search exceeded {PLACES_MAX} configurations"),
+        _ => "the search exceeded its memory limit".into(),
     };
     format!("{}: {why}", key.escape_ascii())
 }

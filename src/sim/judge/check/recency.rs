@@ -23,6 +23,7 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::{Answers, by_key};
+use crate::sim::judge::steady::{Period, period_of};
 use crate::sim::scenario::Scenario;
 use crate::sim::world::operation::{End, Operation};
 
@@ -90,9 +91,46 @@ impl Quorums {
     }
 }
 
+/// A reason why two operations must have a replica in common.
+struct Rule<'a> {
+    quorums: Quorums,
+    /// The periods to which the rule is restricted, or `None` if it applies to the whole run.
+    periods: Option<&'a [Period]>,
+}
+
+impl Rule<'_> {
+    /// Returns the rules for a run with the given steady periods. Replica counts are exact within each period. In
+    /// addition, a majority in one period overlaps a majority in any later one, because layout changes preserve this
+    /// overlap.
+    fn all(quorums: Quorums, periods: &[Period]) -> Vec<Rule<'_>> {
+        let exact = periods.iter().map(|period| {
+            let quorums = match quorums {
+                Quorums::Seats { within, .. } => Quorums::Seats { n: period.n, within },
+                _ => Quorums::Of { n: period.n },
+            };
+            Rule { quorums, periods: Some(core::slice::from_ref(period)) }
+        });
+        let has_majorities = matches!(quorums, Quorums::Of { .. }) && periods.len() > 1;
+        let majorities = has_majorities.then_some(Rule { quorums: Quorums::Overlap, periods: Some(periods) });
+        exact.chain(majorities).chain([Rule { quorums, periods: None }]).collect()
+    }
+
+    /// Returns an operation's replica count under this rule. `count` is [`Quorums::of`] or [`Quorums::known_to`].
+    fn count(&self, operation: &Operation, count: fn(Quorums, &Operation) -> u8) -> u8 {
+        match (self.periods.map(|periods| period_of(periods, operation)), self.quorums) {
+            (Some(None), _) => 0,
+            (Some(Some(&Period { n, .. })), Quorums::Overlap) => {
+                // A sole replica may be removed while it is down, in which case its data is abandoned.
+                u8::from(n > 1 && 2 * count(Quorums::Of { n }, operation) > n)
+            }
+            _ => count(self.quorums, operation),
+        }
+    }
+}
+
 /// Checks the recency of all reads and plain writes.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
-    check_some("recency", cluster, history, quorums, |_| true)
+    check_some("recency", cluster, history, quorums, &[], |_| true)
 }
 
 /// Checks the reads and plain writes for which `counts` returns true, and reports the result under `name`.
@@ -101,10 +139,11 @@ pub fn check_some(
     cluster: ClusterId,
     history: &[Operation],
     quorums: Quorums,
+    periods: &[Period],
     counts: impl Fn(&Operation) -> bool,
 ) -> Check {
     let mut findings = Findings::default();
-    let mut reads = 0;
+    let (rules, mut reads) = (Rule::all(quorums, periods), 0);
     for operations in by_key(history).into_values() {
         let answers = Answers::of(cluster, &operations);
         let mut knowing: Vec<(&Operation, &Clock)> =
@@ -112,7 +151,10 @@ pub fn check_some(
         knowing.retain(|(operation, _)| counts(operation));
         knowing.sort_by_key(|(operation, _)| operation.start);
         reads += knowing.len();
-        check_key(&answers, &knowing, quorums, &mut findings);
+        // Several rules may apply to the same read, which must be reported only once.
+        for rule in &rules {
+            check_key(&answers, &mut knowing, rule, &mut findings);
+        }
     }
     let looked_at = format!("{reads} reads and plain writes, each reflecting all earlier quorum operations");
     findings.conclude(name, looked_at)
@@ -126,14 +168,26 @@ struct Ended<'a> {
     operation: &'a Operation,
 }
 
-fn check_key(answers: &Answers, knowing: &[(&Operation, &Clock)], quorums: Quorums, findings: &mut Findings) {
+/// Reports the operations in `knowing` that violate `rule`, and removes them from the list.
+fn check_key(
+    answers: &Answers,
+    knowing: &mut Vec<(&Operation, &Clock)>,
+    rule: &Rule,
+    findings: &mut Findings,
+) {
+    let quorums = rule.quorums;
     let writes = answers.writes.iter().map(|&(at, dot, operation)| {
         let mut known = Clock::EMPTY;
         known.record(dot);
-        Ended { at: at + quorums.within(), replicas: quorums.known_to(operation), known, operation }
+        Ended {
+            at: at + quorums.within(),
+            replicas: rule.count(operation, Quorums::known_to),
+            known,
+            operation,
+        }
     });
     let reads = answers.reads.iter().filter_map(|(operation, seen)| {
-        let (at, replicas) = (operation.end? + quorums.within(), quorums.known_to(operation));
+        let (at, replicas) = (operation.end? + quorums.within(), rule.count(operation, Quorums::known_to));
         Some(Ended { at, replicas, known: seen.clone(), operation })
     });
     let mut ended: Vec<Ended> = writes.chain(reads).collect();
@@ -143,14 +197,14 @@ fn check_key(answers: &Answers, knowing: &[(&Operation, &Clock)], quorums: Quoru
     let n = usize::from(quorums.n());
     let mut required = std::vec![Clock::EMPTY; n + 1];
     let mut next = ended.iter().peekable();
-    for &(read, seen) in knowing {
+    knowing.retain(|&(read, seen)| {
         while let Some(earlier) = next.next_if(|earlier| earlier.at < read.start) {
             let replicas = usize::from(earlier.replicas).min(n);
             required[1..=replicas].iter_mut().for_each(|required| required.join(&earlier.known));
         }
-        let fewest = n + 1 - usize::from(quorums.of(read)).min(n);
+        let fewest = n + 1 - usize::from(rule.count(read, Quorums::of)).min(n);
         if required.get(fewest).is_none_or(|required| seen.descends(required)) {
-            continue;
+            return true;
         }
         findings.add(|| {
             let is_missed = |earlier: &&Ended| {
@@ -166,7 +220,8 @@ fn check_key(answers: &Answers, knowing: &[(&Operation, &Clock)], quorums: Quoru
             );
             Finding::new("stale-read", text).by(read).by(operation)
         });
-    }
+        false
+    });
 }
 
 #[cfg(test)]
@@ -211,6 +266,27 @@ mod tests {
     fn a_read_that_misses_an_acknowledged_write_is_detected() {
         let check = check(CLUSTER, &stale().history, QUORUMS);
         assert!(!check.ok && check.detail.contains("but not all of {+n1/0:2}"), "{check:?}");
+    }
+
+    #[test]
+    fn a_stale_read_is_detected_within_a_steady_period_and_between_majorities() {
+        let history = stale().history;
+        let passes = |periods: &[Period]| {
+            check_some("recency", CLUSTER, &history, Quorums::Of { n: 6 }, periods, |_| true).ok
+        };
+        let period = |from, to, n| Period { from, to, n };
+        let (begin, read) = (Instant::ZERO, history[2].start);
+        let between = Instant(read.0 - 1);
+        assert!(!passes(&[period(begin, None, 3)]));
+        assert!(!passes(&[period(begin, Some(between), 3), period(between, None, 3)]));
+        assert!(
+            passes(&[period(begin, Some(between), 3), period(between, None, 4)]),
+            "two of four is no majority"
+        );
+        assert!(
+            passes(&[period(begin, Some(between), 3), period(read, None, 3)]),
+            "the read overlaps the change"
+        );
     }
 
     #[test]

@@ -19,8 +19,8 @@ use crate::sim::judge::check::dots::Dots;
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The maximum number of replacing writes recorded for each version. The earliest are kept, because later responses are
-/// the most likely to reflect them.
+/// The maximum number of superseding writes recorded for each version. The earliest are kept, because later responses
+/// are the most likely to reflect them.
 const REPLACERS: usize = 4;
 
 /// A write that was not rejected.

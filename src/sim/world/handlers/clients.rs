@@ -60,7 +60,7 @@ impl World {
         let Some(request) = open.request.take() else { return };
         if self.hosts[node].is_up() {
             let tag = ClientTag((u64::from(number) << 32) | u64::from(ordinal));
-            self.give(node, Input::Client { tag, request });
+            self.give(node, Input::Client { tag, request, wants_context: true });
         } else {
             let at = self.now + self.client_latency(number, "response");
             self.queue.schedule(at, Event::Answer { client: number, ordinal, outcome: None });

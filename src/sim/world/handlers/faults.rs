@@ -183,6 +183,11 @@ impl World {
         self.begin_calm();
     }
 
+    /// Like [`World::calm_down`], but schedules a separate event, which the debugger and explanations can show.
+    pub fn calm_next(&mut self) {
+        self.queue.schedule(self.now, Event::Calm);
+    }
+
     pub(super) fn begin_calm(&mut self) {
         self.calm = true;
         self.waiting_aims.clear();

@@ -54,6 +54,10 @@ impl World {
     /// Decides the fate of a frame of `len` bytes.
     fn fate(&mut self, subject: Subject, len: usize) -> Fate {
         self.network.send_as((subject.from, subject.to), self.now, len, |drawn| {
+            let is_idle = || !self.calm && self.clients.iter().all(|client| client.open.is_none());
+            if let Some(lost) = self.timing.starve(subject, self.now, is_idle) {
+                return lost;
+            }
             let course = self.timing.choose(subject, self.now, drawn, self.scenario.network.latency_min);
             // In the calm phase, frames are never lost or duplicated, even if the scenario lists such a choice.
             if self.calm { Course::taking(course.takes) } else { course }

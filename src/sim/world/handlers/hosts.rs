@@ -175,7 +175,11 @@ impl World {
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
                 Fact::ClusterYielded => self.observations.push(Observation::Yielded),
-                Fact::LayoutAdopted => self.share_placement(node),
+                Fact::LayoutAdopted => {
+                    self.observations.push(Observation::Adopted);
+                    self.share_placement(node);
+                }
+                Fact::LayoutsEnded => self.observations.push(Observation::Adopted),
                 _ => {}
             }
         }
