@@ -142,7 +142,7 @@ impl Hints {
 
     /// Stores a hint and returns its log position. Returns `None` if the hint cannot be stored; in that case, only
     /// repair can deliver the write to `target`, unless another node holds a hint for it.
-    pub fn keep(
+    fn keep(
         &mut self,
         target: NodeId,
         key: &Bytes,
@@ -169,6 +169,24 @@ impl Hints {
             ctx.fact(Fact::HintDropped);
             return None;
         }
+        self.save(target, key, siblings, since, replica, ctx)
+    }
+
+    /// Returns whether the hints take up less space than their limit allows, or no space at all.
+    pub fn has_room(&self, ctx: &Context) -> bool {
+        self.index.bytes() < ctx.config.limits.hints_bytes_max.max(1)
+    }
+
+    /// Stores a hint regardless of the space limit and returns its log position. Returns `None` if the write fails.
+    pub fn save(
+        &mut self,
+        target: NodeId,
+        key: &Bytes,
+        siblings: &Siblings,
+        since: WallTime,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Option<Position> {
         match hint_store::save(&mut replica.store, target, key, siblings, since, ctx.disk) {
             Ok(Saved { bytes, since, position }) => {
                 self.index.insert(target, key.clone(), bytes, since);

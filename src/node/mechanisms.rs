@@ -176,9 +176,14 @@ impl Mechanisms {
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
         let Mechanisms { replica, coordinator, hints, repair, .. } = self;
+        // The space limit applies only between batches. A batch that failed halfway would start over in the next round,
+        // so a slot that exceeded the limit could never be handed over.
+        if surplus == Surplus::Unknown && !hints.has_room(ctx) {
+            return false;
+        }
         let mut hand_over =
             |target, key: &Bytes, siblings: &Siblings, replica: &mut Replica, ctx: &mut Context| {
-                hints.keep(target, key, siblings, LASTING, replica, ctx).is_some()
+                hints.save(target, key, siblings, LASTING, replica, ctx).is_some()
             };
         !coordinator.writes.needs_surplus(ctx) && repair.surplus.round(surplus, &mut hand_over, replica, ctx)
     }

@@ -2,7 +2,7 @@
 //! responded.
 //!
 //! Every knob's condition has the same form: *a certain number of replica groups must each have enough responses*. For
-//! a plain number, each replica is a group. For `local-quorum`, each replica in the local zone is a group. For
+//! a plain number, all replicas form one group. For `local-quorum`, the replicas in the local zone do. For
 //! `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses arrive. An
 //! unmet condition is therefore still satisfiable if and only if the received and pending responses together would meet
 //! it.
@@ -224,16 +224,14 @@ impl Need {
 }
 
 impl Threshold {
-    /// Returns a condition that requires responses from any `count` of the nodes in `mask`.
+    /// Returns a condition that requires responses from any `count` of the nodes in `mask`. The count is not capped at
+    /// the number of these nodes, so a level that requires more can never be met.
     fn nodes(mask: Mask, count: u8) -> Threshold {
-        let bits = (0..Mask::BITS - mask.leading_zeros()).map(|at| 1 << at).filter(|bit| mask & bit != 0);
-        Threshold { groups: bits.map(|bit| Group { members: bit, enough: 1 }).collect(), needed: count }
+        Threshold { groups: [Group { members: mask, enough: count }].into_iter().collect(), needed: 1 }
     }
 
     fn count(&self) -> u8 {
-        // The result is not capped at the number of existing replicas, so a level that requires more can never be met.
-        let missing = usize::from(self.needed).saturating_sub(self.groups.len()) as u8;
-        missing + self.best(|group| group.enough)
+        self.best(|group| group.enough)
     }
 
     fn have(&self, have: Mask) -> u8 {
@@ -245,13 +243,11 @@ impl Threshold {
         self.groups.iter().filter(enough).count() >= usize::from(self.needed)
     }
 
-    /// Returns the sum of `worth` over the `needed` groups with the highest `worth`. The sums for required and received
-    /// responses are comparable, because either every group is needed or all groups require the same number of
-    /// responses.
+    /// Returns the sum of `worth` over the `needed` groups with the highest `worth`. Either every group is needed, or
+    /// each group needs one response and is therefore worth at most 1.
     fn best(&self, worth: impl Fn(&Group) -> u8) -> u8 {
-        let mut worths: PerReplica<u8> = self.groups.iter().map(worth).collect();
-        worths.sort_unstable_by(|a, b| b.cmp(a));
-        worths.iter().take(usize::from(self.needed)).sum()
+        let sum: u8 = self.groups.iter().map(worth).sum();
+        if usize::from(self.needed) < self.groups.len() { sum.min(self.needed) } else { sum }
     }
 }
 

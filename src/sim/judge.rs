@@ -200,6 +200,7 @@ impl Judge {
                     self.ghost.replaced += 1;
                 }
                 Observation::RewriteStarted { host } => self.ghost.note_renewal(*host),
+                Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
                 Observation::Founded => self.ghost.note_founding(now),
                 Observation::SeriesUsed => self.ghost.note_series_used(),
                 Observation::Yielded if self.ghost.are_dots_comparable() => {}

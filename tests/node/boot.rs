@@ -390,6 +390,22 @@ fn a_wiped_founder_does_not_revert_to_its_single_member_layout() {
     }
 }
 
+#[test]
+fn a_dissolved_cluster_hands_over_a_slot_that_exceeds_the_space_for_hints() {
+    let mut table = Table::with(3, |config| config.limits.hints_bytes_max = 1);
+    let config = table.crash(1);
+    table.disks.insert(1, SimDisk::new());
+    table.partition(&[1]);
+    table.boot(Config { founders: 1, ..config }).expect("the node starts with an empty disk");
+    table.advance(Duration::from_secs(40));
+    let keys = ["{slot}a", "{slot}b", "other"];
+    keys.iter().for_each(|key| assert!(matches!(table.put(1, key, "v"), Some(Outcome::Written { .. }))));
+    table.heal();
+    table.advance(Duration::from_secs(120));
+    assert!(table.count(Fact::ClusterYielded) > 0 && !table.nodes[&1].look().hands_over());
+    assert!(keys.iter().all(|key| table.get(2, key).0 == ["v"]));
+}
+
 /// Both clusters sweep before they meet, so each has a floor above the other's writes.
 #[test]
 fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {

@@ -115,6 +115,38 @@ fn a_removal_can_be_aborted_but_a_former_member_cannot_rejoin_with_its_old_data(
 }
 
 #[test]
+fn a_member_that_is_merely_suspected_is_not_removed() {
+    let mut table = Table::new(4);
+    table.crash(4);
+    while table.nodes[&1].look().is_usable(NodeId(4)) {
+        table.advance(Duration::from_millis(1));
+    }
+    let next = |table: &Table| table.nodes[&1].look().after_orders(&Orders::of(NodeId(4), Order::Leave));
+    assert_eq!(table.nodes[&1].look().down().count(), 0);
+    assert!(next(&table).is_none());
+    table.advance(A_WHILE);
+    assert!(next(&table).is_some_and(|next| next.is_ok_and(|next| next.is_lost(NodeId(4)))));
+}
+
+/// The member's vote may reach the proposer before any gossip does.
+#[test]
+fn a_member_that_votes_on_its_own_removal_hands_over_its_data() {
+    for tenths in 0..10 {
+        let mut table = Table::new(2);
+        table.partition(&[2]);
+        table.advance(A_WHILE);
+        table.step(1, Input::Order(Orders::of(NodeId(2), Order::Leave)));
+        table.advance(Duration::from_millis(100 * tenths));
+        table.heal();
+        while table.members(1) != Some(vec![1]) {
+            table.advance(Duration::from_millis(1));
+        }
+        let placement = table.nodes[&1].look().placement().expect("the cluster has formed");
+        assert_eq!(placement.layout().lost(), [], "healed after {tenths} tenths of a second");
+    }
+}
+
+#[test]
 fn no_write_is_forwarded_to_a_node_that_is_about_to_stop() {
     let mut table = Table::new(5);
     let is_forwarded_to = |table: &mut Table| {

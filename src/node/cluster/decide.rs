@@ -22,6 +22,8 @@ pub type Messages = Vec<(NodeId, Message)>;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Proposer {
     proposal: Option<(LayoutId, Proposal<Layout>)>,
+    /// The nodes whose data this node's latest proposal would abandon.
+    lost: Vec<NodeId>,
     /// The highest ballot round this node has seen.
     round: u64,
     /// The number of gossip rounds remaining until the next attempt.
@@ -43,8 +45,14 @@ impl Proposer {
         self.attempts += 1;
         let ballot = Ballot { round: self.round, node: me };
         let id = next.id();
+        self.lost = next.lost().to_vec();
         self.proposal = Some((id, Proposal::new(ballot, current.members().len(), next)));
         ask(current, id, ballot, &Ask::Promise)
+    }
+
+    /// Withdraws the current attempt if it would abandon the data of `node`, which has turned out to be running.
+    pub fn spare(&mut self, node: NodeId) {
+        self.proposal.take_if(|_| self.lost.contains(&node));
     }
 
     /// Handles a voter's reply. Returns the messages to send and, if consensus has now been reached, the next layout.

@@ -29,7 +29,7 @@ use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
 use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::cluster::notes::Notes;
-use crate::node::cluster::plan::{IsSilent, Orders};
+use crate::node::cluster::plan::{IsSilent, Order, Orders};
 use crate::node::cluster::scaling::Scaling;
 use crate::node::cluster::seed::Seed;
 use crate::node::config::Config;
@@ -543,6 +543,10 @@ impl Cluster {
                 self.vote(from, (next, ballot, ask), identity, env).map(|reply| (None, reply))
             }
             DecisionStep::Answer(reply) => {
+                // After a partition, a member's vote can arrive before the gossip that shows it to be up.
+                if self.orders.nodes.get(&from) == Some(&Order::Leave) {
+                    self.proposer.spare(from);
+                }
                 let (decided, messages) =
                     self.proposer.on_reply(from, placement.layout(), (next, ballot, reply), rng);
                 env.out.facts.extend(decided.is_some().then_some(Fact::LayoutDecided));

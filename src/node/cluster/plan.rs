@@ -21,8 +21,9 @@ pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Order {
     Join,
-    /// The member leaves, and its data moves to other members. If the member is down and the others may lack some of
-    /// its data, the order is deferred until the member is back up.
+    /// The member leaves, and its data moves to other members. The order is deferred while the member is merely
+    /// suspected, because it may still be running. If the member is down and the others may lack some of its data, the
+    /// order is deferred until the member is back up.
     Leave,
     /// The member leaves. If it is down, or if it stops before the others have fetched its data, any writes not stored
     /// elsewhere are lost. This order also applies to a node that has left but whose data is still needed.
@@ -109,7 +110,9 @@ pub fn next(
     let usable = |node| node == me || view.usable(node);
     let has_room = history.room() > 0;
     let mut n = orders.n.unwrap_or(current.n);
-    let mut orders = ready(&orders.nodes, placement, usable);
+    let mut orders = orders.nodes.clone();
+    orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
+    let mut orders = ready(orders, placement, usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
     // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
     // forever for a node that will never come back.
@@ -213,13 +216,12 @@ fn given_up(
 /// Returns the orders that can be carried out now. A member that is down cannot leave if a slot would then lose a
 /// majority of its replicas, because the remaining replicas may lack acknowledged writes.
 fn ready(
-    orders: &BTreeMap<NodeId, Order>,
+    mut orders: BTreeMap<NodeId, Order>,
     placement: &Placement,
     usable: impl Fn(NodeId) -> bool,
 ) -> BTreeMap<NodeId, Order> {
     let mut lost = placement.layout().lost().to_vec();
-    let mut ready = orders.clone();
-    ready.retain(|&node, &mut order| {
+    orders.retain(|&node, &mut order| {
         let has_left = order.leaves() && placement.layout().member(node).is_none();
         if has_left || order != Order::Leave || usable(node) {
             return !has_left || is_awaited(node, placement) && !usable(node);
@@ -231,7 +233,7 @@ fn ready(
         }
         is_safe
     });
-    ready
+    orders
 }
 
 /// Returns a new member with a seat that none of `members` holds. A node that is still leaving gets its old seat back.
@@ -261,7 +263,7 @@ mod tests {
         };
         let leaves = |placement: &Placement, order, down: &[u64]| {
             let orders = BTreeMap::from([(NodeId(3), order)]);
-            !ready(&orders, placement, |node| !down.contains(&node.0)).is_empty()
+            !ready(orders, placement, |node| !down.contains(&node.0)).is_empty()
         };
         assert!(leaves(&placement(3, &[]), Order::Leave, &[3]));
         assert!(leaves(&placement(1, &[]), Order::Leave, &[]));

@@ -129,11 +129,10 @@ impl Sweep {
             return;
         };
         let least = self.least(placement, ctx);
-        let is_damaged = replica.store.engine.is_damaged();
-        if least.numbered > self.progress.delivered && !has_hints && !is_damaged {
+        if least.numbered > self.progress.delivered && !has_hints && !replica.store.engine.is_damaged() {
             self.progress.delivered = least.numbered;
         }
-        if least.delivered > self.progress.compared && !is_damaged && is_whole(placement, replica, ctx) {
+        if least.delivered > self.progress.compared && is_whole(placement, replica, ctx) {
             self.compare(least.delivered, placement, replica, ctx);
         }
         if least.compared > self.progress.known && ctx.identity.loss().is_none() {
@@ -252,11 +251,13 @@ impl Sweep {
 }
 
 /// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be stale
-/// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.)
+/// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.) The
+/// Merkle trees must also describe all of this data: if they omitted a key, they would match those of a replica that
+/// lacks the key, and that replica would then treat the key as deleted.
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
-    let has_surplus = || replica.store.forest.slots().any(|slot| !placement.owns(ctx.me(), slot));
-    ctx.identity.loss().is_none() && !replica.store.is_counting() && (is_former || !has_surplus())
+    let Some(forest) = replica.store.exact_forest() else { return false };
+    ctx.identity.loss().is_none() && (is_former || forest.slots().all(|slot| placement.owns(ctx.me(), slot)))
 }
 
 /// Returns up to `max` keys from the index of deleted keys, starting at the engine key in `from`.
@@ -305,6 +306,16 @@ fn remove_tombstone(
 mod tests {
     use super::*;
     use crate::node::testing::Bench;
+
+    #[test]
+    fn a_node_compares_its_data_only_once_the_repaired_keys_are_back_in_its_trees() {
+        Bench::new(3).act(|replica, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            assert!(is_whole(placement, replica, ctx));
+            replica.store.awaits_recount = true;
+            assert!(!is_whole(placement, replica, ctx));
+        });
+    }
 
     /// An operation that started earlier may still send a write that belongs to an older series.
     #[test]

@@ -20,7 +20,7 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, WallTime};
 use crate::causal::clock::Clock;
-use crate::causal::dot::{Actor, Dot, base_beyond_sweeps, base_of_series, next_base};
+use crate::causal::dot::{Actor, Dot, SERIES_MAX, base_beyond_sweeps, base_of_series, next_base};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
@@ -82,7 +82,10 @@ pub enum Certainty {
     Stored,
     /// All replicas have responded, so the node knows of every write that any of them has on disk.
     Asked,
-    /// Some replicas are not responding, so the node may not know of all its earlier writes.
+    /// Some replicas are not responding, and the node has not queried the others.
+    Partial,
+    /// Some replicas are not responding, and the node has queried any others. It may not know of all its earlier
+    /// writes.
     Alone,
 }
 
@@ -119,6 +122,12 @@ impl Numbering {
     /// Returns a lower bound on the counters of new writes.
     pub fn base(&self) -> u64 {
         if self.is_current { self.base } else { self.interim_base }
+    }
+
+    /// Returns a lower bound on the counter of `actor`'s next write to a key with the clock `known`. An actor that has
+    /// written beyond the sweeps stays there, and must still skip any counters that an earlier run may have used.
+    pub fn base_for(&self, known: &Clock, actor: Actor) -> u64 {
+        if is_beyond_sweeps(known, actor) { self.interim_base } else { self.base() }
     }
 
     /// Records that `node` knows of no later run of this node.
@@ -261,7 +270,7 @@ impl Numbering {
             return Some(Actor::guest(self.life.node, self.epochs.next()));
         }
         if !self.is_current {
-            return (certainty != Certainty::Stored).then(|| self.spare_actor(known));
+            return self.spare_actor(known, certainty);
         }
         let is_confirmed = self.is_confirmed(replicas);
         let own = known.of_life(self.life).max();
@@ -270,14 +279,26 @@ impl Numbering {
             (None, Certainty::Asked) => Some(self.life.for_key(self.epochs.next())),
             (Some(actor), Certainty::Asked) if is_confirmed => Some(actor),
             (Some(actor), _) if self.is_sure(known, actor, is_confirmed) => Some(actor),
-            (_, Certainty::Stored) => None,
-            (_, Certainty::Asked | Certainty::Alone) => Some(self.spare_actor(known)),
+            _ => self.spare_actor(known, certainty),
         }
     }
 
-    fn spare_actor(&mut self, known: &Clock) -> Actor {
+    /// Returns the spare actor for a key, or `None` if the node must query the other replicas first. An old copy of a
+    /// disk may lack writes by the spare actor too, so its first write in each run also waits for the replicas that can
+    /// respond.
+    fn spare_actor(&mut self, known: &Clock, certainty: Certainty) -> Option<Actor> {
         let spare = self.life.spare();
-        known.of_life(spare).max().unwrap_or_else(|| spare.for_key(self.epochs.next()))
+        let held = known.of_life(spare).max();
+        let is_from_earlier_run = |actor| {
+            let run_base = if is_beyond_sweeps(known, actor) { self.interim_base } else { self.run_base };
+            known.highest(actor) <= run_base
+        };
+        let must_ask = match certainty {
+            Certainty::Stored => true,
+            Certainty::Partial => held.is_some_and(is_from_earlier_run),
+            Certainty::Asked | Certainty::Alone => false,
+        };
+        (!must_ask).then(|| held.unwrap_or_else(|| spare.for_key(self.epochs.next())))
     }
 
     /// Records that the other replicas have restored the keys that this node had lost.
@@ -351,11 +372,15 @@ impl Numbering {
     }
 }
 
+/// Returns whether the last write by `actor` belongs to a series that no sweep reaches.
+fn is_beyond_sweeps(known: &Clock, actor: Actor) -> bool {
+    Dot { actor, counter: known.highest(actor) }.series() > SERIES_MAX
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::base::id::Generation;
-    use crate::causal::dot::SERIES_MAX;
     use crate::node::testing::Bench;
 
     const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -369,7 +394,7 @@ mod tests {
 
     /// Adds a write by `actor` to a key's clock. The writer knows of all the actor's earlier writes.
     fn write(numbering: &Numbering, clock: &mut Clock, actor: Actor) {
-        clock.claim(clock.next_dot(actor, numbering.base()));
+        clock.claim(clock.next_dot(actor, numbering.base_for(clock, actor)));
     }
 
     #[test]
@@ -394,6 +419,29 @@ mod tests {
         assert_eq!(second.actor(&clock, Certainty::Stored, &REPLICAS), Some(actor));
         write(&second, &mut clock, actor);
         assert_eq!((clock.entries().len(), clock.cloud().len()), (1, 0), "{clock}");
+    }
+
+    /// The second run writes once before and once after its disk is copied. The third run starts from the copy.
+    #[test]
+    fn a_spare_actor_from_an_earlier_run_needs_a_query_and_skips_the_counters_of_that_run() {
+        let identity = Bench::new(3).shared.identity;
+        for is_current in [false, true] {
+            let mut second = Numbering { is_current, ..start(&identity, 2) };
+            second.crashed();
+            let mut clock = Clock::default();
+            let spare =
+                second.actor(&clock, Certainty::Partial, &REPLICAS).expect("a new actor covers nothing");
+            write(&second, &mut clock, spare);
+            let mut copy = clock.clone();
+            write(&second, &mut clock, spare);
+            let mut third = start(&identity, 3);
+            third.crashed();
+            assert_eq!(third.actor(&copy, Certainty::Partial, &REPLICAS), None);
+            assert_eq!(third.actor(&copy, Certainty::Alone, &REPLICAS), Some(spare));
+            write(&third, &mut copy, spare);
+            assert!(copy.highest(spare) > clock.highest(spare), "{copy} reuses a dot of {clock}");
+            assert_eq!(third.actor(&copy, Certainty::Partial, &REPLICAS), Some(spare), "one query is enough");
+        }
     }
 
     #[test]

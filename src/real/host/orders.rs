@@ -136,6 +136,10 @@ fn obstacle(node: NodeId, order: Order, look: Look, status: &Status) -> String {
         Order::ForceLeave if is_awaited => {
             format!("ERR {node} has already left, and the other nodes are still fetching its data")
         }
+        Order::Leave if !look.is_usable(node) && look.down().all(|down| down != node) => format!(
+            "ERR {node} is not responding, but the other members have not confirmed that it is down: try again in a \
+             few seconds, or ask another member"
+        ),
         Order::Leave if !look.is_usable(node) => format!(
             "ERR {node} is down and may have data that no other node has: restart it, or abandon that data with \
              REMOVE {node} FORCE (`kvnode cluster remove {node} --force`)"

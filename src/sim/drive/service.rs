@@ -3,10 +3,14 @@
 //! Identical replicas prove only that the nodes can talk to each other. A cluster that fails every request could still
 //! recover, and its history would show no broken promise. New clients therefore send requests to a copy of the
 //! recovered world. Each node gets its own client, which must successfully complete at least one read and one write.
+//!
+//! If the run used registers, the clients must also be able to change the first few of them. A register can be stuck
+//! even if its replicas agree, for example because of a promise that no proposer can outbid.
 
 use std::collections::BTreeSet;
 use std::format;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::node::consistency::Options;
@@ -24,6 +28,8 @@ const WITHIN: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The maximum number of nodes to test.
 const NODES_MAX: usize = 100;
+/// The number of registers to test.
+const REGISTERS: usize = 16;
 
 /// Checks that the nodes of a recovered cluster serve reads and writes.
 pub fn check(recovered: &Simulation) -> Check {
@@ -32,19 +38,32 @@ pub fn check(recovered: &Simulation) -> Check {
     let (began, earlier) = (simulation.world.now(), recovered.world.history().len());
     let nodes = simulation.world.hosts().len().min(NODES_MAX);
     let strong = simulation.world.scenario().nodes[0].strong.clone();
-    simulation.world.employ(ClientPlan { strong, ..plan(nodes, began) });
-    let mut unserved: BTreeSet<(usize, bool)> = BTreeSet::new();
+    let registers =
+        if recovered.world.history().iter().any(|operation| operation.is_strong) { REGISTERS } else { 0 };
+    let plan = ClientPlan { strong, ..plan(nodes, began) };
+    simulation.world.employ(plan.clone());
+    if registers > 0 {
+        let mix = Mix { getset: 1, ..Mix::default() };
+        simulation.world.employ(ClientPlan {
+            keys: REGISTERS as u64,
+            choice: Choice::Sequential,
+            mix,
+            ..plan
+        });
+    }
+    let (mut unserved, mut changed): (BTreeSet<(usize, bool)>, BTreeSet<Bytes>) = Default::default();
     let mut until = began;
     while until < began + WITHIN {
         until += LOOK_EVERY;
         simulation.run_until(until);
         unserved = (0..nodes).flat_map(|node| [(node, false), (node, true)]).collect();
-        for operation in &simulation.world.history()[earlier..] {
-            if operation.class() == Class::Ok {
-                unserved.remove(&(operation.node as usize - 1, operation.is_write()));
-            }
+        for operation in simulation.world.history()[earlier..].iter().filter(|one| one.class() == Class::Ok) {
+            match operation.is_strong {
+                true => changed.insert(operation.key.clone()),
+                false => unserved.remove(&(operation.node as usize - 1, operation.is_write())),
+            };
         }
-        if unserved.is_empty() {
+        if unserved.is_empty() && changed.len() >= registers {
             break;
         }
     }
@@ -53,6 +72,13 @@ pub fn check(recovered: &Simulation) -> Check {
         let what = if is_write { "write" } else { "read" };
         let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
+    }
+    let tried = simulation.world.history()[earlier..].iter().filter(|operation| operation.is_strong);
+    for key in tried.map(|operation| &operation.key).collect::<BTreeSet<_>>() {
+        if !changed.contains(key) {
+            let text = format!("no change to {key:?} succeeded within {WITHIN} of recovery");
+            findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
+        }
     }
     findings.conclude("service", format!("{nodes} nodes each served a read and a write after recovery"))
 }
@@ -89,9 +115,10 @@ mod tests {
     use crate::sim::scenario::Scenario;
     use std::sync::Arc;
 
-    fn recovered(cluster: &str) -> Simulation {
-        let text =
-            format!("[cluster]\nnodes = 3\n{cluster}\n[run]\nduration = \"2s\"\n[clients]\ncount = 2\n");
+    fn recovered(clients: &str) -> Simulation {
+        let text = format!(
+            "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 2\nstart = \"1s\"\n{clients}"
+        );
         let scenario = Scenario::read(&text, "service").expect("a scenario");
         let mut simulation = Simulation::new(Arc::new(scenario), 1);
         simulation.run_until(Instant::ZERO + Duration::from_secs(10));
@@ -105,6 +132,15 @@ mod tests {
         let check = check(&simulation);
         assert!(check.ok, "{check:?}");
         assert_eq!(simulation.state_hash(), before);
+    }
+
+    #[test]
+    fn a_register_that_cannot_be_changed_is_detected() {
+        let mut simulation = recovered("mix = { strong = 1 }");
+        assert!(check(&simulation).ok);
+        (1..3).for_each(|node| simulation.world.host_mut(node).stop());
+        let check = check(&simulation);
+        assert!(check.findings.iter().any(|finding| finding.kind == "register-stuck"), "{check:?}");
     }
 
     #[test]

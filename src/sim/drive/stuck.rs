@@ -18,15 +18,15 @@ use crate::sim::world::face::Core;
 /// The maximum number of reasons of each kind to show.
 const SHOWN: usize = 3;
 
-/// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no client is
-/// waiting for a response, all hints and all writes from dissolved clusters have been handed over, and all replicas of
-/// each slot have identical Merkle trees.
+/// Returns whether the cluster is quiescent: all nodes are running, none is rebuilding a lost disk, no layout change is
+/// in progress, no client is waiting for a response, all hints and all writes from dissolved clusters have been handed
+/// over, and all replicas of each slot have identical Merkle trees.
 pub fn is_at_rest(world: &World) -> bool {
     let nodes: Vec<&Core> = running(world).collect();
     world.waiting() == 0
         && nodes.len() == world.hosts().len()
         && nodes.iter().all(|node| node.hints() == 0 && !node.hands_over() && !node.is_rebuilding())
-        && !nodes.iter().any(|node| node.is_counting())
+        && !nodes.iter().any(|node| node.is_counting() || is_changing(node))
         && differing(&nodes).next().is_none()
 }
 
@@ -57,6 +57,11 @@ pub fn explain(world: &World) -> Vec<Finding> {
     for node in nodes.iter().filter(|node| node.is_counting()).map(|node| node.id()) {
         add(Finding::new("counting", format!("{node} is still computing its Merkle trees")).on([node]));
     }
+    for node in nodes.iter().filter(|node| is_changing(node)).map(|node| node.id()).take(SHOWN) {
+        add(Finding::new("changing", format!("{node} is still waiting for a layout change to finish"))
+            .on([node]));
+        concerned.insert(node);
+    }
     let pairs: Vec<(Slot, NodeId, NodeId)> = differing(&nodes).take(SHOWN).collect();
     for (slot, one, other) in pairs {
         concerned.extend([one, other]);
@@ -77,6 +82,13 @@ pub fn explain(world: &World) -> Vec<Finding> {
         }
     }
     reasons
+}
+
+/// Returns whether a node is a member and has several layouts in force.
+fn is_changing(node: &Core) -> bool {
+    node.placement().is_some_and(|placement| {
+        placement.history().is_changing() && placement.layout().member(node.id()).is_some()
+    })
 }
 
 fn running(world: &World) -> impl Iterator<Item = &Core> {

@@ -68,7 +68,8 @@ pub fn of_history(
     let mut checks = of_replies(cluster, history, quorums.unwrap_or(Quorums::Overlap), ghost);
     if let Some(quorums) = quorums {
         checks.push(recency::check(cluster, history, quorums));
-        checks.extend(results::check(&without_registers(&ghost.without_lost(history)), quorums, |_| true));
+        checks
+            .extend(results::check(&without_registers(&ghost.without_lost(history)), quorums, &[], |_| true));
     }
     checks
 }
@@ -110,7 +111,7 @@ pub fn safety(
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
     let history = before_forgetting(history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
-    checks.extend(results::check(&ghost.without_lost(&history), quorums, counts));
+    checks.extend(results::check(&ghost.without_lost(&history), quorums, periods, counts));
     checks.push(registers);
     checks
 }

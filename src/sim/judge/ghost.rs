@@ -243,7 +243,14 @@ impl Ghost {
             let used = remains.iter_mut().filter(|(number, _)| is_used(*number) && is_readable(*number));
             let copies: Vec<_> = used.filter_map(|(_, remains)| remains.load(key)).collect();
             let hints = hinted.get(key).map_or(&[][..], Vec::as_slice);
+            let rewound =
+                remains.iter_mut().find(|(number, _)| instead.is_some_and(|(host, _)| host == *number));
+            let rewound = rewound.and_then(|(host, remains)| Some((*host, remains.load(key)?)));
             for (dot, durable) in writes {
+                if rewound.as_ref().is_some_and(|(host, held)| is_exposed(dot, *host, held.clock())) {
+                    lost.versions.push((key.clone(), dot));
+                    continue;
+                }
                 if copies.iter().any(|copy| copy.clock().covers(dot)) {
                     continue;
                 }
@@ -282,6 +289,13 @@ impl Ghost {
         }
         told
     }
+}
+
+/// Returns whether a node whose disk has reverted to the clock `held` could discard the write `dot` from all replicas.
+/// The node has to continue its spare actor if the other replicas do not respond, and its next write then covers `dot`.
+fn is_exposed(dot: Dot, host: usize, held: &Clock) -> bool {
+    let is_own_spare = dot.actor.is_spare() && !dot.actor.is_guest() && host_of(dot.actor.node) == Some(host);
+    is_own_spare && held.names(dot.actor) && !held.covers(dot)
 }
 
 /// Returns the nodes that have been ordered to leave. If one of them is down when it leaves, the cluster abandons its

@@ -54,6 +54,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     }
     if is_storm && !has_faults {
         storm::faults::draw(&mut draft, duration, &size);
+        storm::disks::draw(&mut draft, duration, &size);
     }
     // A load spike costs many times more to simulate than a storm.
     spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });

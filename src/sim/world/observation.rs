@@ -52,6 +52,9 @@ pub enum Observation {
     Replaced { host: usize },
     /// A node started to rewrite a damaged table and is therefore entitled to new actors.
     RewriteStarted { host: usize },
+    /// A node is repairing a table although another replica is damaged in the same range. Any state that only those two
+    /// replicas had is lost.
+    DamageShared { host: usize },
     /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
     BlindAck,
     /// A node adopted or retired a layout.

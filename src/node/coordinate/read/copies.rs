@@ -8,6 +8,7 @@
 //! that has already sent its fingerprint and is therefore known to be fast.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
 use crate::base::limits::PerReplica;
@@ -25,7 +26,7 @@ pub struct Copies {
     /// The replicas from which a full copy has been requested.
     asked: PerReplica<NodeId>,
     /// Fingerprints that arrived before any full copy.
-    early: PerReplica<(NodeId, Option<u128>)>,
+    early: Vec<(NodeId, Option<u128>)>,
 }
 
 /// The result of comparing a replica's fingerprint with that of the first full copy.
@@ -40,7 +41,7 @@ pub enum Compared {
 
 impl Copies {
     /// Records a full copy and returns the fingerprints that arrived before it.
-    pub fn found(&mut self, siblings: &Arc<Siblings>) -> PerReplica<(NodeId, Option<u128>)> {
+    pub fn found(&mut self, siblings: &Arc<Siblings>) -> Vec<(NodeId, Option<u128>)> {
         if self.first.is_none() {
             self.first = Some(siblings.clone());
         }

@@ -4,22 +4,25 @@
 //!
 //! All other replicas must answer. After an ordinary crash, answers from a majority would cover every acknowledged
 //! write. However, the disk may instead have been restored from a copy taken while the node was running. Such a copy is
-//! indistinguishable from a disk after a crash, and the missing writes may exist on only one other replica.
+//! indistinguishable from a disk after a crash, and the missing writes may exist on only one other replica, or
+//! only in a hint. The query therefore also goes to the nodes that are known to keep hints for the key's replicas.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
-use crate::base::limits::PerReplica;
 use crate::base::time::Instant;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
 use crate::node::coordinate::route::Route;
+use crate::node::coordinate::seats::keepers;
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
 use crate::node::replica::numbering::Certainty;
 use crate::node::request::Request;
+use crate::ring::token::slot_of;
 
 /// A write that is waiting for answers from the other replicas.
 #[derive(Clone, Debug, Hash)]
@@ -32,10 +35,22 @@ pub struct Question {
     started: Instant,
     pub deadline: Instant,
     late: Instant,
-    /// The replicas that have not answered yet.
-    waits_for: PerReplica<NodeId>,
-    /// The number of answers still needed.
-    needed: usize,
+    /// The nodes that have not answered yet.
+    waits_for: Vec<NodeId>,
+    /// Whether the query went to every other replica and every answer so far has been merged.
+    is_complete: bool,
+}
+
+/// Returns how much this node knows about its own earlier writes to a key before it has queried any replica.
+pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
+    let others = route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
+    match (others.clone().count(), others.filter(|&&node| ctx.responds(node)).count()) {
+        // This node is the only replica, so no other node can have more information about the key.
+        (0, _) => Certainty::Asked,
+        (_, 0) => Certainty::Alone,
+        (others, responding) if responding < others => Certainty::Partial,
+        _ => Certainty::Stored,
+    }
 }
 
 /// The writes that are waiting for answers, indexed by the operation that sent the query.
@@ -43,7 +58,7 @@ pub struct Question {
 pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
-    /// Queries a key's other replicas for their data.
+    /// Asks a key's responsive replicas for their data, and their keepers for their hints.
     pub fn ask(
         &mut self,
         asker: Asker,
@@ -53,18 +68,20 @@ impl Questions {
         ctx: &mut Context,
     ) {
         let replicas = route.placement.replicas(route.slot).iter().copied();
-        let others: PerReplica<NodeId> = replicas.filter(|&node| node != ctx.me()).collect();
+        let is_complete = replicas.clone().all(|node| ctx.responds(node));
+        let mut waits_for = keepers(route.placement, route.slot, ctx);
+        waits_for.splice(..0, replicas);
+        waits_for.retain(|&node| node != ctx.me() && ctx.responds(node));
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
         ctx.fact(Fact::OwnWritesAsked);
-        for &node in &others {
+        for &node in &waits_for {
             ctx.send(node, Message::Fetch { op, key: request.key.clone(), digest: false });
         }
         let (request, consistency, zone) = (request.clone(), *consistency, route.zone.clone());
-        let (needed, waits_for) = (others.len(), others);
         let question =
-            Question { asker, request, consistency, zone, started, deadline, late, waits_for, needed };
+            Question { asker, request, consistency, zone, started, deadline, late, waits_for, is_complete };
         self.0.insert(op, question);
     }
 
@@ -73,8 +90,8 @@ impl Questions {
         self.0.contains_key(&op)
     }
 
-    /// Merges the data from a replica. Once all answers have arrived, or it is clear that some never will, returns the
-    /// write and indicates how certain this node is of its own earlier writes to the key.
+    /// Merges the data or hints from a node. Once all answers have arrived, returns the write and indicates how certain
+    /// this node is of its own earlier writes to the key.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -90,16 +107,18 @@ impl Questions {
         // The answer confirms that the replica knows of no later incarnation of this node; otherwise, the replica would
         // have ignored the request.
         replica.numbering.confirm(node);
-        if let Held::Siblings(siblings) = held
-            && replica.merge(&question.request.key, siblings, ctx).is_ok()
-        {
-            question.needed -= 1;
-        }
-        match question.needed {
-            0 => self.end(op, Certainty::Asked, ctx),
-            needed if needed > question.waits_for.len() => self.end(op, Certainty::Alone, ctx),
-            _ => None,
-        }
+        // A replica that replies with hints has a different layout and has not looked at its data.
+        let is_replica =
+            ctx.placement.is_some_and(|placement| placement.owns(node, slot_of(&question.request.key)));
+        question.is_complete &= match held {
+            Held::Hints(_) if is_replica => false,
+            Held::Siblings(held) | Held::Hints(held) => {
+                replica.merge(&question.request.key, held, ctx).is_ok()
+            }
+            Held::Digest(_) | Held::Refused => false,
+        };
+        let certainty = if question.is_complete { Certainty::Asked } else { Certainty::Alone };
+        if question.waits_for.is_empty() { self.end(op, certainty, ctx) } else { None }
     }
 
     /// Gives up on a query that some replicas have not answered in time.

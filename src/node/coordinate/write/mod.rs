@@ -76,15 +76,7 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let mut others = route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
-        let certainty = match others.clone().count() {
-            // This node is the only replica, so no other node can have more information about the key.
-            0 => Certainty::Asked,
-            _ if others.all(|&node| ctx.responds(node)) => Certainty::Stored,
-            // There is no point in querying the other replicas: all of them would have to answer, and some are
-            // unresponsive.
-            _ => Certainty::Alone,
-        };
+        let certainty = ask::certainty(route, ctx);
         self.begin_if_sure(asker, route, request, consistency, certainty, replica, ctx)
     }
 

@@ -144,7 +144,8 @@ pub fn number_again(
     let mut met = beside.clock().clone();
     met.record(first.dot);
     let before_clock = siblings.clock().clone();
-    let write = Write { actor, above: replica.numbering.base(), stamp, id: first.id };
+    let write =
+        Write { actor, above: replica.numbering.base_for(siblings.clock(), actor), stamp, id: first.id };
     let held = siblings.value_bytes();
     let (mut siblings, dot) = siblings.after_replacing(write, Some(&met), Replaced::Held, value);
     siblings.expire_at(dot, until);
@@ -204,7 +205,8 @@ fn number<V: Value>(
         }
     };
     let Some(actor) = actor else { return Ok(None) };
-    let (above, stamp) = (numbering.base(), numbering.stamp(before.last_stamp(), ctx));
+    let (above, stamp) =
+        (numbering.base_for(before.clock(), actor), numbering.stamp(before.last_stamp(), ctx));
     let write = Write { actor, above, stamp, id: request.id };
     let ((siblings, dot), result) = match &request.command {
         Command::Edit { edits } => {

@@ -11,7 +11,7 @@ use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::sim::judge::check::dense::{self, Dense};
-use crate::sim::world::operation::{Class, End, Operation};
+use crate::sim::world::operation::{Class, End, Kind, Operation};
 
 /// Groups operations by key, preserving history order within each key.
 pub fn by_key<'a>(
@@ -40,6 +40,8 @@ pub struct Answers<'a> {
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
     /// so it replaces everything that its coordinator holds. Plain writes that are concurrent with another write are
     /// omitted, because the other write may have replaced a plain write's version before the plain write completed.
+    /// So are those that a stand-in coordinated after a delete: if the key has been swept, no replica has a version to
+    /// report, and a stand-in has no floor that would cover the earlier writes.
     pub plain: Vec<(&'a Operation, Clock)>,
 }
 
@@ -47,6 +49,8 @@ impl<'a> Answers<'a> {
     pub fn of(cluster: ClusterId, operations: &[&'a Operation]) -> Answers<'a> {
         let mut answers = Answers { reads: dense::reads(cluster, operations), ..Answers::default() };
         let alone = alone(operations);
+        let deletes = operations.iter().filter(|one| one.kind == Kind::Delete || one.lifetime.is_some());
+        let first_delete = deletes.map(|delete| delete.start).min();
         let dense = Dense::with_reads(operations, &answers.reads);
         answers.reads.iter_mut().for_each(|(_, seen)| *seen = dense.clock(seen));
         for &operation in operations {
@@ -57,6 +61,7 @@ impl<'a> Answers<'a> {
             if operation.context.is_none()
                 && !operation.kind.is_edit()
                 && alone.contains(&operation.start)
+                && !(dot.actor.is_guest() && first_delete.is_some_and(|first| first < operation.start))
                 && let Ok(seen) = context::open(cluster, &operation.key, context)
             {
                 answers.plain.push((operation, dense.clock(&seen)));

@@ -128,6 +128,17 @@ impl Rule<'_> {
     }
 }
 
+/// Returns a predicate like [`Quorums::is_known`] that also uses the exact replica counts of the steady `periods`.
+pub fn must_observe(quorums: Quorums, periods: &[Period]) -> impl Fn(&Operation, &Operation) -> bool {
+    let rules = Rule::all(quorums, periods);
+    move |write, operation| {
+        let overlap = |rule: &Rule| {
+            rule.count(write, Quorums::known_to) + rule.count(operation, Quorums::of) > rule.quorums.n()
+        };
+        write.end.is_some_and(|end| end + quorums.within() < operation.start) && rules.iter().any(overlap)
+    }
+}
+
 /// Checks the recency of all reads and plain writes.
 pub fn check(cluster: ClusterId, history: &[Operation], quorums: Quorums) -> Check {
     check_some("recency", cluster, history, quorums, &[], |_| true)

@@ -8,13 +8,19 @@ use std::format;
 use std::vec::Vec;
 
 use crate::sim::judge::check::finding::{Check, Findings};
-use crate::sim::judge::check::recency::Quorums;
+use crate::sim::judge::check::recency::{self, Quorums};
 use crate::sim::judge::check::types::{self, Edit, Known};
+use crate::sim::judge::steady::Period;
 use crate::sim::world::operation::{Kind, Operation};
 
 /// Checks the increments for which `counts` returns true. Returns `None` if the history has no edits.
-pub fn check(history: &[Operation], quorums: Quorums, counts: impl Fn(&Operation) -> bool) -> Option<Check> {
-    let keys = types::keys(history);
+pub fn check(
+    history: &[Operation],
+    quorums: Quorums,
+    periods: &[Period],
+    counts: impl Fn(&Operation) -> bool,
+) -> Option<Check> {
+    let (keys, must_observe) = (types::keys(history), recency::must_observe(quorums, periods));
     let (mut findings, mut results) = (Findings::default(), 0);
     for key in keys.values() {
         // Retried increments are skipped, because the result may come from an earlier attempt.
@@ -25,7 +31,7 @@ pub fn check(history: &[Operation], quorums: Quorums, counts: impl Fn(&Operation
             let known = |other: &Edit| match other.acknowledged {
                 _ if core::ptr::eq(other, edit) => Known::Yes,
                 _ if other.tries == 0 || operation.end.is_some_and(|end| other.start > end) => Known::No,
-                Some((_, earlier, _)) if quorums.is_known(earlier, operation) => Known::Yes,
+                Some((_, earlier, _)) if must_observe(earlier, operation) => Known::Yes,
                 _ => Known::Maybe,
             };
             key.judge_sum(result, known, &mut |wrong| findings.add(|| wrong.found_by(operation)));
@@ -39,6 +45,7 @@ pub fn check(history: &[Operation], quorums: Quorums, counts: impl Fn(&Operation
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::time::Instant;
     use crate::sim::judge::check::sample::Sample;
     use crate::sim::world::operation::End;
 
@@ -57,7 +64,7 @@ mod tests {
     }
 
     fn passes(sample: &Sample) -> bool {
-        check(&sample.history, QUORUMS, |_| true).expect("there are edits").ok
+        check(&sample.history, QUORUMS, &[], |_| true).expect("there are edits").ok
     }
 
     #[test]
@@ -66,6 +73,17 @@ mod tests {
         for wrong in [30, 5, 65, 40] {
             assert!(!passes(&counted(wrong)), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_steady_period_determines_whether_two_increments_have_a_replica_in_common() {
+        let passes = |periods: &[Period]| {
+            let mut history = counted(30).history;
+            history[0].start = history[0].start.max(Instant(1));
+            check(&history, Quorums::Of { n: 7 }, periods, |_| true).expect("there are edits").ok
+        };
+        assert!(passes(&[]));
+        assert!(!passes(&[Period { from: Instant::ZERO, to: None, n: 3 }]));
     }
 
     #[test]

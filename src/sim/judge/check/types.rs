@@ -24,9 +24,9 @@ use crate::base::limits::DONE_MAX;
 use crate::base::time::Instant;
 use crate::causal::clock::Clock;
 use crate::causal::context;
-use crate::causal::dot::Dot;
+use crate::causal::dot::{Actor, Dot};
 use crate::causal::types::counter::Counter;
-use crate::causal::types::part::PartContent;
+use crate::causal::types::part::{PartContent, RECENT_MAX};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::probe::{Key, Probe};
@@ -44,6 +44,8 @@ pub(super) struct Edit<'a> {
     /// The acknowledged attempt, with its dot and its result.
     pub acknowledged: Option<(Dot, &'a Operation, i64)>,
     first: &'a Operation,
+    /// Whether several attempts may have been applied; see [`Edits::is_forgotten`].
+    is_forgotten: bool,
 }
 
 /// Whether an edit is reflected in the value that a reader sees.
@@ -176,12 +178,23 @@ impl<'a> Edits<'a> {
             requests.extend(operation.request.map(|request| (request, at)));
             key.edits[at].try_out(operation);
         }
+        for at in 0..key.edits.len() {
+            key.edits[at].is_forgotten = key.edits[at].tries > 1 && key.is_forgotten(&key.edits[at]);
+        }
         key
     }
 
     fn begin(&mut self, first: &'a Operation) -> usize {
         let Operation { kind, start, ref value, .. } = *first;
-        self.edits.push(Edit { kind, value: value.as_ref(), start, tries: 0, acknowledged: None, first });
+        self.edits.push(Edit {
+            kind,
+            value: value.as_ref(),
+            start,
+            tries: 0,
+            acknowledged: None,
+            first,
+            is_forgotten: false,
+        });
         self.edits.len() - 1
     }
 
@@ -191,12 +204,25 @@ impl<'a> Edits<'a> {
         self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
     }
 
-    /// Returns whether a register may have forgotten a request before its last retry and therefore applied it again.
+    /// Returns whether the store may have forgotten an increment before applying another attempt at it.
     fn is_forgotten(&self, edit: &Edit) -> bool {
         let end =
             |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
-        let between = self.edits.iter().filter(|other| other.start < end(edit) && end(other) > edit.start);
-        edit.first.is_strong && edit.tries > 1 && between.count() > DONE_MAX
+        if edit.first.is_strong {
+            let between =
+                self.edits.iter().filter(|other| other.start < end(edit) && end(other) > edit.start);
+            return between.count() > DONE_MAX;
+        }
+        // A paused node may hold an attempt long after its client has retried through another node.
+        let answered = self.reads.iter().copied().chain(self.edits.iter().map(|other| other.first));
+        let later = answered.filter(|other| other.node == edit.first.node && other.start >= edit.start);
+        let resumed = later.filter_map(|other| other.end).min().unwrap_or(Instant(u64::MAX));
+        let resumed = resumed.max(edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or_default());
+        let mut steps: BTreeMap<Actor, usize> = BTreeMap::new();
+        for other in self.edits.iter().filter(|other| other.start < resumed && end(other) > edit.start) {
+            other.acknowledged.iter().for_each(|(dot, ..)| *steps.entry(dot.actor).or_default() += 1);
+        }
+        steps.into_values().any(|steps| steps > RECENT_MAX)
     }
 
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Edit<'a>> {
@@ -246,8 +272,7 @@ impl<'a> Edits<'a> {
             maybe.extend(&sure);
             least = 0;
         }
-        let twice =
-            self.of_kind(Kind::Incr).filter(|step| self.is_forgotten(step) && known(step) != Known::No);
+        let twice = self.of_kind(Kind::Incr).filter(|step| step.is_forgotten && known(step) != Known::No);
         maybe.extend(twice.flat_map(|step| std::iter::repeat_n(step.step(), step.tries as usize - 1)));
         let missing = sum - least;
         let low: i64 = maybe.iter().filter(|step| **step < 0).sum();

@@ -6,6 +6,7 @@
 //! simulate than a long run and spends all of its time in such situations. Most seeds therefore produce storms; the
 //! others cover large clusters, large values and long quiet periods.
 
+pub mod disks;
 pub mod faults;
 
 use std::string::String;

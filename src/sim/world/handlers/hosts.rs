@@ -172,6 +172,7 @@ impl World {
             match fact {
                 Fact::MemberDown | Fact::MemberUp => self.note_beliefs(node),
                 Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
+                Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
                 Fact::ClusterYielded => self.observations.push(Observation::Yielded),

@@ -84,7 +84,8 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     }
 }
 
-fn start_of(fault: &Value) -> Option<u64> {
+/// Returns the start time of a fault.
+pub fn start_of(fault: &Value) -> Option<u64> {
     let at = fault.as_table()?.values().next()?.get("at")?;
     Some(Duration::parse(at.as_str()?)?.as_millis())
 }

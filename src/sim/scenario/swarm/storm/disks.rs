@@ -1,0 +1,53 @@
+//! Disks that refuse work during a storm.
+//!
+//! Such a fault is harmless by itself, because the other replicas take over. It matters when the cluster is relying on
+//! that disk to recover from something else, so each fault starts close to one of the storm's other faults.
+
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+use toml::{Table, Value};
+
+use crate::base::rng::Stream;
+use crate::base::time::Duration;
+use crate::sim::scenario::swarm::cluster::Size;
+use crate::sim::scenario::swarm::draft::Draft;
+use crate::sim::scenario::swarm::draws::{log, percent, pick};
+use crate::sim::scenario::swarm::storm::faults::start_of;
+
+/// A function that draws the settings specific to one kind of fault.
+type Details = fn(&mut Stream) -> String;
+
+/// Each kind of fault, the percentage of storms that use it, and its settings.
+const KINDS: [(&str, u32, Details); 3] = [
+    ("full", 20, |draws| format!(", free = {}", log(draws, 0, 4_000))),
+    ("error", 15, |draws| {
+        format!(
+            ", on = '{}', share = '{}%'",
+            pick(draws, &["read", "read", "write", "sync"]),
+            log(draws, 2, 100)
+        )
+    }),
+    ("stall", 15, |_| String::new()),
+];
+
+/// Adds the faults to the draft. All times in this file are in milliseconds.
+pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
+    let streams = KINDS.map(|(kind, ..)| draft.stream("storm", kind, 0));
+    let Some(Value::Array(faults)) = draft.made.get_mut("fault") else { return };
+    let end = duration.as_millis();
+    let starts: Vec<u64> = faults.iter().filter_map(start_of).filter(|&at| at + 500 < end).collect();
+    for ((kind, share, details), mut draws) in KINDS.into_iter().zip(streams) {
+        if starts.is_empty() || !percent(&mut draws, share) {
+            continue;
+        }
+        for _ in 0..log(&mut draws, 1, 6) {
+            let at = pick(&mut draws, &starts).saturating_sub(100) + draws.below(500);
+            let (lasts, node) = (log(&mut draws, 64, 4_000).min(end - at), 1 + draws.below(size.nodes));
+            let details = details(&mut draws);
+            let text = format!("{kind} = {{ at = '{at}ms', for = '{lasts}ms', node = 'n{node}'{details} }}");
+            faults.push(Value::Table(text.parse::<Table>().expect("a drawn fault is valid TOML")));
+        }
+    }
+}
