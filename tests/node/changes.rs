@@ -118,11 +118,15 @@ fn a_removal_can_be_aborted_but_a_former_member_cannot_rejoin_with_its_old_data(
 fn a_member_that_is_merely_suspected_is_not_removed() {
     let mut table = Table::new(4);
     table.crash(4);
-    while table.nodes[&1].look().is_usable(NodeId(4)) {
-        table.advance(Duration::from_millis(1));
-    }
-    let next = |table: &Table| table.nodes[&1].look().after_orders(&Orders::of(NodeId(4), Order::Leave));
-    assert_eq!(table.nodes[&1].look().down().count(), 0);
+    let observer = loop {
+        match (1..=3).find(|node| !table.nodes[node].look().is_usable(NodeId(4))) {
+            Some(node) => break node,
+            None => table.advance(Duration::from_millis(1)),
+        }
+    };
+    let next =
+        |table: &Table| table.nodes[&observer].look().after_orders(&Orders::of(NodeId(4), Order::Leave));
+    assert_eq!(table.nodes[&observer].look().down().count(), 0);
     assert!(next(&table).is_none());
     table.advance(A_WHILE);
     assert!(next(&table).is_some_and(|next| next.is_ok_and(|next| next.is_lost(NodeId(4)))));

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvsim::base::bytes::Bytes;
 use kvsim::base::id::NodeId;
 use kvsim::base::rng::Stream;
 use kvsim::base::time::Duration;
@@ -11,10 +12,11 @@ use kvsim::causal::dot::Dot;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::node::fact::Fact;
+use kvsim::node::message::Message;
 use kvsim::node::request::{Outcome, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, edit, get};
+use crate::table::{Table, at, edit, get, put_with};
 
 const CRASHES: u64 = 250;
 
@@ -46,6 +48,28 @@ fn most_actors(clock: &Clock) -> usize {
 fn restart(table: &mut Table, node: u64) {
     let config = table.crash(node);
     table.boot(config).expect("it restarts");
+}
+
+/// The disk may be an old copy, and the writes that it lacks may survive on one replica or only in a hint.
+#[test]
+fn the_first_write_by_a_spare_actor_after_a_crash_waits_for_the_responsive_replicas_and_keepers() {
+    let mut table = Table::new(4);
+    let (replicas, others) = table.replicas("key");
+    table.partition(&[replicas[2]]);
+    let write_and_list_queries = |table: &mut Table| {
+        table.advance(Duration::from_secs(12));
+        table.delivered.clear();
+        let outcome = table.request(replicas[0], put_with("key", "value", Some(Bytes::default())));
+        assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
+        let queries = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Fetch { .. }));
+        queries.map(|&(_, to, _)| to).collect::<Vec<u64>>()
+    };
+    write_and_list_queries(&mut table);
+    restart(&mut table, replicas[0]);
+    assert_eq!(write_and_list_queries(&mut table), [0; 0], "a new spare actor covers no earlier write");
+    restart(&mut table, replicas[0]);
+    assert_eq!(write_and_list_queries(&mut table), [replicas[1], others[0]]);
+    assert_eq!(write_and_list_queries(&mut table), [0; 0]);
 }
 
 /// The counter's value reveals any increment that was lost or counted twice. Before some crashes, a replica

@@ -134,6 +134,9 @@ impl Registers {
 
     fn ask_for_promises(&mut self, key: &Bytes, ctx: &mut Context) {
         let (Some(placement), Some(round)) = (ctx.placement, self.rounds.get_mut(key)) else { return };
+        // A round of reads leaves the cached state in place. The new ballot may be the one that was promised along with
+        // that state, and no ballot may be used twice.
+        self.hand.take(key);
         // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
         // ballot must outrank those ballots, so it adopts their versions.
         let (newest, oldest) = placement.history().versions().max((round.outbid.newest, round.outbid.oldest));

@@ -3,7 +3,7 @@ use crate::base::id::{ClientTag, RequestId, Zone};
 use crate::causal::dot::Write;
 use crate::causal::register::ACTOR;
 use crate::causal::types::edit::{Edit, Update};
-use crate::node::request::{Command, Options};
+use crate::node::request::{Command, Expiry, Options};
 use crate::node::testing::Bench;
 use crate::quorum::register::RegisterAsk;
 use crate::ring::layout::Member;
@@ -97,6 +97,27 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     proposer.accept(op);
     assert_eq!(proposer.results(), [2, 3]);
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
+}
+
+/// The read has to delete the expired value. It times out after its proposal has been sent.
+#[test]
+fn a_change_does_not_reuse_the_ballot_of_a_read() {
+    let mut proposer = Proposer::new();
+    let expiry = Expiry::At(proposer.bench.now.wall);
+    proposer.begin(1, Command::Put { value: Bytes::from("7"), context: None, expiry });
+    let (op, state) = proposer.promise(&Arc::default());
+    proposer.accept(op);
+    proposer.begin(2, Command::Get { context: None });
+    let (op, _) = proposer.asked();
+    (1..=2).for_each(|node| {
+        proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true })
+    });
+    let (_, deleted) = proposer.promise(&state);
+    let Proposer { bench, registers, .. } = &mut proposer;
+    let read = *registers.tasks.keys().next().expect("the read is still open");
+    bench.act(|_, ctx| registers.expire(read, ctx));
+    proposer.add(3);
+    assert!(proposer.asked().1.ballot() > deleted.ballot());
 }
 
 /// If the second reply contained the current value, two clients would receive the same number.
