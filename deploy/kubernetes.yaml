@@ -82,6 +82,8 @@ spec:
             - { name: clients, containerPort: 6379 }
             - { name: peers, containerPort: 7379 }
             - { name: http, containerPort: 9379 }
+          resources:                 # room for the default write buffers and cache
+            requests: { memory: 512Mi }
           startupProbe:              # replaying a large log takes time
             httpGet: { path: /health, port: http }
             periodSeconds: 2

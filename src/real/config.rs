@@ -9,13 +9,14 @@ pub mod environment;
 pub mod explain;
 mod field;
 mod members;
+pub mod memtable;
 mod tls;
 
 use std::collections::BTreeMap;
 use std::format;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
@@ -179,6 +180,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let file: File = file::read(text)?;
     let cluster = given(None, &file.cluster, name)?.unwrap_or_else(|| CLUSTER.into());
     let data = given(overrides.data.clone(), &file.data, |field| Ok(name(field)?.into()))?;
+    let data = data.unwrap_or_else(|| DATA.into());
     let client = given(overrides.client, &file.client, socket)?.unwrap_or(CLIENT);
     let peer = peer(&file, overrides)?;
     let mut node = Config::new(ClusterId::of_name(&cluster), address(&file, peer)?);
@@ -201,7 +203,6 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     })?;
     replication(&mut node, &file.replication)?;
     limits(&mut node, &file.limits)?;
-    storage(&mut node, &file.storage)?;
     timing(&mut node, &file.timing)?;
     let syncs = file.sync.as_ref().map(truth).transpose()?.unwrap_or(true);
     let mut redis = Settings { syncs, ..Settings::default() };
@@ -213,6 +214,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     })?;
     let http = file.http.as_ref().map(socket).transpose()?;
     let members = members::read(&file.members, &file.host, &mut node, (client, peer, http))?;
+    storage(&mut node, &file.storage, &data, members)?;
 
     // The core checks that the settings are mutually consistent.
     node.validate().map_err(|error| Problem {
@@ -224,7 +226,7 @@ pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
     let config = NodeConfig {
         node,
         members,
-        data: data.unwrap_or_else(|| DATA.into()),
+        data,
         syncs,
         client,
         peer,
@@ -354,10 +356,10 @@ fn limits(node: &mut Config, file: &Limits) -> Result<(), Problem> {
     set(&mut node.hint_age_max, &file.hint_age_max, span)
 }
 
-fn storage(node: &mut Config, file: &Storage) -> Result<(), Problem> {
+fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Result<(), Problem> {
     // While one memtable is being flushed, the next one must have room for more than a few values.
     let least = (32 * node.value_max).max(1 << 20);
-    node.storage.memtable_bytes = node.storage.memtable_bytes.max(least.into());
+    node.storage.memtable_bytes = memtable::default_bytes(data, members).max(least.into());
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
@@ -445,7 +447,8 @@ mod tests {
 
         let config = read(MINIMAL, &over).expect("the file is valid");
         let mut defaults = Config::new(ClusterId::of_name("c"), Address("127.0.0.1:2".into()));
-        defaults.storage.reserve_bytes = 24 << 20;
+        defaults.storage.memtable_bytes = memtable::default_bytes(Path::new("d"), 1);
+        defaults.storage.reserve_bytes = 3 * defaults.storage.memtable_bytes;
         defaults.value_max = VALUE_USUAL_MAX;
         defaults.clients = Some(Address("127.0.0.1:1".into()));
         assert_eq!(config.node, defaults);

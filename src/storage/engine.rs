@@ -16,6 +16,7 @@ use crate::storage::compaction::merge::{Merge, MergeSource};
 use crate::storage::config::{Config, LEVEL0_STALL};
 use crate::storage::error::{OpenError, Operation, Poisoned, ReadError, WriteError};
 use crate::storage::job::Job;
+use crate::storage::key::compare;
 use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::{KEY_MAX, VALUE_MAX};
 use crate::storage::manifest::Manifest;
@@ -30,6 +31,9 @@ use crate::storage::wal::{Position, Wal};
 
 /// The longest delay that [`Engine::delay`] returns.
 pub const DELAY_MAX: Duration = Duration::from_millis(1);
+/// Writes are delayed once this many bytes are waiting to be written to the log. The engine writes them all at once,
+/// and its caller has to wait for that.
+const GROUP_BYTES: u64 = 8 << 20;
 
 /// The ID of a sync requested by the engine. Unique until the store is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -60,6 +64,8 @@ enum Work {
 struct Frozen {
     memtable: Arc<Memtable>,
     log: FileName,
+    /// The size of the log, in bytes.
+    log_len: u64,
     last: Position,
     work: Work,
     /// The file number reserved for the new table, as a range. The range is empty until the flush has started.
@@ -157,7 +163,7 @@ impl Engine {
         let reserve = Reserve::open(config.reserve_bytes, disk)?;
         let engine = Engine {
             status: EngineStatus::Open,
-            active: Arc::new(Memtable::default()),
+            active: Arc::new(Memtable::new(config.memtable_bytes)),
             frozen: None,
             levels,
             cache: Cache::new(config.cache_bytes),
@@ -280,7 +286,7 @@ impl Engine {
         if let Some(found) = memtables.find_map(|table| table.get(key, hash)) {
             return Ok(found.map(take));
         }
-        let mut pages = Pages { disk, cache: Some(&mut self.cache), read: 0 };
+        let mut pages = Pages::new(disk, Some(&mut self.cache));
         for table in self.levels.candidates(key) {
             if let Some(found) = reader::find(table, key, hash, &mut take, &mut pages)? {
                 return Ok(found);
@@ -363,19 +369,16 @@ impl Engine {
         let mut sources: Vec<MergeSource> =
             memtables.map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
         let places: Vec<BlockId> = around.iter().flat_map(Suspect::places).collect();
-        let level0 = self.levels.level(0).iter().map(|table| alloc::vec![table.clone()]);
-        let deeper = self.levels.iter().skip(1).filter(|(_, tables)| !tables.is_empty());
-        let deeper = deeper.map(|(_, tables)| tables.to_vec());
-        let runs = level0.chain(deeper).map(|tables| Run::around(tables, places.clone()));
+        let runs = self.levels.runs().map(|tables| Run::around(tables, places.clone()));
         sources.extend(runs.map(MergeSource::tables));
 
-        let mut pages = Pages { disk, cache: Some(&mut self.cache), read: 0 };
+        let mut pages = Pages::new(disk, Some(&mut self.cache));
         let mut merge = Merge::new(sources);
         merge.seek(from, &mut pages)?;
         let mut found = Vec::new();
         while found.len() < limit {
             match merge.next(&mut pages)? {
-                Some((key, _)) if key >= to => break,
+                Some((key, _)) if compare(key, to).is_ge() => break,
                 // Skip this entry: a damaged block may contain a newer entry for the same key.
                 Some((key, _)) if hides && around.iter().any(|suspect| suspect.contains(key)) => {}
                 Some((key, Some(value))) => found.push((Bytes::new(key), Bytes::new(value))),
@@ -447,9 +450,13 @@ impl Engine {
         let trigger = u64::from(self.config.level0_tables);
         let stall = trigger.saturating_mul(u64::from(LEVEL0_STALL));
         let tables = share(self.levels.level(0).len() as u64, trigger.saturating_mul(2), stall);
+        // Level 0 grows in a few coarse steps. If the delay grew in proportion, the very first step would all but stop
+        // writes, so it grows with the cube instead.
+        let tables = tables.pow(3).div_ceil(DELAY_MAX.as_nanos().pow(2));
         let full = self.config.memtable_bytes;
         let memory = share(self.wal.len(), full, full.saturating_mul(2));
-        Duration(tables.max(memory))
+        let group = share(self.wal.group_len(), GROUP_BYTES, 2 * GROUP_BYTES);
+        Duration(tables.max(memory).max(group))
     }
 
     /// Returns whether compaction has fallen too far behind or the active memtable's log has reached twice its normal
@@ -461,14 +468,14 @@ impl Engine {
             || (self.wal.len() >= self.config.memtable_bytes.saturating_mul(2) && !self.active.is_empty())
     }
 
-    /// Freezes the memtable if it is full and the previous memtable has been flushed. If the disk is full, the memtable
-    /// stays active.
-    fn freeze(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
-        let is_full = self.wal.len() >= self.config.memtable_bytes && !self.active.is_empty();
+    /// Freezes the memtable if its log has reached `bytes` and the previous memtable has been flushed. If the disk is
+    /// full, the memtable stays active.
+    fn freeze(&mut self, bytes: u64, disk: &mut dyn Disk) -> Result<(), Poisoned> {
+        let is_full = self.wal.len() >= bytes && !self.active.is_empty();
         if !is_full || self.frozen.is_some() || !self.reserve.takes_writes() {
             return Ok(());
         }
-        let (log, last) = (self.wal.active(), self.wal.appended());
+        let (log, log_len, last) = (self.wal.active(), self.wal.len(), self.wal.appended());
         let number = self.take_files(1).start;
         match self.wal.rotate(number, disk) {
             Ok(()) => {}
@@ -478,8 +485,12 @@ impl Engine {
             }
             Err(why) => return Err(self.poison(Operation::Append(self.wal.active()), why)),
         }
-        let memtable = core::mem::take(&mut self.active);
-        self.frozen = Some(Frozen { memtable, log, last, work: Work::Waiting, numbers: 0..0 });
+        let mut next = Memtable::new(self.config.memtable_bytes);
+        if let Some(active) = Arc::get_mut(&mut self.active) {
+            next.take_spare(active);
+        }
+        let memtable = core::mem::replace(&mut self.active, Arc::new(next));
+        self.frozen = Some(Frozen { memtable, log, log_len, last, work: Work::Waiting, numbers: 0..0 });
         Ok(())
     }
 

@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::error::OpenError;
+use crate::storage::frame::{FrameRead, Reader};
 use crate::storage::levels::Levels;
 use crate::storage::manifest;
 use crate::storage::recovery::{self, Recovery};
@@ -78,11 +79,23 @@ pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskErro
         }
     }
     let framed = |file: FileName| matches!(file.kind, FileKind::Wal | FileKind::Manifest | FileKind::Current);
-    if found.findings.is_empty() {
-        let bytes = found.files.iter().filter(|(file, _)| framed(*file)).map(|(_, bytes)| bytes);
-        found.verified_bytes += bytes.sum::<u64>();
+    for &(file, bytes) in &found.files {
+        let is_reported = found.findings.iter().any(|finding| finding.file == file);
+        if framed(file) && !is_reported && is_intact(file, disk) == Ok(true) {
+            found.verified_bytes += bytes;
+        }
     }
     Ok(found)
+}
+
+/// Returns whether a file consists of valid frames, optionally followed by zeros. Recovery stops at the first damage,
+/// so it may not have read the file.
+fn is_intact(file: FileName, disk: &mut dyn Disk) -> Result<bool, DiskError> {
+    let (mut reader, mut offset) = (Reader::open(file, disk)?, 0);
+    while let FrameRead::Frame(frame) = reader.look(offset)? {
+        offset = frame.end;
+    }
+    reader.is_blank(offset)
 }
 
 fn finding(error: OpenError) -> Result<Finding, DiskError> {
@@ -130,7 +143,7 @@ fn check_tables(levels: &Levels, verify: bool, found: &mut Inspection, disk: &mu
         if !verify {
             continue;
         }
-        let mut pages = Pages { disk, cache: None, read: 0 };
+        let mut pages = Pages::new(disk, None);
         match reader::blocks(table, &mut pages) {
             Err(error) => {
                 found.findings.push(report(error.offset, "the footer or the index is damaged", all()));

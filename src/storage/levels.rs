@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
+use crate::storage::key::compare;
 use crate::storage::table::TableMeta;
 
 /// The number of levels. Level 0 receives flushed memtables. With a fanout of 10, the other six levels have room for a
@@ -34,7 +35,8 @@ pub struct ManifestEdit {
 /// tables are sorted by key and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Levels {
-    levels: [Vec<Arc<TableMeta>>; LEVELS],
+    /// Scans and engine clones share the lists.
+    levels: [Arc<[Arc<TableMeta>]>; LEVELS],
 }
 
 impl Levels {
@@ -51,11 +53,17 @@ impl Levels {
 
     /// Returns each level with its tables.
     pub fn iter(&self) -> impl Iterator<Item = (u8, &[Arc<TableMeta>])> {
-        (0..).zip(self.levels.iter().map(Vec::as_slice))
+        (0..).zip(self.levels.iter().map(|tables| &**tables))
     }
 
     pub fn tables(&self) -> impl Iterator<Item = &Arc<TableMeta>> {
-        self.levels.iter().flatten()
+        self.levels.iter().flat_map(|tables| tables.iter())
+    }
+
+    /// Returns the sorted runs, newest first: each table in level 0, and each deeper level that has tables.
+    pub fn runs(&self) -> impl Iterator<Item = Arc<[Arc<TableMeta>]>> {
+        let level0 = self.level(0).iter().map(|table| Arc::from([table.clone()]));
+        level0.chain(self.levels.iter().skip(1).filter(|tables| !tables.is_empty()).cloned())
     }
 
     /// Returns the tables of `level` whose key ranges overlap `first..=last`, sorted by key. Panics if `level` is 0.
@@ -70,7 +78,10 @@ impl Levels {
     /// Returns the tables to search for `key`, newest first.
     pub fn candidates<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Arc<TableMeta>> {
         let level0 = self.level(0).iter().filter(move |table| table.overlaps(key, key));
-        level0.chain((1..=LAST_LEVEL).flat_map(move |level| self.overlapping(level, key, key)))
+        level0.chain(self.levels.iter().skip(1).filter_map(move |tables| {
+            let at = tables.partition_point(|table| compare(&table.last, key).is_lt());
+            tables.get(at).filter(|table| compare(&table.first, key).is_le())
+        }))
     }
 
     /// Returns the size of a level, in bytes.
@@ -86,17 +97,17 @@ impl Levels {
     /// Returns the levels that result from applying `edit`, or the reason why `edit` is invalid. Edits made by the
     /// engine are always valid; edits read from disk may not be.
     pub fn apply(&self, edit: &ManifestEdit) -> Result<Levels, &'static str> {
-        let mut next = self.clone();
+        let mut next = self.levels.each_ref().map(|tables| tables.to_vec());
         for number in &edit.removed {
-            let before = next.tables().count();
-            for level in &mut next.levels {
+            let before = next.iter().flatten().count();
+            for level in &mut next {
                 level.retain(|table| table.number != *number);
             }
-            if next.tables().count() + 1 != before {
+            if next.iter().flatten().count() + 1 != before {
                 return Err("an edit removes a table that does not exist");
             }
         }
-        let mut numbers: BTreeSet<u64> = next.tables().map(|table| table.number).collect();
+        let mut numbers: BTreeSet<u64> = next.iter().flatten().map(|table| table.number).collect();
         for (level, table) in &edit.added {
             if !numbers.insert(table.number) {
                 return Err("a table is added twice");
@@ -107,10 +118,10 @@ impl Levels {
             if table.deletes > table.entries {
                 return Err("a table has more deletes than entries");
             }
-            let level = next.levels.get_mut(usize::from(*level)).ok_or("a table has an invalid level")?;
+            let level = next.get_mut(usize::from(*level)).ok_or("a table has an invalid level")?;
             level.push(Arc::new(table.clone()));
         }
-        let [newest_first, by_key @ ..] = &mut next.levels;
+        let [newest_first, by_key @ ..] = &mut next;
         newest_first.sort_by_key(|table| core::cmp::Reverse((table.newest, table.number)));
         for level in by_key {
             level.sort_by(|a, b| a.first.cmp(&b.first));
@@ -118,7 +129,7 @@ impl Levels {
                 return Err("tables in the same level overlap");
             }
         }
-        Ok(next)
+        Ok(Levels { levels: next.map(Arc::from) })
     }
 }
 

@@ -1,101 +1,103 @@
 //! The memtable: the newest writes, kept in memory and sorted by key.
 //!
-//! Records are stored back to back in large chunks, so a write normally needs no allocation, and dropping a memtable
-//! frees only a few chunks. Only references to the records are sorted. A reference takes up 16 bytes: the first 8 bytes
-//! of the key and the position of the record. Most comparisons need only the key prefix, not the record itself. The
-//! references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower bound for each leaf. Together, the
-//! array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts references in at most one
-//! leaf. If the leaf has to be split, the insert also shifts bounds in the array. For memtables of a few megabytes, the
-//! array fits in the CPU cache. A skip list would offer no advantage: it allows concurrent writers, but a memtable has
-//! a single owner.
+//! The records themselves are unsorted (`arena.rs`). Only references to the records are sorted. A reference takes up 16
+//! bytes: the first 8 bytes of the key and the position of the record. Most comparisons need only the key prefix, not
+//! the record itself. The references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower bound for
+//! each leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts
+//! references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the array, which is
+//! about a hundredth the size of the leaves. A skip list would offer no advantage: it allows concurrent writers, but a
+//! memtable has a single owner.
 //!
-//! A tree search touches many cache lines, so point lookups use a hash index instead. An overwrite updates only that
-//! index, so a cursor must consult the index for each key in the tree.
+//! A tree search touches many cache lines, so point lookups use a hash index instead (`index.rs`). An overwrite never
+//! touches the tree. If the new record fits, it takes the place of the old one. Otherwise, the overwrite updates only
+//! the index, so a cursor must consult the index for each key in the tree.
+
+mod arena;
+mod index;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use crate::base::map::Map;
+use crate::storage::key::prefix;
+use crate::storage::memtable::arena::{Arena, RecordPlace};
+use crate::storage::memtable::index::HashIndex;
 use crate::storage::preload::{CACHE_LINE, preload};
 use crate::storage::record::{self, Record};
 use crate::storage::table::filter;
 
 /// The maximum number of record references in a leaf.
 const LEAF: usize = 128;
-/// The chunk size, in bytes. A longer record gets its own chunk.
-const CHUNK: usize = 64 << 10;
+/// The number of records that a cursor preloads at a time.
+const PRELOADED: usize = 8;
 
-/// The position of a record, with the first bytes of its key.
+/// The position of a record, with the [`prefix`] of its key.
 #[derive(Clone, Copy, Debug, Hash)]
 struct RecordRef {
-    /// The first 8 bytes of the key, big-endian, padded with zeros. If two prefixes differ, they determine the order of
-    /// the keys.
     prefix: u64,
     place: RecordPlace,
 }
 
-#[derive(Clone, Copy, Debug, Hash)]
-struct RecordPlace {
-    chunk: u32,
-    at: u32,
-}
-
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub struct Memtable {
-    chunks: Vec<Vec<u8>>,
+    records: Arena,
     /// The leaves, sorted by key. No leaf is empty.
     leaves: Vec<Vec<RecordRef>>,
     /// One bound for each leaf. Every bound but the first is a lower bound on the keys in its leaf and an upper bound
     /// on the keys in the previous leaf.
     bounds: Vec<RecordRef>,
     /// The newest record for each key, indexed by the key's [hash](filter::hash).
-    newest: Map<u64, RecordPlace>,
-    /// Whether the tree may refer to records that have been overwritten.
-    has_overwrites: bool,
-}
-
-fn prefix(key: &[u8]) -> u64 {
-    let mut first = [0u8; 8];
-    let len = key.len().min(8);
-    first[..len].copy_from_slice(&key[..len]);
-    u64::from_be_bytes(first)
+    newest: HashIndex,
+    /// Whether the tree may refer to records that have been superseded.
+    has_relocations: bool,
 }
 
 impl Memtable {
+    /// Returns an empty memtable that is expected to grow to about `bytes` bytes.
+    pub fn new(bytes: u64) -> Memtable {
+        Memtable {
+            records: Arena::default(),
+            leaves: Vec::new(),
+            bounds: Vec::new(),
+            newest: HashIndex::new(bytes),
+            has_relocations: false,
+        }
+    }
+
     /// Adds a record, replacing any record with the same key.
     pub fn insert(&mut self, key: &[u8], value: Option<&[u8]>) {
-        let slot = self.keep((key, value));
-        if let Some(before) = self.newest.insert(filter::hash(key), slot.place) {
-            let (other, _) = self.record_at(before);
-            if other == key {
-                self.has_overwrites = true;
-                return;
+        let (hash, record) = (filter::hash(key), (key, value));
+        match self.lookup(key, hash) {
+            Some((place, old)) if record::len(record) <= record::len((key, old)) => {
+                self.records.overwrite(place, record);
             }
-            // The hashes collide, so the other key's newest record can now be found only through the tree.
-            if let Some((leaf, Ok(at))) = self.find(other) {
-                self.leaves[leaf][at].place = before;
+            Some((place, _)) => {
+                self.newest.relocate(hash, place, self.records.push(record));
+                self.has_relocations = true;
+            }
+            None => {
+                let place = self.records.push(record);
+                self.newest.insert(hash, place);
+                self.sort_in(key, RecordRef { prefix: prefix(key), place });
             }
         }
-        let Some((leaf, found)) = self.find(key) else {
+    }
+
+    /// Adds a new key to the tree.
+    fn sort_in(&mut self, key: &[u8], slot: RecordRef) {
+        let Some((leaf, at)) = self.find(key) else {
             self.leaves.push(alloc::vec![slot]);
             self.bounds.push(slot);
             return;
         };
         let slots = &mut self.leaves[leaf];
-        let at = match found {
-            Ok(at) => {
-                slots[at] = slot;
-                return;
-            }
-            Err(at) => at,
-        };
         if slots.len() < LEAF {
             slots.insert(at, slot);
             return;
         }
         // If keys are inserted in ascending order, this split leaves every leaf full.
-        let mut upper = slots.split_off(if at == LEAF { LEAF } else { LEAF / 2 });
+        let mut upper = Vec::with_capacity(LEAF);
+        upper.extend(slots.drain(if at == LEAF { LEAF } else { LEAF / 2 }..));
         if at < LEAF / 2 {
             slots.insert(at, slot);
         } else {
@@ -108,69 +110,61 @@ impl Memtable {
 
     /// Returns the value of a key: `None` if the memtable does not contain the key, and `Some(None)` if the key was
     /// deleted. `hash` is the key's [hash](filter::hash).
+    #[inline]
     pub fn get(&self, key: &[u8], hash: u64) -> Option<Option<&[u8]>> {
-        let (newest, value) = self.record_at(*self.newest.get(&hash)?);
-        if newest == key {
-            return Some(value);
-        }
-        // Another key has the same hash, so fall back to a tree search.
-        let (leaf, found) = self.find(key)?;
-        let (_, value) = self.record(self.leaves[leaf][found.ok()?]);
-        Some(value)
+        self.lookup(key, hash).map(|(_, value)| value)
+    }
+
+    /// Returns the position and the value of the newest record for `key`.
+    #[inline]
+    fn lookup(&self, key: &[u8], hash: u64) -> Option<(RecordPlace, Option<&[u8]>)> {
+        self.newest.find(hash, |place| {
+            let (found, value) = self.records.get(place);
+            (found == key).then_some((place, value))
+        })
     }
 
     pub fn is_empty(&self) -> bool {
         self.leaves.is_empty()
     }
 
-    /// Copies a record into the chunks and returns a reference to it.
-    fn keep(&mut self, record: Record) -> RecordRef {
-        let len = record::len(record);
-        if self.chunks.last().is_none_or(|chunk| chunk.len() + len > CHUNK && !chunk.is_empty()) {
-            // The first chunk starts empty and grows, because most memtables in a simulation stay small.
-            let is_first = self.chunks.is_empty();
-            self.chunks.push(if is_first { Vec::new() } else { Vec::with_capacity(CHUNK.max(len)) });
-        }
-        let chunk = self.chunks.len() - 1;
-        let bytes = &mut self.chunks[chunk];
-        let at = bytes.len() as u32;
-        record::push(bytes, record);
-        RecordRef { prefix: prefix(record.0), place: RecordPlace { chunk: chunk as u32, at } }
+    /// Takes over the unused memory of a memtable that receives no more writes.
+    pub fn take_spare(&mut self, frozen: &mut Memtable) {
+        self.records.take_spare(&mut frozen.records);
+    }
+
+    /// Takes over the memory of a flushed memtable, but keeps at most `bytes_max` unused bytes.
+    pub fn recycle(&mut self, flushed: Memtable, bytes_max: u64) {
+        self.records.recycle(flushed.records, bytes_max);
     }
 
     fn record(&self, slot: RecordRef) -> Record<'_> {
-        self.record_at(slot.place)
-    }
-
-    fn record_at(&self, place: RecordPlace) -> Record<'_> {
-        let mut bytes = &self.chunks[place.chunk as usize][place.at as usize..];
-        record::take(&mut bytes).expect("each reference points to a record")
+        self.records.get(slot.place)
     }
 
     /// Returns the position of the newest record with the same key as `slot`.
     fn newest_of(&self, slot: RecordRef) -> RecordPlace {
-        if !self.has_overwrites {
+        if !self.has_relocations {
             return slot.place;
         }
         let (key, _) = self.record(slot);
-        let newest = self.newest.get(&filter::hash(key)).copied();
-        newest.filter(|&place| self.record_at(place).0 == key).unwrap_or(slot.place)
+        self.lookup(key, filter::hash(key)).expect("every key in the tree is in the index").0
     }
 
     fn compare(&self, slot: RecordRef, prefix: u64, key: &[u8]) -> Ordering {
         slot.prefix.cmp(&prefix).then_with(|| self.record(slot).0.cmp(key))
     }
 
-    /// Returns the index of the leaf for `key` and the result of a binary search within that leaf. Returns `None` only
-    /// if there are no leaves.
-    fn find(&self, key: &[u8]) -> Option<(usize, Result<usize, usize>)> {
+    /// Returns the index of the leaf for `key` and the number of smaller keys in that leaf. Returns `None` only if
+    /// there are no leaves.
+    fn find(&self, key: &[u8]) -> Option<(usize, usize)> {
         let prefix = prefix(key);
         let at_or_before =
             self.bounds.partition_point(|bound| self.compare(*bound, prefix, key) != Ordering::Greater);
         let leaf = at_or_before.saturating_sub(1);
         let slots = self.leaves.get(leaf)?;
         preload(slots.iter().step_by(CACHE_LINE / size_of::<RecordRef>()).map(|slot| slot.prefix));
-        Some((leaf, slots.binary_search_by(|slot| self.compare(*slot, prefix, key))))
+        Some((leaf, slots.partition_point(|slot| self.compare(*slot, prefix, key) == Ordering::Less)))
     }
 }
 
@@ -192,19 +186,22 @@ impl MemtableCursor {
     }
 
     pub fn head(&self) -> Option<Record<'_>> {
-        self.head.map(|place| self.table.record_at(place))
+        self.head.map(|place| self.table.records.get(place))
     }
 
     /// Moves to the first key at or after `from`.
     pub fn seek(&mut self, from: &[u8]) {
-        let (leaf, found) = self.table.find(from).unwrap_or((0, Err(0)));
-        (self.leaf, self.at) = (leaf, found.unwrap_or_else(|at| at));
+        (self.leaf, self.at) = self.table.find(from).unwrap_or((0, 0));
         self.settle();
     }
 
     pub fn advance(&mut self) {
         self.at += 1;
         self.settle();
+        if self.at.is_multiple_of(PRELOADED) {
+            let next = self.table.leaves.get(self.leaf).and_then(|slots| slots.get(self.at..)).unwrap_or(&[]);
+            preload(next.iter().take(PRELOADED).map(|&slot| self.table.record(slot).0.len() as u64));
+        }
     }
 
     /// Moves from the end of a leaf to the start of the next and looks up the record there.
@@ -263,7 +260,7 @@ mod tests {
             ),
             targets in proptest::collection::vec(proptest::collection::vec(0u8..3, 0..11), 8),
         ) {
-            let (mut table, mut model) = (Memtable::default(), Model::new());
+            let (mut table, mut model) = (Memtable::new(0), Model::new());
             for (key, value) in writes {
                 let value = value.map(|byte| alloc::vec![byte; usize::from(byte)]);
                 table.insert(&key, value.as_deref());
@@ -275,32 +272,36 @@ mod tests {
 
     #[test]
     fn keys_with_the_same_hash_are_distinguished() {
-        let mut table = Memtable::default();
+        let mut table = Memtable::new(0);
         table.insert(b"first", Some(b"1"));
         table.insert(b"second", Some(b"2"));
         let hash = filter::hash(b"second");
-        assert_eq!((table.get(b"first", hash), table.get(b"third", hash)), (Some(Some(&b"1"[..])), None));
+        table.newest.insert(hash, table.records.push((b"twin", Some(b"3"))));
+        let values = [&b"second"[..], b"twin", b"third"].map(|key| table.get(key, hash));
+        assert_eq!(values, [Some(Some(&b"2"[..])), Some(Some(&b"3"[..])), None]);
     }
 
     #[test]
-    fn an_overwrite_survives_a_later_hash_collision() {
-        let mut table = Memtable::default();
-        table.insert(b"first", Some(b"old"));
-        table.insert(b"first", Some(b"new"));
-        let place = table.newest.remove(&filter::hash(b"first")).expect("the key is indexed");
-        table.newest.insert(filter::hash(b"second"), place);
-        table.insert(b"second", None);
-        let records = walk(MemtableCursor::new(Arc::new(table)));
-        assert_eq!(records, [(b"first".to_vec(), Some(b"new".to_vec())), (b"second".to_vec(), None)]);
+    fn an_overwrite_that_fits_takes_no_space_and_leaves_clones_unchanged() {
+        let mut table = Memtable::new(0);
+        table.insert(b"key", Some(b"old"));
+        let (clone, hash) = (table.clone(), filter::hash(b"key"));
+        for (value, moves) in [(Some("new"), false), (Some(""), false), (None, false), (Some("longer"), true)]
+        {
+            let value = value.map(str::as_bytes);
+            table.insert(b"key", value);
+            assert_eq!((table.get(b"key", hash), table.has_relocations), (Some(value), moves));
+        }
+        assert_eq!(clone.get(b"key", hash), Some(Some(&b"old"[..])));
     }
 
     #[test]
     fn a_memtable_handles_long_values_and_ascending_or_descending_inserts() {
         for falling in [false, true] {
-            let (mut table, mut model) = (Memtable::default(), Model::new());
+            let (mut table, mut model) = (Memtable::new(0), Model::new());
             for n in 0..2000u32 {
                 let key = if falling { 2000 - n } else { n }.to_be_bytes();
-                let value = alloc::vec![n as u8; if n % 500 == 0 { 2 * CHUNK } else { 100 }];
+                let value = alloc::vec![n as u8; if n % 500 == 0 { 2 * arena::CHUNK } else { 100 }];
                 table.insert(&key, Some(&value));
                 model.insert(key.to_vec(), Some(value));
             }

@@ -32,6 +32,7 @@ mod error;
 mod frame;
 pub mod inspect;
 mod job;
+mod key;
 mod levels;
 mod limits;
 mod manifest;

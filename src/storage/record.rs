@@ -20,19 +20,30 @@ pub fn len((key, value): Record) -> usize {
     HEADER_LEN + key.len() + value.map_or(0, <[u8]>::len)
 }
 
-/// Appends a record to `bytes`.
-pub fn push(bytes: &mut Vec<u8>, (key, value): Record) {
+fn header((key, value): Record) -> [u8; HEADER_LEN] {
     assert!(key.len() <= usize::from(u16::MAX), "the key is too long");
     let mut header = [0u8; HEADER_LEN];
     header[..2].copy_from_slice(&(key.len() as u16).to_le_bytes());
     header[2..].copy_from_slice(&value.map_or(DELETED, |value| value.len() as u32).to_le_bytes());
+    header
+}
+
+/// Appends a record to `bytes`.
+pub fn push(bytes: &mut Vec<u8>, (key, value): Record) {
     bytes.reserve(len((key, value)));
-    bytes.extend_from_slice(&header);
+    bytes.extend_from_slice(&header((key, value)));
     bytes.extend_from_slice(key);
     bytes.extend_from_slice(value.unwrap_or_default());
 }
 
+/// Replaces the record at the start of `bytes` with one that has the same key and is no longer.
+pub fn overwrite(bytes: &mut [u8], (key, value): Record) {
+    bytes[..HEADER_LEN].copy_from_slice(&header((key, value)));
+    bytes[HEADER_LEN + key.len()..len((key, value))].copy_from_slice(value.unwrap_or_default());
+}
+
 /// Removes and returns the record at the start of `bytes`.
+#[inline]
 pub fn take<'a>(bytes: &mut &'a [u8]) -> Result<Record<'a>, Malformed> {
     let (key_len, rest) = bytes.split_first_chunk().ok_or(Malformed)?;
     let (value_len, rest) = rest.split_first_chunk().ok_or(Malformed)?;

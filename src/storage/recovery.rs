@@ -154,12 +154,12 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     let Some(current) = manifest::read_current(disk)? else {
         check_is_new(files, disk)?;
         let contents = Contents { levels: Levels::default(), rest: ManifestEdit::default(), is_torn: false };
-        let (replay, live) = (Replay::default(), BTreeSet::new());
+        let (replay, live) = (Replay::after(Position(0)), BTreeSet::new());
         return Ok(Survey { contents, replay, live, has_all_tables: true });
     };
     let mut contents = manifest::read(current, disk)?;
     let has_all_tables = check_tables(&mut contents, disk)?;
-    let mut replay = Replay { position: Position(contents.rest.flushed), ..Replay::default() };
+    let mut replay = Replay::after(Position(contents.rest.flushed));
     let mut live = replay.run(current.manifest, contents.rest.log_floor, files, disk)?;
     replay.found.is_manifest_torn = contents.is_torn;
     live.insert(FileName::new(FileKind::Manifest, current.manifest));
@@ -255,7 +255,6 @@ fn check_tables(contents: &mut Contents, disk: &mut dyn Disk) -> Result<bool, Op
 }
 
 /// The state of log replay.
-#[derive(Default)]
 struct Replay {
     memtable: Memtable,
     /// The position of the last recovered write.
@@ -274,6 +273,11 @@ enum LogEnd {
 }
 
 impl Replay {
+    /// Prepares to replay the writes after `position`.
+    fn after(position: Position) -> Replay {
+        Replay { memtable: Memtable::new(0), position, ends: Vec::new(), found: Recovery::default() }
+    }
+
     /// Replays the logs of `manifest` starting at file number `floor`, and returns their names.
     fn run(
         &mut self,

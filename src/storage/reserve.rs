@@ -16,9 +16,10 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
 pub const FILE: FileName = FileName::new(FileKind::Reserve, 0);
 
-/// The maximum number of bytes by which the reserve grows when a write is rejected. Appending this much takes less than
-/// a millisecond.
+/// The number of bytes by which the reserve normally grows when a write is rejected.
 const PIECE: u64 = 64 << 10;
+/// A large reserve grows in larger pieces, so that restoring it takes at most this many steps.
+const PIECES_MAX: u64 = 384;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum State {
@@ -112,10 +113,10 @@ impl Reserve {
         self.state == State::Whole
     }
 
-    /// Grows the reserve by at most `PIECE` bytes.
+    /// Grows the reserve by one piece.
     fn lay_by(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert!(self.len < self.target, "the reserve is already fully allocated");
-        let piece = (self.target - self.len).min(PIECE) as usize;
+        let piece = (self.target - self.len).min(PIECE.max(self.target.div_ceil(PIECES_MAX))) as usize;
         disk.pad(FILE, piece, self.len)?;
         self.len += piece as u64;
         Ok(())

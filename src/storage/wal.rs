@@ -170,6 +170,11 @@ impl Wal {
         self.active.len + self.group.len
     }
 
+    /// Returns the size of the buffered writes, in bytes.
+    pub fn group_len(&self) -> u64 {
+        self.group.len
+    }
+
     pub fn appended(&self) -> Position {
         self.appended
     }

@@ -261,3 +261,23 @@ fn costs_are_counted_once_and_a_wiped_disk_is_empty() {
     disk.wipe();
     assert_eq!(disk.list(), Ok(vec![]));
 }
+
+#[test]
+fn a_real_disk_does_not_serve_bytes_that_it_read_ahead_from_a_replaced_file() {
+    let mut real = Real::new();
+    let (mut reader, file) = (real.make(), FileName::new(FileKind::Table, 1));
+    let mut writer = reader.clone();
+    let mut read = |offset| {
+        let mut byte = [0];
+        reader.read_at(file, offset, &mut byte).map(|_| byte[0])
+    };
+    writer.append(file, &[1; 10]).expect("the disk works");
+    assert_eq!([read(0), read(1)], [Ok(1), Ok(1)]);
+    writer.truncate(file, 0).and_then(|()| writer.append(file, &[2; 10])).expect("the disk works");
+    assert_eq!([read(2), read(3)], [Ok(2), Ok(2)]);
+    writer.remove(file).and_then(|()| writer.append(file, &[3; 10])).expect("the disk works");
+    assert_eq!([read(4), read(5)], [Ok(3), Ok(3)]);
+    let other = FileName::new(FileKind::Temp, 2);
+    writer.append(other, &[4; 10]).and_then(|_| writer.publish(other, file)).expect("the disk works");
+    assert_eq!(read(6), Ok(4));
+}

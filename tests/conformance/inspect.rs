@@ -40,8 +40,13 @@ fn an_inspection_detects_every_bit_flip_and_modifies_nothing() {
             let before = disk.list();
             let found = inspect(true, &mut disk).expect("damage does not stop the inspection");
             assert_eq!(disk.list(), before);
-            if file.kind == FileKind::Table {
-                assert_eq!(found.verified_bytes, tables - bytes, "every table but {file} is verified");
+            // The tables can be verified only through the manifest.
+            if matches!(file.kind, FileKind::Table | FileKind::Wal) {
+                assert_eq!(
+                    found.verified_bytes,
+                    tables + frames - bytes,
+                    "every file but {file} is verified"
+                );
             }
             // Only damage at the end of the log can look like a torn write.
             let is_torn = found.recovery.is_some_and(|recovery| recovery.torn_bytes > 0);

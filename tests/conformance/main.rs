@@ -10,6 +10,7 @@ mod flips;
 mod full;
 mod history;
 mod inspect;
+mod large;
 mod model;
 mod pitfalls;
 mod scenario;

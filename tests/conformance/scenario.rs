@@ -310,6 +310,26 @@ fn the_write_delay_grows_with_the_backlog() {
 }
 
 #[test]
+fn the_write_delay_starts_gently_when_compaction_falls_behind() {
+    let mut store = Store::must_open(Config { level0_tables: 4, ..small() }, SimDisk::new());
+    let mut micros = Vec::new();
+    while micros.len() < 20 {
+        store.put("key", Some(&"v".repeat(1500)));
+        store.sync().expect("the disk works");
+        // Only flushes run. The compaction is never completed.
+        while let Some((id, job)) = store.engine.poll_job() {
+            if store.engine.is_flush(id) {
+                store.run(id, job).expect("the disk works");
+            }
+        }
+        store.sync().expect("the disk works");
+        micros.push(store.engine.delay().as_nanos().div_ceil(1000));
+    }
+    assert!(micros.is_sorted(), "{micros:?}");
+    assert_eq!([micros[7], micros[8], micros[19]], [0, 1, 1000], "with 8, 9 and 20 tables in level 0");
+}
+
+#[test]
 fn writes_are_rejected_when_the_flush_is_too_far_behind() {
     let mut store = new_store();
     let mut taken = 0;

@@ -160,7 +160,8 @@ fn a_cluster_can_be_restored_from_backups_taken_at_different_times() {
 fn backups_succeed_while_the_node_replaces_its_files() {
     let scratch = Scratch::new();
     let ports = free_ports(2);
-    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    let mut node =
+        Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "storage.memtable_bytes = 8388608");
     node.start();
     node.await_members(1);
     let address = node.client.to_string();

@@ -86,3 +86,25 @@ fn commands_that_exceed_the_limit_are_refused() {
     assert_eq!(client.call(&["HDEL", "hash", "two"]), Value::Integer(1));
     assert_eq!(client.call(&["HSET", "hash", "three", field]), Value::Integer(1));
 }
+
+#[test]
+fn a_node_that_stops_cleanly_leaves_a_short_log() {
+    let scratch = Scratch::new();
+    let ports = free_ports(2);
+    let settings = format!("limits.value_max = {VALUE_MAX}");
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], &settings);
+    let logged = |node: &Node| -> u64 {
+        let files = std::fs::read_dir(node.data()).expect("a directory").map(|file| file.expect("an entry"));
+        let logs = files.filter(|file| file.file_name().to_string_lossy().starts_with("wal-"));
+        logs.map(|log| log.metadata().expect("the log exists").len()).sum()
+    };
+    node.start();
+    let mut client = node.connect();
+    (0..20).for_each(|n| assert_eq!(client.insist(&["SET", &key(n), &value(n)]), Value::from("OK")));
+    assert!(logged(&node) > 16 << 20, "{}", logged(&node));
+    assert!(node.terminate().success());
+    assert!(logged(&node) < 1 << 20, "{}", logged(&node));
+    node.start();
+    let mut client = node.connect();
+    (0..20).for_each(|n| assert!(client.insist(&["GET", &key(n)]) == Value::from(&*value(n)), "{n}"));
+}

@@ -321,6 +321,10 @@ impl Replica {
 
     /// Makes all appended data durable and closes the engine.
     pub fn close(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
+        if self.store.engine.shorten_log(disk).map_err(|poisoned| poisoned.why)? {
+            self.are_notes_logged = false;
+            self.carry_notes(disk);
+        }
         if self.store.floor.series() > 0 && !self.store.engine.is_full() {
             // The table holding the previous record may have been damaged, and no other replica can restore a floor.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);

@@ -5,22 +5,30 @@
 //! only once per descriptor. A sync through a descriptor opened later could miss the failure and report success. For
 //! the same reason, a file with unsynced writes stays open.
 
+mod ahead;
+pub mod behind;
 mod open;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::vec::Vec;
 
+use crate::base::checksum::fill_with_noise;
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::close::Closer;
+use crate::real::host::disk::ahead::ReadAhead;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 
 /// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many per
 /// process.
 const OPEN_MAX: usize = 512;
+
+/// The number of bytes that [`Disk::pad`] always writes.
+const PADDING_WRITTEN: usize = 4 << 10;
 
 /// The name of the file that is locked while a process has the directory open.
 pub const LOCK: &str = "lock";
@@ -32,6 +40,8 @@ struct Folder {
     path: PathBuf,
     open: Mutex<BTreeMap<FileName, Arc<OpenFile>>>,
     closer: Closer<Arc<OpenFile>>,
+    /// The number of truncations, renames and removals. Each one invalidates all bytes that have been read ahead.
+    version: AtomicU64,
     /// The lock file, which stays locked for as long as any handle exists.
     _lock: File,
 }
@@ -41,6 +51,7 @@ struct Folder {
 pub struct RealDisk {
     folder: Arc<Folder>,
     syncs: bool,
+    ahead: ReadAhead,
 }
 
 impl RealDisk {
@@ -58,8 +69,9 @@ impl RealDisk {
             }
         }
         let (open, closer) = (Mutex::new(BTreeMap::new()), Closer::spawn()?);
-        let folder = Folder { path: path.to_path_buf(), open, closer, _lock: lock };
-        Ok(RealDisk { folder: Arc::new(folder), syncs: true })
+        let folder =
+            Folder { path: path.to_path_buf(), open, closer, version: AtomicU64::new(0), _lock: lock };
+        Ok(RealDisk { folder: Arc::new(folder), syncs: true, ahead: ReadAhead::default() })
     }
 
     /// Returns a handle whose syncs merely hand the data to the operating system. The data then survives a process
@@ -72,14 +84,16 @@ impl RealDisk {
     pub fn folder(&self) -> &Path {
         &self.folder.path
     }
+}
 
+impl Folder {
     fn path(&self, file: FileName) -> PathBuf {
-        self.folder.path.join(std::format!("{file}"))
+        self.path.join(std::format!("{file}"))
     }
 
     /// Returns the file `name`, opening it if necessary. If `create` is true, creates the file if it does not exist.
     fn file(&self, name: FileName, create: bool) -> Result<Arc<OpenFile>, DiskError> {
-        let mut table = lock(&self.folder.open);
+        let mut table = lock(&self.open);
         if let Some(open) = table.get(&name) {
             return Ok(open.clone());
         }
@@ -102,8 +116,8 @@ impl RealDisk {
     /// Frees the space still held by deleted files and the unused space at the end of any log that is not being written
     /// to.
     fn make_space(&self) {
-        self.folder.closer.wait();
-        for open in lock(&self.folder.open).values() {
+        self.closer.wait();
+        for open in lock(&self.open).values() {
             open.trim();
         }
     }
@@ -111,24 +125,46 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
-        self.file(file, false)?.read_at(offset, buffer)
+        let folder = &self.folder;
+        let version = folder.version.load(Ordering::Acquire);
+        self.ahead
+            .read((file, version), offset, buffer, |buffer| folder.file(file, false)?.read_at(offset, buffer))
     }
 
     fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
-        Ok(self.file(file, false)?.len())
+        Ok(self.folder.file(file, false)?.len())
     }
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
-        self.file(file, true)?.append(data, || self.make_space())
+        self.folder.file(file, true)?.append(data, || self.folder.make_space())
+    }
+
+    /// Writes the start of the padding, which proves that the disk accepts writes. If possible, merely allocates the
+    /// rest, which takes almost no time.
+    fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
+        let append_noise = |disk: &mut RealDisk, len: usize| {
+            let mut bytes = std::vec![0; len];
+            fill_with_noise(seed, &mut bytes);
+            disk.append(file, &bytes)
+        };
+        let rest = len.saturating_sub(PADDING_WRITTEN);
+        let offset = append_noise(self, len - rest)?;
+        if rest > 0 && !self.folder.file(file, false)?.allocate(rest as u64)? {
+            append_noise(self, rest)?;
+        }
+        Ok(offset)
     }
 
     fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
-        self.file(file, false)?.truncate(len)
+        let result = self.folder.file(file, false)?.truncate(len);
+        self.folder.version.fetch_add(1, Ordering::Release);
+        result
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
         let mut table = lock(&self.folder.open);
-        fs::rename(self.path(from), self.path(to)).map_err(disk_error)?;
+        fs::rename(self.folder.path(from), self.folder.path(to)).map_err(disk_error)?;
+        self.folder.version.fetch_add(1, Ordering::Release);
         table.remove(&to);
         if let Some(open) = table.remove(&from) {
             table.insert(to, open);
@@ -138,9 +174,10 @@ impl Disk for RealDisk {
 
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
         // The file is opened first, because unlinking a closed file would free its blocks on this thread.
-        let open = self.file(file, false).ok();
+        let open = self.folder.file(file, false).ok();
         let mut table = lock(&self.folder.open);
-        fs::remove_file(self.path(file)).map_err(disk_error)?;
+        fs::remove_file(self.folder.path(file)).map_err(disk_error)?;
+        self.folder.version.fetch_add(1, Ordering::Release);
         table.remove(&file);
         drop(table);
         if let Some(open) = open {
@@ -161,7 +198,7 @@ impl Disk for RealDisk {
 
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError> {
         match target {
-            SyncTarget::File(file) => self.file(file, false)?.sync(self.syncs),
+            SyncTarget::File(file) => self.folder.file(file, false)?.sync(self.syncs),
             SyncTarget::Directory if !self.syncs => Ok(()),
             SyncTarget::Directory => {
                 File::open(&self.folder.path).and_then(|folder| folder.sync_all()).map_err(disk_error)

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::behind::WriteBehind;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::sync::Alarm;
 use crate::storage::{Job, JobId};
@@ -21,11 +22,11 @@ pub fn spawn(disk: &RealDisk, inbox: &Inbox) -> io::Result<Sender<(JobId, Job)>>
     let (sender, jobs) = mpsc::channel::<(JobId, Job)>();
     let jobs = Arc::new(Mutex::new(jobs));
     for _ in 0..THREADS {
-        let (jobs, mut disk) = (jobs.clone(), disk.clone());
+        let (jobs, disk) = (jobs.clone(), disk.clone());
         let alarm = Alarm::new(inbox.clone(), "job");
         thread::Builder::new().name("job".into()).spawn(move || {
             while let Some((id, job)) = next(&jobs) {
-                let result = job.run(&mut disk, SLICE);
+                let result = job.run(&mut WriteBehind::new(disk.clone()), SLICE);
                 alarm.inbox.deliver(Event::JobDone { id, result });
             }
         })?;

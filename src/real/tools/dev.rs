@@ -173,11 +173,14 @@ async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
         doing(folder.display(), fs::create_dir_all(&folder))?;
         let text = format!(
             "cluster = \"dev\"\nnode = \"n{number}\"\ndata = {}\nsync = {}\nclient = \"127.0.0.1:{client}\"\n\
-             peer = \"127.0.0.1:{peer}\"\nhttp = \"127.0.0.1:{http}\"\nseeds = [{}]\n",
+             peer = \"127.0.0.1:{peer}\"\nhttp = \"127.0.0.1:{http}\"\nseeds = [{}]\n\
+             storage.memtable_bytes = {}\n",
             toml::Value::from(folder.join("data").to_string_lossy().into_owned()),
             // The data in a temporary directory does not have to survive a machine crash.
             plan.data.is_some(),
             seeds.join(", "),
+            // The nodes share one machine, and a temporary directory may be backed by memory.
+            config::memtable::SMALL_BYTES,
         );
         doing(folder.display(), fs::write(folder.join("node.toml"), text))?;
     }

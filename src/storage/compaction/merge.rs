@@ -1,10 +1,12 @@
 //! The k-way merge used by flushes, compactions and scans. There are only a few sources (the memtables, the tables of
-//! level 0, and one run for each deeper level), so a linear search for the smallest key is fast enough.
+//! level 0, and one run for each deeper level), so a sorted list of them is faster than a heap.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use crate::storage::error::ReadError;
+use crate::storage::key::prefix;
 use crate::storage::memtable::MemtableCursor;
 use crate::storage::record::Record;
 use crate::storage::table::pages::Pages;
@@ -49,50 +51,76 @@ impl MergeSource {
     }
 }
 
+/// A source that has entries left.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Contender {
+    /// The [`prefix`] of the source's next key.
+    prefix: u64,
+    /// The index of the source.
+    source: usize,
+}
+
 /// An iterator over the entries of all sources, sorted by key. For each key, it returns only the entry from the newest
 /// source that contains the key.
 #[derive(Clone, Debug, Hash)]
 pub struct Merge {
     /// The sources, newest first.
     sources: Vec<MergeSource>,
-    /// The index of the source that produced the last entry.
-    current: Option<usize>,
+    /// The source that produced the last entry.
+    current: Option<Contender>,
+    /// The other sources that have entries left. The one with the smallest key is last; for equal keys, the newest is.
+    waiting: Vec<Contender>,
 }
 
 impl Merge {
     /// Returns an unpositioned merge. Call [`Merge::seek`] before [`Merge::next`].
     pub fn new(newest_first: Vec<MergeSource>) -> Merge {
-        Merge { sources: newest_first, current: None }
+        Merge { waiting: Vec::with_capacity(newest_first.len()), sources: newest_first, current: None }
     }
 
     pub fn seek(&mut self, from: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
         self.current = None;
-        self.sources.iter_mut().try_for_each(|source| source.seek(from, pages))
+        self.waiting.clear();
+        for source in 0..self.sources.len() {
+            self.sources[source].seek(from, pages)?;
+            self.enqueue(source);
+        }
+        Ok(())
     }
 
     /// Returns the next entry, which may be a delete. The merge must not be used after an error.
     pub fn next(&mut self, pages: &mut Pages) -> Result<Option<Record<'_>>, ReadError> {
-        self.leave(pages)?;
-        // For equal keys, `min_by` returns the first source, which is the newest.
-        let heads = self.sources.iter().enumerate().filter_map(|(at, source)| Some((at, source.head()?)));
-        let Some((newest, head)) = heads.min_by(|a, b| a.1.0.cmp(b.1.0)) else { return Ok(None) };
-        self.current = Some(newest);
-        Ok(Some(head))
+        if let Some(current) = self.current.take() {
+            while let Some(&older) = self.waiting.last()
+                && self.compare(older, current).is_eq()
+            {
+                self.waiting.pop();
+                self.advance(older.source, pages)?;
+            }
+            self.advance(current.source, pages)?;
+        }
+        self.current = self.waiting.pop();
+        Ok(self.current.and_then(|current| self.sources[current.source].head()))
     }
 
-    /// Advances every source positioned at the current key.
-    fn leave(&mut self, pages: &mut Pages) -> Result<(), ReadError> {
-        let Some(current) = self.current.take() else { return Ok(()) };
-        let (newer, older) = self.sources.split_at_mut(current + 1);
-        let Some(current) = newer.last_mut() else { return Ok(()) };
-        if let Some((key, _)) = current.head() {
-            for source in older {
-                if source.head().is_some_and(|head| head.0 == key) {
-                    source.advance(pages)?;
-                    assert!(source.head().is_none_or(|head| head.0 > key), "keys must be in ascending order");
-                }
-            }
-        }
-        current.advance(pages)
+    fn advance(&mut self, source: usize, pages: &mut Pages) -> Result<(), ReadError> {
+        self.sources[source].advance(pages)?;
+        self.enqueue(source);
+        Ok(())
+    }
+
+    /// Adds a source to the waiting ones unless it is exhausted.
+    fn enqueue(&mut self, source: usize) {
+        let Some((key, _)) = self.sources[source].head() else { return };
+        let new = Contender { prefix: prefix(key), source };
+        let is_later = |other: &Contender| self.compare(*other, new).then(other.source.cmp(&source)).is_gt();
+        let at = self.waiting.iter().rposition(is_later).map_or(0, |later| later + 1);
+        self.waiting.insert(at, new);
+    }
+
+    /// Compares the next keys of two sources.
+    fn compare(&self, one: Contender, other: Contender) -> Ordering {
+        let key = |of: Contender| self.sources[of.source].head().map(|(key, _)| key);
+        one.prefix.cmp(&other.prefix).then_with(|| key(one).cmp(&key(other)))
     }
 }

@@ -1,6 +1,7 @@
 //! The engine's background work: the syncs and jobs it requests from its driver, and the manifest edits that commit job
 //! results.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::{Compaction, Engine, EngineStatus, JobId, PendingEdit, SyncRequest, SyncTicket, Work};
@@ -11,6 +12,9 @@ use crate::storage::job::Job;
 use crate::storage::job::progress::{JobError, JobResult};
 use crate::storage::levels::ManifestEdit;
 use crate::storage::table::TableMeta;
+
+/// The number of log bytes that [`Engine::shorten_log`] may leave for recovery to replay.
+const REPLAY_BYTES: u64 = 16 << 20;
 
 impl Engine {
     /// Returns the next sync to start, if any. Call repeatedly until it returns `None`. At most one log sync and one
@@ -23,7 +27,7 @@ impl Engine {
             EngineStatus::Poisoned(poisoned) => return Err(poisoned),
         }
         if self.wal.is_idle() {
-            self.freeze(disk)?;
+            self.freeze(self.config.memtable_bytes, disk)?;
         }
         if self.wal.is_group_due() {
             self.write_group(disk)?;
@@ -83,7 +87,7 @@ impl Engine {
             let levels = &self.levels;
             self.damaged.retain(|(number, _)| levels.tables().any(|table| table.number == *number));
             if pending.is_flush {
-                self.frozen = None;
+                self.retire_frozen();
             } else {
                 self.compaction = None;
             }
@@ -95,6 +99,44 @@ impl Engine {
                 let _ = disk.remove(file);
             }
         }
+    }
+
+    /// Discards the frozen memtable. Its memory is reused unless an engine clone shares it.
+    fn retire_frozen(&mut self) {
+        if let Some(flushed) = self.frozen.take().and_then(|frozen| Arc::into_inner(frozen.memtable))
+            && let Some(active) = Arc::get_mut(&mut self.active)
+        {
+            active.recycle(flushed, self.config.memtable_bytes);
+        }
+    }
+
+    /// Prepares for [`Engine::close`]: if the logs are long, flushes the memtables so that the store can be reopened
+    /// quickly. Blocks until the flushes are durable, but gives up if the disk is full. Returns whether it attempted a
+    /// flush.
+    pub fn shorten_log(&mut self, disk: &mut dyn Disk) -> Result<bool, Poisoned> {
+        let bytes = self.wal.len() + self.frozen.as_ref().map_or(0, |frozen| frozen.log_len);
+        if bytes <= REPLAY_BYTES || !matches!(self.status, EngineStatus::Open) {
+            return Ok(false);
+        }
+        // The engine cannot wait for the driver's results, so it repeats any work in progress. A repeated flush uses a
+        // new file number.
+        for request in [self.log_sync, self.manifest_sync.map(|(request, _)| request)].into_iter().flatten() {
+            self.synced(request.ticket, disk.sync(request.target), disk)?;
+        }
+        if let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.work != Work::Written) {
+            frozen.work = Work::Waiting;
+        }
+        while self.reserve.takes_writes() {
+            self.freeze(0, disk)?;
+            if let Some(request) = self.poll_sync(disk)? {
+                self.synced(request.ticket, disk.sync(request.target), disk)?;
+            } else if let Some((id, job)) = self.poll_flush() {
+                self.job_done(id, job.run(disk, u32::MAX), disk)?;
+            } else {
+                break;
+            }
+        }
+        Ok(true)
     }
 
     /// Pauses or resumes the jobs that write files. During a pause, the engine hands out no such jobs. The caller

@@ -36,7 +36,7 @@ impl Engine {
         if let Some(known) = &self.suspects {
             return known.clone();
         }
-        let mut pages = Pages { disk, cache: Some(&mut self.cache), read: 0 };
+        let mut pages = Pages::new(disk, Some(&mut self.cache));
         let mut suspects = Vec::new();
         let newest_first: Vec<_> = self.levels.tables().collect();
         for table in newest_first.into_iter().rev() {
@@ -106,7 +106,7 @@ impl Engine {
     /// which may lack some of the blocks' data. Skips tables that a repair is about to replace. The manifest continues
     /// to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
-        let mut pages = Pages { disk, cache: None, read: 0 };
+        let mut pages = Pages::new(disk, None);
         let is_replaced = |table: u64| {
             let written = self.compaction.as_ref().filter(|job| job.is_repair && job.work == Work::Written);
             written.is_some_and(|job| job.inputs.contains(&table))
@@ -217,8 +217,8 @@ impl Engine {
         });
         let sources = older.map(|table| MergeSource::tables(Run::new(alloc::vec![table.clone()]))).collect();
         let mut merge = Merge::new(sources);
-        let mut pages = Pages { disk, cache: None, read: 0 };
-        let mut deletes = Memtable::default();
+        let mut pages = Pages::new(disk, None);
+        let mut deletes = Memtable::new(0);
         for range in ranges {
             if let Err(error) = shadow(&mut merge, range, &mut pages, &mut deletes) {
                 self.note_damage([error], disk);

@@ -28,7 +28,7 @@ impl Scrub {
     }
 
     pub fn step(&mut self, disk: &mut dyn Disk, budget: u32) -> Progress {
-        let mut pages = Pages { disk, cache: None, read: 0 };
+        let mut pages = Pages::new(disk, None);
         if self.blocks.is_none() {
             let mut blocks = reader::blocks(&self.table, &mut pages).unwrap_or_else(|error| {
                 self.damaged.push(error);

@@ -104,9 +104,8 @@ impl WriteJob {
     /// `repair`.
     pub fn repair(config: &Config, repair: RepairInput, numbers: core::ops::Range<u64>) -> WriteJob {
         let entries = MergeSource::Memory(MemtableCursor::new(repair.entries));
-        let survivor = repair
-            .survivor
-            .map(|(table, damaged)| MergeSource::tables(Run::around(alloc::vec![table], damaged)));
+        let survivor =
+            repair.survivor.map(|(table, damaged)| MergeSource::tables(Run::around([table].into(), damaged)));
         WriteJob {
             phase: Phase::Begin,
             merge: Merge::new([entries].into_iter().chain(survivor).collect()),
@@ -175,7 +174,7 @@ impl WriteJob {
 
     /// Merges until the budget is exhausted. Returns whether the merge is complete.
     fn merge_slice(&mut self, disk: &mut dyn Disk, budget: u64) -> Result<bool, JobError> {
-        let mut pages = Pages { disk, cache: None, read: 0 };
+        let mut pages = Pages::new(disk, None);
         let mut written = 0;
         if let Phase::Begin = self.phase {
             self.merge.seek(&[], &mut pages)?;

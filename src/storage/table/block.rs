@@ -16,6 +16,7 @@ use core::ops::Range;
 
 use crate::base::bytes::Bytes;
 use crate::base::codec::Malformed;
+use crate::storage::key;
 use crate::storage::preload::{CACHE_LINE, preload};
 
 /// The maximum distance between two restart points, in entries.
@@ -23,7 +24,7 @@ const RESTART_INTERVAL: u32 = 16;
 /// The number of bytes after which the next entry becomes a restart point. A search scans linearly from a restart
 /// point, and each long entry costs a cache miss.
 const RESTART_BYTES: usize = 384;
-/// The maximum number of restart points that a search preloads. A data block rarely has more.
+/// A search preloads the remaining restart points once there are at most this many. A data block rarely has more.
 const PRELOADED_MAX: usize = 16;
 const ENTRY_HEADER: usize = 8;
 const DELETED: u32 = u32::MAX;
@@ -39,7 +40,9 @@ pub struct BlockBuilder {
 impl BlockBuilder {
     /// Appends an entry. Keys must be in ascending order.
     pub fn push(&mut self, key: &[u8], value: Option<&[u8]>) {
-        assert!(self.is_empty() || *key > *self.last_key, "keys must be in ascending order");
+        let common = key::shared(key, &self.last_key);
+        let is_ascending = key.get(common) > self.last_key.get(common);
+        assert!(self.is_empty() || is_ascending, "keys must be in ascending order");
         let is_far =
             self.restarts.last().is_none_or(|&last| self.bytes.len() - last as usize >= RESTART_BYTES);
         let shared = if is_far || self.since_restart == RESTART_INTERVAL {
@@ -47,14 +50,13 @@ impl BlockBuilder {
             self.since_restart = 0;
             0
         } else {
-            common_prefix(key, &self.last_key)
+            common
         };
         let rest = key.len() - shared;
         assert!(key.len() <= usize::from(u16::MAX), "the key is too long");
         let value_len = value.map_or(DELETED, |value| value.len() as u32);
-        self.bytes.extend_from_slice(&(shared as u16).to_le_bytes());
-        self.bytes.extend_from_slice(&(rest as u16).to_le_bytes());
-        self.bytes.extend_from_slice(&value_len.to_le_bytes());
+        let header = shared as u64 | ((rest as u64) << 16) | (u64::from(value_len) << 32);
+        self.bytes.extend_from_slice(&header.to_le_bytes());
         self.bytes.extend_from_slice(&key[shared..]);
         self.bytes.extend_from_slice(value.unwrap_or(&[]));
         self.since_restart += 1;
@@ -75,15 +77,13 @@ impl BlockBuilder {
         &self.last_key
     }
 
-    /// Returns the finished block and resets the builder.
-    pub fn finish(&mut self) -> Vec<u8> {
-        let mut bytes = core::mem::take(&mut self.bytes);
-        for restart in &self.restarts {
-            bytes.extend_from_slice(&restart.to_le_bytes());
-        }
-        bytes.extend_from_slice(&(self.restarts.len() as u32).to_le_bytes());
-        *self = BlockBuilder::default();
-        bytes
+    /// Replaces the contents of `block` with the finished block. The builder starts over in the old allocation of
+    /// `block`.
+    pub fn finish(&mut self, block: &mut Vec<u8>) {
+        let count = self.restarts.len() as u32;
+        self.bytes.extend(self.restarts.drain(..).chain([count]).flat_map(u32::to_le_bytes));
+        core::mem::swap(&mut self.bytes, block);
+        self.bytes.clear();
     }
 }
 
@@ -137,7 +137,7 @@ impl<'a> Block<'a> {
             previous = shared + rest.len();
             if shared <= matched {
                 let wanted = &target[shared..];
-                let same = common_prefix(rest, wanted);
+                let same = key::shared(rest, wanted);
                 let order = rest.get(same).cmp(&wanted.get(same));
                 if order.is_ge() {
                     return Ok(Some(BlockMatch { is_exact: order.is_eq(), value, at, shared }));
@@ -152,15 +152,15 @@ impl<'a> Block<'a> {
     /// Returns the offset of the last restart point whose key is less than `target`, or 0 if there is none.
     fn last_restart_before(self, target: &[u8]) -> Result<usize, Malformed> {
         let offset = |restart: &[u8; 4]| u32::from_le_bytes(*restart) as usize;
-        if self.restarts.len() <= PRELOADED_MAX {
-            self.preload(self.restarts.iter().map(offset));
-        }
-        let (mut left, mut before) = (self.restarts, 0);
+        let (mut left, mut before, mut is_preloaded) = (self.restarts, 0, false);
         while let (lower, [middle, upper @ ..]) = left.split_at(left.len() / 2) {
+            if !is_preloaded && left.len() <= PRELOADED_MAX {
+                self.preload(left.iter().map(offset));
+                is_preloaded = true;
+            }
             let key = entry(self.entries, offset(middle), 0)?.rest;
-            let same = common_prefix(key, target);
             (left, before) =
-                if key.get(same) < target.get(same) { (upper, offset(middle)) } else { (lower, before) };
+                if key::compare(key, target).is_lt() { (upper, offset(middle)) } else { (lower, before) };
         }
         Ok(before)
     }
@@ -206,8 +206,18 @@ impl BlockCursor {
     /// Returns a cursor positioned before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to
     /// move to an entry.
     pub fn new(block: Bytes) -> Result<BlockCursor, Malformed> {
+        BlockCursor::reusing(block, Vec::new())
+    }
+
+    /// Like [`BlockCursor::new`], but stores the current key in the allocation of `key`.
+    pub fn reusing(block: Bytes, mut key: Vec<u8>) -> Result<BlockCursor, Malformed> {
         let restarts_at = Block::new(&block)?.entries.len();
-        Ok(BlockCursor { block, restarts_at, next: 0, key: Vec::new(), value: None, on_entry: false })
+        key.clear();
+        Ok(BlockCursor { block, restarts_at, next: 0, key, value: None, on_entry: false })
+    }
+
+    pub fn into_key(self) -> Vec<u8> {
+        self.key
     }
 
     pub fn is_on_entry(&self) -> bool {
@@ -247,10 +257,6 @@ impl BlockCursor {
     }
 }
 
-fn common_prefix(one: &[u8], other: &[u8]) -> usize {
-    one.iter().zip(other).take_while(|(a, b)| a == b).count()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -266,7 +272,8 @@ mod tests {
             builder.push(key, value.as_deref());
         }
         let expected = builder.len();
-        let bytes = builder.finish();
+        let mut bytes = Vec::new();
+        builder.finish(&mut bytes);
         assert_eq!(bytes.len(), expected);
         Bytes::from(bytes)
     }

@@ -1,5 +1,5 @@
-//! A table's Bloom filter (Bloom 1970). It uses 10 bits per key and rules out most keys that are not in the table. The
-//! 7 probes for a key are computed by double hashing (Kirsch and Mitzenmacher, "Less Hashing, Same Performance", 2006).
+//! A table's Bloom filter (Bloom 1970). It rules out most keys that are not in the table. The 7 probes for a key are
+//! computed by double hashing (Kirsch and Mitzenmacher, "Less Hashing, Same Performance", 2006).
 //!
 //! The encoded filter consists of a one-byte probe count followed by the bit array.
 
@@ -7,9 +7,15 @@ use alloc::vec::Vec;
 
 use crate::base::checksum::checksum;
 
-const BITS_PER_KEY: usize = 10;
-/// The number of probes per key: bits per key multiplied by ln 2, then rounded.
+/// The usual filter size, which lets 0.8% of absent keys through.
+pub const BITS_PER_KEY: usize = 10;
+/// The size of a filter that lets only 0.07% of absent keys through.
+pub const BITS_PER_KEY_STRICT: usize = 16;
+/// The number of probes per key: [`BITS_PER_KEY`] multiplied by ln 2, then rounded.
 const PROBES: u8 = 7;
+/// The number of probes that a lookup makes before it checks their results. Their cache misses overlap, and together
+/// they rule out most keys.
+const PROBES_AT_ONCE: usize = 3;
 /// The hash seed. It is part of the on-disk format, because a different seed would set different bits.
 const SEED: u64 = 0x6b76_666c_7472;
 
@@ -19,8 +25,8 @@ pub fn hash(key: &[u8]) -> u64 {
 }
 
 /// Builds a filter from key hashes.
-pub fn build(hashes: &[u64]) -> Vec<u8> {
-    let bytes = (hashes.len() * BITS_PER_KEY).div_ceil(8).max(8);
+pub fn build(hashes: &[u64], bits_per_key: usize) -> Vec<u8> {
+    let bytes = (hashes.len() * bits_per_key).div_ceil(8).max(8);
     let mut filter = alloc::vec![0u8; 1 + bytes];
     filter[0] = PROBES;
     for hash in hashes {
@@ -34,8 +40,9 @@ pub fn build(hashes: &[u64]) -> Vec<u8> {
 /// Returns whether the table may contain a key with the given hash. There are no false negatives.
 pub fn may_contain(filter: &[u8], hash: u64) -> bool {
     let Some((probe_count, bits)) = filter.split_first() else { return true };
-    probes(hash, *probe_count, bits.len() as u64 * 8)
-        .all(|bit| bits.get((bit / 8) as usize).is_none_or(|byte| byte & (1 << (bit % 8)) != 0))
+    let is_set = |bit: u64| bits.get((bit / 8) as usize).is_none_or(|byte| byte & (1 << (bit % 8)) != 0);
+    let mut probes = probes(hash, *probe_count, bits.len() as u64 * 8);
+    probes.by_ref().take(PROBES_AT_ONCE).fold(true, |all, bit| all & is_set(bit)) && probes.all(is_set)
 }
 
 /// Returns a key's bit positions, in `0..bits`.
@@ -50,6 +57,10 @@ fn probes(hash: u64, count: u8, bits: u64) -> impl Iterator<Item = u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn build(hashes: &[u64]) -> Vec<u8> {
+        super::build(hashes, BITS_PER_KEY)
+    }
 
     fn hashes(range: core::ops::Range<u64>) -> Vec<u64> {
         range.map(|n| hash(&n.to_le_bytes())).collect()
@@ -69,6 +80,10 @@ mod tests {
         let passed = hashes(1_000_000..1_100_000).iter().filter(|hash| may_contain(&filter, **hash)).count();
         assert!(passed <= 1_000, "{passed} of 100,000");
         assert!(passed >= 500, "{passed} of 100,000: implausibly few for 10 bits per key");
+        let strict = super::build(&hashes(0..20_000), BITS_PER_KEY_STRICT);
+        assert!(hashes(0..20_000).iter().all(|hash| may_contain(&strict, *hash)));
+        let passed = hashes(1_000_000..1_100_000).iter().filter(|hash| may_contain(&strict, **hash)).count();
+        assert!(passed <= 100, "{passed} of 100,000");
     }
 
     #[test]

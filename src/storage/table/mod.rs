@@ -12,6 +12,7 @@
 
 pub mod block;
 pub mod filter;
+mod lz4;
 mod pack;
 pub mod pages;
 pub mod reader;
@@ -21,6 +22,7 @@ pub mod writer;
 use crate::base::bytes::Bytes;
 use crate::base::codec::{Decode, Encode};
 use crate::disk::{FileKind, FileName};
+use crate::storage::key::compare;
 
 /// The format version of table files, stored in the footer.
 ///
@@ -94,6 +96,6 @@ impl TableMeta {
 
     /// Returns whether the table may contain a key in `first..=last`.
     pub fn overlaps(&self, first: &[u8], last: &[u8]) -> bool {
-        *self.first <= *last && *self.last >= *first
+        compare(&self.first, last).is_le() && compare(&self.last, first).is_ge()
     }
 }

@@ -9,46 +9,68 @@
 use alloc::vec::Vec;
 
 use crate::base::codec::Malformed;
-use crate::storage::table::BLOCK_MAX;
+use crate::storage::table::{BLOCK_MAX, lz4};
 
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 
-/// Returns the on-disk form of `bytes`.
-pub fn pack(mut bytes: Vec<u8>, compress: bool) -> Vec<u8> {
+/// Returns the on-disk form of `bytes`, which is stored in either `bytes` or `scratch`.
+pub fn pack<'a>(bytes: &'a mut Vec<u8>, compress: bool, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     if compress {
-        let mut packed = lz4_flex::block::compress(&bytes);
-        if packed.len() + 4 <= bytes.len() - bytes.len() / 8 {
-            packed.extend_from_slice(&(bytes.len() as u32).to_le_bytes());
-            packed.push(LZ4);
-            return packed;
+        // The worst case is longer than the input, so any worthwhile result leaves room for the trailer.
+        let scratch = room(scratch, lz4_flex::block::get_maximum_output_size(bytes.len()));
+        if let Ok(len) = lz4_flex::block::compress_into(bytes, scratch)
+            && len + 4 <= bytes.len() - bytes.len() / 8
+        {
+            scratch[len..len + 4].copy_from_slice(&(bytes.len() as u32).to_le_bytes());
+            scratch[len + 4] = LZ4;
+            return &scratch[..len + 5];
         }
     }
     bytes.push(PLAIN);
     bytes
 }
 
-/// Decodes a table part from its on-disk form. Allocates at most [`BLOCK_MAX`] bytes.
-pub fn unpack(mut stored: Vec<u8>) -> Result<Vec<u8>, Malformed> {
-    match stored.pop() {
-        Some(PLAIN) => Ok(stored),
-        Some(LZ4) => {
-            let (packed, len) = stored.split_last_chunk::<4>().ok_or(Malformed)?;
+/// Decodes a table part from its on-disk form. The result is stored in either `stored` or `scratch`, which grows to at
+/// most [`BLOCK_MAX`] bytes.
+pub fn unpack<'a>(stored: &'a [u8], scratch: &'a mut Vec<u8>) -> Result<&'a [u8], Malformed> {
+    match stored.split_last() {
+        Some((&PLAIN, bytes)) => Ok(bytes),
+        Some((&LZ4, rest)) => {
+            let (packed, len) = rest.split_last_chunk::<4>().ok_or(Malformed)?;
             let len = u32::from_le_bytes(*len);
             if len > BLOCK_MAX {
                 return Err(Malformed);
             }
-            let bytes = lz4_flex::block::decompress(packed, len as usize).map_err(|_| Malformed)?;
-            if bytes.len() == len as usize { Ok(bytes) } else { Err(Malformed) }
+            let bytes = room(scratch, len as usize);
+            lz4::decompress(packed, bytes).ok_or(Malformed)?;
+            Ok(bytes)
         }
         _ => Err(Malformed),
     }
+}
+
+/// Returns `len` bytes of a reusable buffer, with arbitrary contents.
+pub fn room(scratch: &mut Vec<u8>, len: usize) -> &mut [u8] {
+    if scratch.len() < len {
+        // Blocks differ slightly in size, so the buffer gets some slack.
+        *scratch = alloc::vec![0; len.next_multiple_of(512)];
+    }
+    &mut scratch[..len]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    fn unpack(stored: Vec<u8>) -> Result<Vec<u8>, Malformed> {
+        super::unpack(&stored, &mut alloc::vec![0xff; 20]).map(<[u8]>::to_vec)
+    }
+
+    fn pack(mut bytes: Vec<u8>, compress: bool) -> Vec<u8> {
+        super::pack(&mut bytes, compress, &mut alloc::vec![0xff; 20]).to_vec()
+    }
 
     #[test]
     fn bytes_that_compress_poorly_are_stored_uncompressed() {

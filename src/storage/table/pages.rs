@@ -18,9 +18,16 @@ pub struct Pages<'a> {
     pub cache: Option<&'a mut Cache>,
     /// The number of bytes read from disk.
     pub read: u64,
+    /// Reusable buffers for a part before and after decompression.
+    stored: Vec<u8>,
+    unpacked: Vec<u8>,
 }
 
-impl Pages<'_> {
+impl<'a> Pages<'a> {
+    pub fn new(disk: &'a mut dyn Disk, cache: Option<&'a mut Cache>) -> Pages<'a> {
+        Pages { disk, cache, read: 0, stored: Vec::new(), unpacked: Vec::new() }
+    }
+
     /// Returns the verified bytes that a handle points to. Every read from disk is verified, so the cache contains only
     /// valid blocks. A failed read is retried once, because the cause may be transient. After a second failure, the
     /// block is treated as damaged, whatever the error.
@@ -67,15 +74,15 @@ impl Pages<'_> {
         if handle.len > BLOCK_MAX {
             return Err(damaged);
         }
-        let mut buffer: Vec<u8> = alloc::vec![0u8; handle.len as usize];
-        let read = self.disk.read_at(file, handle.offset, &mut buffer).map_err(|_| damaged)?;
+        let buffer = pack::room(&mut self.stored, handle.len as usize);
+        let read = self.disk.read_at(file, handle.offset, buffer).map_err(|_| damaged)?;
         self.read += read as u64;
         let is_whole =
-            read == buffer.len() && checksum(context(file, handle.offset), &buffer) == handle.checksum;
+            read == buffer.len() && checksum(context(file, handle.offset), buffer) == handle.checksum;
         if !is_whole {
             return Err(damaged);
         }
-        pack::unpack(buffer).map(Bytes::from).map_err(|Malformed| damaged)
+        pack::unpack(buffer, &mut self.unpacked).map(Bytes::new).map_err(|Malformed| damaged)
     }
 
     /// Returns a table's footer. Cached footers do not count towards the cache size, because they are small and every

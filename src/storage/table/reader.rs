@@ -115,7 +115,7 @@ impl TableCursor {
     /// Loads the data block that `index` points to and seeks to its first entry at or after `target`. Such an entry
     /// exists, because the index contains the last key of each block.
     fn enter(&mut self, table: &TableMeta, target: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
-        self.block = None;
+        let key_buffer = self.block.take().map(BlockCursor::into_key).unwrap_or_default();
         let bad_index = damaged(table, self.index_handle);
         let handle: Handle = loop {
             if !self.index.is_on_entry() {
@@ -129,8 +129,10 @@ impl TableCursor {
             self.index.advance().map_err(|Malformed| bad_index)?;
         };
         let bytes = pages.fetch(table.file(), handle)?;
-        let mut block = BlockCursor::new(bytes).map_err(|Malformed| damaged(table, handle))?;
-        block.seek(target).map_err(|Malformed| damaged(table, handle))?;
+        let mut block =
+            BlockCursor::reusing(bytes, key_buffer).map_err(|Malformed| damaged(table, handle))?;
+        let entered = if target.is_empty() { block.advance() } else { block.seek(target) };
+        entered.map_err(|Malformed| damaged(table, handle))?;
         if !block.is_on_entry() {
             return Err(bad_index);
         }
@@ -143,7 +145,7 @@ impl TableCursor {
 /// opened only when the iterator reaches it.
 #[derive(Clone, Debug, Hash)]
 pub struct Run {
-    tables: Vec<Arc<TableMeta>>,
+    tables: Arc<[Arc<TableMeta>]>,
     at: usize,
     cursor: Option<TableCursor>,
     /// Damaged blocks to skip. If a table's index or footer is among them, the whole table is skipped.
@@ -156,13 +158,13 @@ impl Run {
             tables.windows(2).all(|pair| pair[0].last < pair[1].first),
             "the tables of a run must be sorted and must not overlap"
         );
-        Run { tables, at: 0, cursor: None, skipped: Vec::new() }
+        Run::around(tables.into(), Vec::new())
     }
 
     /// Returns an iterator that skips the damaged blocks listed in `skipped`. If a table's index or footer is listed,
-    /// the whole table is skipped.
-    pub fn around(tables: Vec<Arc<TableMeta>>, skipped: Vec<BlockId>) -> Run {
-        Run { skipped, ..Run::new(tables) }
+    /// the whole table is skipped. The tables must be a single table or a whole level.
+    pub fn around(tables: Arc<[Arc<TableMeta>]>, skipped: Vec<BlockId>) -> Run {
+        Run { tables, at: 0, cursor: None, skipped }
     }
 
     pub fn head(&self) -> Option<Record<'_>> {

@@ -10,6 +10,15 @@ use crate::storage::frame::context;
 use crate::storage::table::block::BlockBuilder;
 use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta, filter, pack};
 
+/// The block size doubles each time the index grows by this many bytes. An index is read and cached in one piece, so it
+/// must stay small even if a large table has long keys.
+const INDEX_STEP: usize = 1 << 20;
+/// The limit for such growth, in bytes.
+const GROWN_BLOCK_MAX: usize = 4 << 20;
+/// A table with at least this many bytes of data gets a stricter filter. Only level 0 has tables of this size. There
+/// are few of them, so the extra bits take little memory, but nearly every lookup has to check all their filters.
+const STRICT_FROM: u64 = 24 << 20;
+
 #[derive(Clone, Debug, Hash)]
 pub struct Writer {
     file: FileName,
@@ -22,6 +31,9 @@ pub struct Writer {
     hashes: Vec<u64>,
     deletes: u64,
     first: Option<Bytes>,
+    /// The next part to write. This buffer and the next are reused for every block.
+    part: Vec<u8>,
+    scratch: Vec<u8>,
 }
 
 impl Writer {
@@ -38,6 +50,8 @@ impl Writer {
             hashes: Vec::new(),
             deletes: 0,
             first: None,
+            part: Vec::new(),
+            scratch: Vec::new(),
         }
     }
 
@@ -58,30 +72,34 @@ impl Writer {
         self.block.push(key, value);
         self.hashes.push(filter::hash(key));
         self.deletes += u64::from(value.is_none());
-        if self.block.len() >= self.block_bytes as usize { self.finish_block(disk) } else { Ok(()) }
+        let factor = 2usize.saturating_pow((self.index.len() / INDEX_STEP) as u32);
+        let target = (self.block_bytes as usize).saturating_mul(factor).min(GROWN_BLOCK_MAX);
+        if self.block.len() >= target { self.finish_block(disk) } else { Ok(()) }
     }
 
     fn finish_block(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert!(!self.block.is_empty(), "a finished block must not be empty");
-        let last_key = self.block.last_key().to_vec();
-        let bytes = self.block.finish();
-        let handle = self.write(bytes, self.compress, disk)?;
-        self.index.push(&last_key, Some(&codec::encode(&handle)));
+        self.block.finish(&mut self.part);
+        let handle = self.write(self.compress, disk)?;
+        self.part.clear();
+        codec::encode_into(&handle, &mut self.part);
+        self.index.push(self.block.last_key(), Some(&self.part));
         Ok(())
     }
 
-    fn write(&mut self, bytes: Vec<u8>, compress: bool, disk: &mut dyn Disk) -> Result<Handle, DiskError> {
-        let bytes = pack::pack(bytes, compress);
+    /// Appends `part` to the file.
+    fn write(&mut self, compress: bool, disk: &mut dyn Disk) -> Result<Handle, DiskError> {
+        let bytes = pack::pack(&mut self.part, compress, &mut self.scratch);
         assert!(
             bytes.len() <= BLOCK_MAX as usize,
             "a table must be split well before any part reaches the size limit"
         );
-        let offset = disk.append(self.file, &bytes)?;
+        let offset = disk.append(self.file, bytes)?;
         if offset != self.len {
             return Err(DiskError::Io);
         }
         self.len += bytes.len() as u64;
-        let checksum = checksum(context(self.file, offset), &bytes);
+        let checksum = checksum(context(self.file, offset), bytes);
         Ok(Handle { offset, len: bytes.len() as u32, checksum })
     }
 
@@ -93,11 +111,13 @@ impl Writer {
         }
         let last = Bytes::new(self.index.last_key());
         assert!(first <= last, "keys must be in ascending order");
-        let filter = self.write(filter::build(&self.hashes), false, disk)?;
-        let index = self.index.finish();
-        let index = self.write(index, false, disk)?;
-        let footer = codec::encode(&Footer { version: TABLE_VERSION, filter, index });
-        let footer = self.write(footer, false, disk)?;
+        let bits = if self.len >= STRICT_FROM { filter::BITS_PER_KEY_STRICT } else { filter::BITS_PER_KEY };
+        self.part = filter::build(&self.hashes, bits);
+        let filter = self.write(false, disk)?;
+        self.index.finish(&mut self.part);
+        let index = self.write(false, disk)?;
+        self.part = codec::encode(&Footer { version: TABLE_VERSION, filter, index });
+        let footer = self.write(false, disk)?;
         let entries = self.hashes.len() as u64;
         let deletes = self.deletes;
         Ok(TableMeta { number: self.file.number, footer, first, last, newest, entries, deletes })

@@ -10,9 +10,11 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
+
+use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::disk::DiskError;
 
@@ -27,6 +29,8 @@ pub struct OpenFile {
     /// The lock that prevents writes from interleaving. It guards the buffered bytes that are being written. A thread
     /// that needs both locks takes this one first.
     writing: Mutex<Vec<u8>>,
+    /// The lock that prevents syncs from overlapping. The kernel would report a failure to only one of them.
+    syncing: Mutex<()>,
     state: Mutex<State>,
 }
 
@@ -38,7 +42,8 @@ struct State {
     room: u64,
     /// The buffered tail of the log, which no thread has started writing to the file yet.
     pending: Vec<u8>,
-    /// The error from a failed attempt to write buffered bytes. Those bytes are lost, so every later sync must fail.
+    /// The error from a failed attempt to write buffered bytes or to sync. Bytes are lost, so every later sync must
+    /// fail.
     failure: Option<DiskError>,
     /// The number of appends and truncations since the file was opened.
     changes: u64,
@@ -50,7 +55,13 @@ impl OpenFile {
     pub fn new(file: File, is_log: bool) -> io::Result<OpenFile> {
         let len = file.metadata()?.len();
         let state = State { len, room: len, pending: Vec::new(), failure: None, changes: 0, synced: 0 };
-        Ok(OpenFile { file, is_log, writing: Mutex::default(), state: Mutex::new(state) })
+        Ok(OpenFile {
+            file,
+            is_log,
+            writing: Mutex::default(),
+            syncing: Mutex::default(),
+            state: Mutex::new(state),
+        })
     }
 
     pub fn len(&self) -> u64 {
@@ -107,6 +118,23 @@ impl OpenFile {
         })
     }
 
+    /// Extends the file by `len` bytes without writing them. Returns false, leaving the file unchanged, if the file
+    /// system does not set aside the space. (ZFS reports success without doing so.)
+    pub fn allocate(&self, len: u64) -> Result<bool, DiskError> {
+        let _writing = self.flush()?;
+        let mut state = lock(&self.state);
+        let end = state.len + len;
+        let is_allocated = fallocate(&self.file, FallocateFlags::empty(), state.len, len).is_ok()
+            && self.file.metadata().is_ok_and(|metadata| metadata.blocks() * 512 >= end);
+        state.changes += 1;
+        if is_allocated {
+            (state.len, state.room) = (end, state.room.max(end));
+        } else {
+            self.file.set_len(state.room).map_err(disk_error)?;
+        }
+        Ok(is_allocated)
+    }
+
     /// Writes all buffered bytes to the file. While the returned lock is held, no other thread writes to the file.
     fn flush(&self) -> Result<MutexGuard<'_, Vec<u8>>, DiskError> {
         let mut writing = lock(&self.writing);
@@ -154,17 +182,18 @@ impl OpenFile {
     /// Writes any buffered content to the file and, if `is_durable` is true, waits until all changes so far are on
     /// disk.
     pub fn sync(&self, is_durable: bool) -> Result<(), DiskError> {
+        let _syncing = lock(&self.syncing);
         let covered = lock(&self.state).changes;
         let writing = self.flush()?;
         if self.is_log {
             self.lay_out();
         }
         drop(writing);
-        if is_durable {
-            // `fdatasync` persists changes to the file's length but not to its timestamps.
-            self.file.sync_data().map_err(disk_error)?;
-        }
+        // `fdatasync` persists changes to the file's length but not to its timestamps.
+        let synced = if is_durable { self.file.sync_data().map_err(disk_error) } else { Ok(()) };
         let mut state = lock(&self.state);
+        state.failure = state.failure.or(synced.err());
+        synced?;
         state.synced = state.synced.max(covered);
         Ok(())
     }

@@ -1,0 +1,39 @@
+//! The default memtable size of a real node.
+//!
+//! A large memtable makes writes faster, because compaction rewrites each entry less often. However, the reserve is
+//! three times the size of the memtable, which a small file system cannot spare. (The core's own default is smaller, so
+//! that short simulations still flush.)
+
+use std::path::{self, Path};
+
+/// The default size on a file system with at least 4 GiB per member, in bytes.
+pub const USUAL_BYTES: u64 = 64 << 20;
+/// The default size on the smallest file systems and in `kvnode dev`, in bytes.
+pub const SMALL_BYTES: u64 = 8 << 20;
+/// The minimum ratio of a member's share of the file system to its memtable. It limits the reserve to 5% of the share.
+const SHARE_RATIO: u64 = 64;
+
+/// Returns the default size for `members` members that keep their data in `data`, which need not exist yet.
+pub fn default_bytes(data: &Path, members: u16) -> u64 {
+    let data = path::absolute(data).unwrap_or_default();
+    let system = data.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());
+    let bytes = system.map(|system| system.f_blocks.saturating_mul(system.f_frsize));
+    // Some file systems report a size of zero.
+    bytes.filter(|&bytes| bytes > 0).map_or(USUAL_BYTES, |bytes| for_share(bytes / u64::from(members)))
+}
+
+/// Returns a power of two, so that the result stays the same on file systems whose reported size fluctuates.
+fn for_share(bytes: u64) -> u64 {
+    1 << (bytes / SHARE_RATIO).clamp(SMALL_BYTES, USUAL_BYTES).ilog2()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_file_system_gets_a_small_memtable() {
+        let mebibytes = [0, 64, 1023, 1024, 4095, 4096, 1 << 20].map(|size| for_share(size << 20) >> 20);
+        assert_eq!(mebibytes, [8, 8, 8, 16, 32, 64, 64]);
+    }
+}

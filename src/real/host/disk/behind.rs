@@ -1,0 +1,221 @@
+//! [`WriteBehind`]: the disk as a job sees it.
+//!
+//! A job writes its tables one block at a time. A system call per block would cost about as much as compressing the
+//! block, so this wrapper combines appends. It also syncs new tables in the background while they are being written.
+//! Otherwise, the job's final syncs would hand hundreds of megabytes to the device at once, and the commit log's syncs
+//! would have to wait behind them.
+//!
+//! As a result, a failed write may be reported by a later operation, at the latest by the next sync. That is safe for a
+//! job, which syncs all its tables and discards all of them after any error.
+
+use std::thread::{self, JoinHandle};
+use std::vec::Vec;
+
+use crate::disk::{Disk, DiskError, FileName, SyncTarget};
+
+/// The number of bytes to write with one system call.
+const TRANSFER: usize = 128 << 10;
+/// A background sync starts each time this many bytes of a file have been written.
+const SYNC_EVERY: u64 = 8 << 20;
+
+/// The file that is being written.
+#[derive(Debug)]
+struct OutputFile {
+    file: FileName,
+    /// The file's length, not counting `bytes`.
+    len: u64,
+    bytes: Vec<u8>,
+    /// The file's length when its last background sync started.
+    syncing: u64,
+}
+
+#[derive(Debug)]
+pub struct WriteBehind<D> {
+    disk: D,
+    output: Option<OutputFile>,
+    background: Option<JoinHandle<Result<(), DiskError>>>,
+}
+
+impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
+    pub fn new(disk: D) -> WriteBehind<D> {
+        WriteBehind { disk, output: None, background: None }
+    }
+
+    /// Passes the buffered appends to the disk. If `is_last` is set, the file receives no more appends.
+    fn write(&mut self, is_last: bool) -> Result<(), DiskError> {
+        let Some(output) = &mut self.output else { return Ok(()) };
+        if self.disk.append(output.file, &output.bytes)? != output.len {
+            return Err(DiskError::Io);
+        }
+        output.len += output.bytes.len() as u64;
+        output.bytes.clear();
+        if is_last || output.len - output.syncing >= SYNC_EVERY {
+            output.syncing = output.len;
+            let (mut disk, target) = (self.disk.clone(), SyncTarget::File(output.file));
+            self.await_background()?;
+            // If the thread cannot start, the job's own sync does the work.
+            self.background = thread::Builder::new().name("job".into()).spawn(move || disk.sync(target)).ok();
+        }
+        Ok(())
+    }
+
+    fn await_background(&mut self) -> Result<(), DiskError> {
+        self.background.take().map_or(Ok(()), |sync| sync.join().unwrap_or(Err(DiskError::Io)))
+    }
+
+    /// Completes all deferred work and returns the underlying disk.
+    fn settled(&mut self) -> Result<&mut D, DiskError> {
+        self.write(false)?;
+        self.output = None;
+        self.await_background()?;
+        Ok(&mut self.disk)
+    }
+}
+
+impl<D: Disk + Clone + Send + 'static> Disk for WriteBehind<D> {
+    fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
+        if self.output.as_ref().is_some_and(|output| output.file == file) {
+            self.settled()?;
+        }
+        self.disk.read_at(file, offset, buffer)
+    }
+
+    fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
+        let Some(output) = self.output.as_mut().filter(|output| output.file == file) else {
+            self.write(true)?;
+            let offset = self.disk.append(file, data)?;
+            let len = offset + data.len() as u64;
+            self.output = Some(OutputFile { file, len, bytes: Vec::new(), syncing: offset });
+            return Ok(offset);
+        };
+        let offset = output.len + output.bytes.len() as u64;
+        output.bytes.extend_from_slice(data);
+        if output.bytes.len() >= TRANSFER {
+            self.write(false)?;
+        }
+        Ok(offset)
+    }
+
+    fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError> {
+        self.settled()?.sync(target)
+    }
+
+    fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
+        self.settled()?.len(file)
+    }
+
+    fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
+        self.settled()?.truncate(file, len)
+    }
+
+    fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
+        self.settled()?.publish(from, to)
+    }
+
+    fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
+        self.settled()?.remove(file)
+    }
+
+    fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
+        self.settled()?.list()
+    }
+}
+
+impl<D> Drop for WriteBehind<D> {
+    /// A failed job may leave a sync running. That sync would keep the job's table open, and its space allocated, after
+    /// the engine has removed the table.
+    fn drop(&mut self) {
+        let _discarded = self.background.take().map(JoinHandle::join);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::FileKind;
+    use crate::real::host::disk::open::lock;
+    use std::collections::BTreeMap;
+    use std::sync::{Arc, Mutex};
+
+    #[derive(Default)]
+    struct Seen {
+        files: BTreeMap<FileName, Vec<u8>>,
+        appends: usize,
+        syncs: usize,
+        /// The error for the next sync. As on Linux, later syncs succeed.
+        next_sync: Option<DiskError>,
+    }
+
+    #[derive(Clone, Default)]
+    struct Recorder(Arc<Mutex<Seen>>);
+
+    impl Disk for Recorder {
+        fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
+            let mut seen = lock(&self.0);
+            seen.appends += 1;
+            let content = seen.files.entry(file).or_default();
+            content.extend_from_slice(data);
+            Ok((content.len() - data.len()) as u64)
+        }
+
+        fn sync(&mut self, _: SyncTarget) -> Result<(), DiskError> {
+            let mut seen = lock(&self.0);
+            seen.syncs += 1;
+            seen.next_sync.take().map_or(Ok(()), Err)
+        }
+
+        fn read_at(&mut self, _: FileName, _: u64, _: &mut [u8]) -> Result<usize, DiskError> {
+            Err(DiskError::Io)
+        }
+
+        fn len(&mut self, _: FileName) -> Result<u64, DiskError> {
+            Err(DiskError::Io)
+        }
+
+        fn truncate(&mut self, _: FileName, _: u64) -> Result<(), DiskError> {
+            Err(DiskError::Io)
+        }
+
+        fn publish(&mut self, _: FileName, _: FileName) -> Result<(), DiskError> {
+            Err(DiskError::Io)
+        }
+
+        fn remove(&mut self, _: FileName) -> Result<(), DiskError> {
+            Err(DiskError::Io)
+        }
+
+        fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
+            Err(DiskError::Io)
+        }
+    }
+
+    const TABLES: [FileName; 2] = [FileName::new(FileKind::Table, 1), FileName::new(FileKind::Table, 2)];
+
+    /// Writes each table in blocks and then syncs the first one, as a job does.
+    fn write(recorder: &Recorder, content: &[u8]) -> Result<(), DiskError> {
+        let mut disk = WriteBehind::new(recorder.clone());
+        for table in TABLES {
+            for (n, block) in (0..).zip(content.chunks(5000)) {
+                assert_eq!(disk.append(table, block)?, n * 5000);
+            }
+        }
+        disk.sync(SyncTarget::File(TABLES[0]))
+    }
+
+    #[test]
+    fn appends_are_combined_and_synced_along_the_way() {
+        let (recorder, content) = (Recorder::default(), b"1234567".repeat(SYNC_EVERY as usize / 6));
+        assert_eq!(write(&recorder, &content), Ok(()));
+        let seen = lock(&recorder.0);
+        assert!(TABLES.iter().all(|table| seen.files[table] == content));
+        assert!(seen.appends < 2 * (content.len() / TRANSFER + 3), "{}", seen.appends);
+        assert_eq!(seen.syncs, 4, "one within each table, one between them, and the job's own");
+    }
+
+    #[test]
+    fn a_failed_background_sync_fails_the_job() {
+        let recorder = Recorder::default();
+        lock(&recorder.0).next_sync = Some(DiskError::Io);
+        assert_eq!(write(&recorder, b"short"), Err(DiskError::Io));
+    }
+}
