@@ -11,24 +11,36 @@
 //! all rate measurements, both engines use their default settings apart from the cache size. The cache is 64 MiB in
 //! every row but one, where it is large enough to hold all the data. All reads and writes are issued from a single
 //! thread, though each engine has its own background threads. Values compress to about half their size. Reads start
-//! only after all compactions have finished.
+//! only after all compactions have finished. Both engines use mimalloc, as `kvnode` does.
+//!
+//! While an engine is being filled, another thread measures how long the disk itself makes a writer wait. Every 10 ms,
+//! that thread overwrites one page of its own file and calls `fdatasync`. No durable write can be cheaper than that.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use kvsim::base::bytes::Bytes;
 use kvsim::base::checksum::mix;
+use kvsim::real::config::memtable;
 use kvsim::real::host::disk::RealDisk;
 use kvsim::real::host::inbox::{self, Event, Outlet};
 use kvsim::real::host::{jobs, sync};
 use kvsim::storage::{Config, Engine, Job, JobId, SyncRequest, WriteError};
 use tokio::runtime::{Builder, Runtime};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const CACHE: u64 = 64 << 20;
+/// The number of puts after which our engine's syncs and jobs are started, as in a busy node.
+const BATCH: u64 = 256;
+const LONGEST_PUT: &str = "longest put, ms";
+const LONGEST_SYNC: &str = "longest bare fdatasync, ms";
 
 type Key = [u8; 16];
 
@@ -78,7 +90,9 @@ impl Ours {
             }
         };
         let config = match how {
-            How::Cache(cache_bytes) => Config { cache_bytes, ..Config::default() },
+            How::Cache(cache_bytes) => {
+                Config { cache_bytes, memtable_bytes: memtable::USUAL_BYTES, ..Config::default() }
+            }
             // The engine uses additional levels only if the data exceeds the memtable limit. With this limit,
             // everything is compacted into the last level.
             How::Compacting => Config { memtable_bytes: 1 << 40, level0_tables: 1, ..Config::default() },
@@ -134,7 +148,7 @@ impl Store for Ours {
             self.pump(Duration::from_millis(1));
         }
         self.puts += 1;
-        if self.puts.is_multiple_of(4096) {
+        if self.puts.is_multiple_of(BATCH) {
             self.pump(Duration::ZERO);
         }
     }
@@ -256,6 +270,33 @@ struct Bench {
     value_len: usize,
     figures: Figures,
     longest_put: Duration,
+    longest_sync: Duration,
+    /// The file for bare syncs.
+    probe: PathBuf,
+}
+
+/// Runs `work` and returns the duration of the longest bare sync of the file at `path` in the meantime.
+fn longest_sync_during(path: &Path, work: impl FnOnce()) -> Duration {
+    let file = std::fs::File::create(path).expect("a new file");
+    let sync = move || {
+        file.write_all_at(&[1; 4096], 0).expect("a working disk");
+        let start = Instant::now();
+        file.sync_data().expect("a working disk");
+        start.elapsed()
+    };
+    // The first sync also has to allocate the page, so it does not count.
+    sync();
+    let (working, done) = mpsc::channel::<()>();
+    let probe = std::thread::spawn(move || {
+        let mut longest = Duration::ZERO;
+        while done.recv_timeout(Duration::from_millis(10)) == Err(RecvTimeoutError::Timeout) {
+            longest = longest.max(sync());
+        }
+        longest
+    });
+    work();
+    drop(working);
+    probe.join().expect("a working disk")
 }
 
 impl Bench {
@@ -272,12 +313,14 @@ impl Bench {
     fn fill(&mut self, row: &str, salt: u64, seq: bool, store: &mut dyn Store) {
         let mut longest = self.longest_put;
         let values: Vec<Vec<u8>> = (0..4096).map(|n| value(n + salt, self.value_len)).collect();
-        self.rate(row, self.entries, |n| {
-            let put = Instant::now();
-            store.put(&key(n, seq), &values[(n % 4096) as usize]);
-            longest = longest.max(put.elapsed());
+        let longest_sync = longest_sync_during(&self.probe.clone(), || {
+            self.rate(row, self.entries, |n| {
+                let put = Instant::now();
+                store.put(&key(n, seq), &values[(n % 4096) as usize]);
+                longest = longest.max(put.elapsed());
+            });
         });
-        self.longest_put = longest;
+        (self.longest_put, self.longest_sync) = (longest, self.longest_sync.max(longest_sync));
         store.settle();
     }
 
@@ -314,7 +357,8 @@ impl Bench {
         let mut store = open("random");
         self.fill("fill random", 0, false, &mut *store);
         self.fill("overwrite", 1000, false, &mut *store);
-        self.figure("longest put, ms", self.longest_put.as_secs_f64() * 1e3);
+        self.figure(LONGEST_PUT, self.longest_put.as_secs_f64() * 1e3);
+        self.figure(LONGEST_SYNC, self.longest_sync.as_secs_f64() * 1e3);
         let bytes = disk_bytes(&path.join("random"));
         self.figure("disk after overwrite, MB", bytes as f64 / 1e6);
         bytes
@@ -357,7 +401,6 @@ fn disk_bytes(path: &Path) -> u64 {
         // The reserve file holds no data, so it is excluded. Usage is measured in blocks rather than bytes, because a
         // journal's length includes unwritten space.
         Ok(metadata) if !entry.file_name().to_string_lossy().starts_with("reserve") => {
-            use std::os::unix::fs::MetadataExt;
             metadata.blocks() * 512
         }
         _ => 0,
@@ -411,7 +454,9 @@ fn main() {
     let folder = typed.get(3).map_or_else(std::env::temp_dir, PathBuf::from);
     if let Some((_, open)) = ENGINES.iter().find(|(name, _)| typed.get(2).is_some_and(|typed| typed == name))
     {
-        let mut bench = Bench { entries, value_len, figures: Figures::new(), longest_put: Duration::ZERO };
+        let (longest_put, longest_sync, probe) = (Duration::ZERO, Duration::ZERO, folder.join("probe"));
+        let mut bench =
+            Bench { entries, value_len, figures: Figures::new(), longest_put, longest_sync, probe };
         bench.run(&folder, *open);
         bench.figures.iter().for_each(|(row, figure)| println!("{row}={figure}"));
         return;
@@ -442,5 +487,14 @@ fn main() {
         let show = |figure: f64| format!("{figure:.*}", if figure < 100.0 { 2 } else { 0 });
         let (ours, theirs) = (show(of(0)), show(of(1)));
         println!("{row:28} {ours:>12} {theirs:>12} {:7.2}   {low:.2} to {high:.2}", median(ratios));
+    }
+    for (engine, (name, _)) in ENGINES.iter().enumerate() {
+        let excess = results.iter().map(|round| {
+            let figure =
+                |row| round[engine].iter().find(|(other, _)| other == row).expect("the row exists").1;
+            format!("{:.1}", figure(LONGEST_PUT) - figure(LONGEST_SYNC))
+        });
+        let excess = excess.collect::<Vec<_>>().join(", ");
+        println!("{name}: longest put minus longest bare fdatasync in each round, ms: {excess}");
     }
 }
