@@ -410,10 +410,8 @@ impl Cluster {
     /// so. Returns `None` if the older layouts are still needed or if there are none.
     pub fn settled(&self) -> Option<History> {
         let placement = self.placement.as_ref().filter(|placement| placement.history().is_changing())?;
-        let is_done = |node: NodeId| {
-            let whole = self.view.standing(node).whole;
-            !placement.id().is_newer_than(whole) && whole.founding == placement.id().founding
-        };
+        // A report for a newer layout proves nothing about this one: that layout may have removed the node.
+        let is_done = |node: NodeId| self.view.standing(node).whole == placement.id();
         placement.fetchers().all(is_done).then(|| placement.history().settled())
     }
 
@@ -723,6 +721,8 @@ mod tests {
         assert_eq!(cluster.settled(), None, "the change must not finish before node 2 has its data");
         news(&mut cluster, &mut bench, changing.id());
         assert_eq!(cluster.settled(), Some(changing.settled()));
+        news(&mut cluster, &mut bench, changing.id().next());
+        assert_eq!(cluster.settled(), None, "node 2 may have nothing to fetch under the next layout");
     }
 
     /// The ongoing layout change is waiting for the member that lost its disk, so replacing that member must not depend
