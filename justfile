@@ -4,9 +4,9 @@
 ci:
     .ci/run
 
-# Run the tests.
-test:
-    cargo test
+# Run the tests. The first build is slower than with a plain `cargo test`, but builds after an edit are faster.
+test *args:
+    CARGO_INCREMENTAL=1 cargo test {{args}}
 
 fmt:
     cargo fmt --all

@@ -1,11 +1,15 @@
 //! Layer 4: reads TOML files (scenarios and node configurations) and reports the position of each error.
 
+mod item;
+
 use core::ops::Range;
 use std::format;
 use std::string::{String, ToString};
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use serde::de::DeserializeOwned;
+
+use self::item::{Item, Mismatch};
 
 /// An error in a TOML file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,20 +48,14 @@ impl Problem {
 
 /// Parses `text`, the contents of a TOML file.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
-    toml::from_str(text).map_err(|error| {
-        let (message, allowed) = split_expected(error.message());
-        Problem { message, span: error.span(), allowed }
+    Item::parse(text).and_then(T::deserialize).map_err(|Mismatch(error)| {
+        let (message, allowed) = split_expected(&error.0);
+        Problem { message, span: error.1, allowed }
     })
 }
 
 /// Splits a parser error message into the error itself and a description of the expected input.
 fn split_expected(message: &str) -> (String, Option<String>) {
-    if message == "wanted exactly 1 element, more than 1 element" {
-        return (
-            "too many settings".into(),
-            Some("one per table; start a new table for each setting".into()),
-        );
-    }
     let Some((wrong, expected)) = message.split_once(", expected ") else { return (message.into(), None) };
     let expected = match expected {
         "u8" => "a whole number up to 255",
@@ -85,6 +83,38 @@ mod tests {
         let (_, allowed) = split_expected("invalid type: string \"x\", expected u16");
         assert_eq!(allowed.as_deref(), Some("a whole number up to 65535"));
         assert_eq!(split_expected("missing field `nodes`").1, None);
+    }
+
+    #[test]
+    fn every_kind_of_value_is_read_as_the_toml_crate_reads_it() {
+        let text = "a = 'x'\n\"b\\u0021\" = \"\\t\"\nc = [-1_000, +7, 0xff, 0b11, 1.5e3, -inf, true]\n[[d.e]]\nf = {}";
+        assert_eq!(read::<toml::Table>(text), Ok(text.parse().expect("valid TOML")));
+    }
+
+    #[test]
+    fn values_and_errors_have_their_own_positions() {
+        #[derive(Debug, serde::Deserialize)]
+        struct Outer {
+            inner: Inner,
+        }
+        #[derive(Debug, serde::Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Inner {
+            seed: toml::Spanned<u64>,
+        }
+        let seed = read::<Outer>("inner.seed = 18446744073709551615").expect("the largest seed").inner.seed;
+        assert_eq!((seed.span(), seed.into_inner()), (13..33, u64::MAX));
+        for (text, wrong) in [
+            ("inner.seed = 18446744073709551616", "18446744073709551616"),
+            ("inner.seed = -1", "-1"),
+            ("inner.seed = 2026-01-01", "2026-01-01"),
+            ("inner.sede = 1", "sede"),
+            ("inner = {}", "{}"),
+            ("inner = [1]", "[1]"),
+        ] {
+            let span = read::<Outer>(text).expect_err(text).span.expect("a position");
+            assert_eq!(&text[span], wrong);
+        }
     }
 
     #[test]

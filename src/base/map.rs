@@ -78,10 +78,15 @@ impl<K: Eq + Hash, V: Hash> Hash for Map<K, V> {
 /// Prints the entries sorted by the `Debug` output of their keys, because the map is unordered.
 impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Map<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut entries: Vec<_> = self.0.iter().map(|entry| (format!("{:?}", entry.0), entry)).collect();
-        entries.sort_by(|one, other| one.0.cmp(&other.0));
-        f.debug_map().entries(entries.into_iter().map(|(_, entry)| entry)).finish()
+        print_sorted(self.0.iter().map(|(key, value)| (key as _, value as _)).collect(), f)
     }
+}
+
+/// This function is not generic, because each instance of a sort takes long to compile.
+fn print_sorted(entries: Vec<(&dyn fmt::Debug, &dyn fmt::Debug)>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let mut entries: Vec<_> = entries.into_iter().map(|entry| (format!("{:?}", entry.0), entry)).collect();
+    entries.sort_by(|one, other| one.0.cmp(&other.0));
+    f.debug_map().entries(entries.into_iter().map(|(_, entry)| entry)).finish()
 }
 
 #[cfg(test)]

@@ -354,7 +354,7 @@ mod tests {
         let names = || Options::NAMES.iter().copied().filter(|name| *name != "timeout");
         let line = |name| format!("{name} = {}\n", if name == "sloppy" { "true" } else { "1" });
         let group: Group =
-            toml::from_str(&names().map(line).collect::<String>()).expect("every knob is a key");
+            crate::file::read(&names().map(line).collect::<String>()).expect("every knob is a key");
         assert!(names().all(|name| knobs(&group).iter().any(|knob| knob.0 == name)));
     }
 }
