@@ -277,9 +277,11 @@ impl Refetch {
         unsettled.is_empty()
     }
 
-    /// Returns the slots for which a replica may still supply more data.
-    pub fn unknown_slots(&self) -> BTreeSet<Slot> {
-        self.unknown.iter().flat_map(|(_, part)| part.slots()).collect()
+    /// Returns the slots for which a replica may still supply more data. The iterator is lazy, because a waiting repair
+    /// asks in every step and usually needs only the first of thousands of slots.
+    pub fn unknown_slots(&self) -> impl Iterator<Item = Slot> {
+        let mut seen = BTreeSet::new();
+        self.unknown.iter().flat_map(|(_, part)| part.slots()).filter(move |&slot| seen.insert(slot))
     }
 
     /// Returns the merged data from all replicas, or `None` if a replica has not finished sending or the memory limit
@@ -393,7 +395,7 @@ mod tests {
         };
         assert!(refetch.take(NodeId(2), content));
         assert!(refetch.found().is_some() && refetch.is_shared());
-        assert_eq!(refetch.unknown_slots(), [Slot(7), Slot(20)].into());
+        assert_eq!(refetch.unknown_slots().collect::<BTreeSet<_>>(), [Slot(7), Slot(20)].into());
         let known = |slot| refetch.is_known(Slot(slot), &[NodeId(1), NodeId(2)]);
         assert!(known(7) && known(9) && !known(20) && !refetch.is_known(Slot(7), &[NodeId(1)]));
     }

@@ -207,8 +207,8 @@ impl TableRepairTask {
     /// Returns whether every position in the damaged ranges is settled. A position is settled if at least one other
     /// replica has sent its data for that position or reported the data as permanently lost.
     fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
-        let slots = self.refetch.unknown_slots().into_iter().filter(|&slot| placement.owns(me, slot));
-        slots.into_iter().all(|slot| {
+        let mut slots = self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot));
+        slots.all(|slot| {
             let others = placement.replicas(slot).iter().copied().filter(|&node| node != me);
             self.refetch.is_known(slot, &others.collect::<Vec<_>>())
         })
