@@ -14,6 +14,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const SUSPECT_AFTER: Duration = Duration::from_secs(5);
 
 /// A group of nodes that share one clock. The test controls which messages are delivered.
+#[derive(Clone)]
 pub(super) struct Party {
     pub views: Vec<ClusterView>,
     now: Instant,
@@ -382,6 +383,7 @@ fn the_number_of_members_in_a_view_is_limited() {
 
 /// A group of members that gossip like real nodes. Each member sends gossip to two of its watchers and to two random
 /// members. Only the random members reply.
+#[derive(Clone)]
 struct Crowd {
     party: Party,
     told: u64,
@@ -499,9 +501,10 @@ fn per_member_gossip_cost_does_not_grow_with_cluster_size() {
 /// them. Asking about a nonexistent member costs only the bytes of its ID.
 #[test]
 fn descriptions_of_unknown_layout_members_are_requested_explicitly() {
+    let mut settled = Crowd::new(240);
+    (0..40).for_each(|_| settled.round(|_| true));
     let rounds = |expected: u64| {
-        let mut crowd = Crowd::new(240);
-        (0..40).for_each(|_| crowd.round(|_| true));
+        let mut crowd = settled.clone();
         let mut fresh =
             ClusterView::new(card(7, 2), EVERY, SUSPECT_AFTER, GossipLimits::default(), Instant::ZERO);
         let known = crowd.party.views[8].tell(&mut crowd.party.rng, Audience::Neighbour, LayoutId::default());

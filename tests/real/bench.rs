@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::kit::{Node, Scratch, Value, free_ports, kvnode};
+use crate::kit::{Node, Scratch, Value, eventually, free_ports, kvnode};
 
 /// Runs `kvnode bench` against the server on `port` and returns its JSON output.
 fn bench(port: u16, more: &[&str]) -> Json {
@@ -45,7 +45,11 @@ fn a_benchmark_counts_the_requests_that_the_node_served() {
 
     // A read-only benchmark gets no hits if its keys are missing.
     assert_eq!(node.connect().call(&["DEL", "bench:000000000000"]), Value::Integer(1));
-    let result = bench(ports[0], &["--mix", "get", "--keys", "1", "--loaded", "--duration", "100ms"]);
+    // On a busy machine, so short a run may end before the first reply.
+    let result = eventually("a reply", || {
+        let result = bench(ports[0], &["--mix", "get", "--keys", "1", "--loaded", "--duration", "100ms"]);
+        (result["operations"] != 0).then_some(result)
+    });
     assert!(result["missing"].as_u64() > Some(0) && result["missing"] == result["operations"], "{result}");
 }
 

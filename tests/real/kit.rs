@@ -35,9 +35,11 @@ impl Drop for Scratch {
 /// while the node is down.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // The process ID selects a range of a hundred ports, so concurrent test processes rarely share a range.
-    let first = 10_000 + std::process::id() % 200 * 100;
-    let ports = std::iter::repeat_with(|| (first + NEXT.fetch_add(1, Ordering::Relaxed) % 100) as u16);
+    // The process ID selects the first port, so concurrent test processes rarely want the same port at the same time.
+    // One process never hands out a port twice: the port may belong to a node that another test has stopped.
+    let first = std::process::id() % 200 * 100;
+    let ports =
+        std::iter::repeat_with(|| 10_000 + ((first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16);
     ports.filter(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok()).take(count).collect()
 }
 

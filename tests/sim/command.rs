@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::LazyLock;
 
 use serde_json::Value;
 
@@ -16,9 +17,14 @@ impl Folder {
         Folder(path)
     }
 
-    /// Writes the small scenario to a file, applying the given substitutions.
+    /// Writes the light scenario to a file, applying the given substitutions.
     pub fn scenario(&self, name: &str, replaced: &[(&str, &str)]) -> PathBuf {
-        let mut text = fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
+        self.variant(LIGHT, name, replaced)
+    }
+
+    /// Writes the scenario at the path `original` to a file, applying the given substitutions.
+    fn variant(&self, original: &str, name: &str, replaced: &[(&str, &str)]) -> PathBuf {
+        let mut text = fs::read_to_string(original).expect("the scenario exists");
         for (from, to) in replaced {
             assert!(text.contains(from), "{from}");
             text = text.replacen(from, to, 1);
@@ -49,7 +55,7 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
 /// In `kvsim list | head -1`, for example, `head` closes the pipe early.
 #[test]
 fn a_closed_pipe_is_not_a_failure() {
-    for arguments in [&["list"][..], &["schema"], &["run", "tests/sim/small.toml", "--seed", "42"]] {
+    for arguments in [&["list"][..], &["schema"], &["run", LIGHT, "--seed", "42"]] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         let mut command = command(arguments.iter().copied());
@@ -76,6 +82,7 @@ pub fn json(output: &Output) -> Value {
 }
 
 pub const SMALL: &str = "tests/sim/small.toml";
+pub const LIGHT: &str = "tests/sim/light.toml";
 
 /// A scenario that fails even though the store works as intended, because quorums do not provide linearizability.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
@@ -85,7 +92,7 @@ pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run
                           [expect]\nholds = [\"linearizable\"]\n\n\
                           [[fault]]\npause = { at = \"2s\", for = \"100ms\", node = \"n3\" }\n";
 
-/// The substitution that switches the small scenario to strict quorums, in which only replicas count.
+/// The substitution that switches a scenario to strict quorums, in which only replicas count.
 const QUORUM: (&str, &str) = ("nodes = 5", "nodes = 5\nconsistency = \"quorum\"");
 
 /// Patterns for machine-dependent values, and their replacements.
@@ -154,7 +161,7 @@ fn a_short_report_fits_on_the_screen_and_uses_colour() {
 #[test]
 fn availability_has_no_gaps_while_clients_wait() {
     let folder = Folder::new("gaps");
-    let report = out(&run(&folder.scenario("quorum.toml", &[QUORUM]), &[]));
+    let report = out(&run(&folder.variant(SMALL, "quorum.toml", &[QUORUM]), &[]));
     let has_gap = |name: &str| {
         let row = report.lines().find_map(|line| line.strip_prefix(name)).expect("the row");
         row.rsplit_once(" █ ").expect("a legend").0.trim().contains(' ')
@@ -172,16 +179,19 @@ fn a_scenario_can_be_run_by_name_without_specifying_a_seed() {
     assert_eq!(object["replay"], format!("kvsim run scenarios/little.toml --seed {}", object["seed"]));
 }
 
+static SMALL_AS_JSON: LazyLock<Output> =
+    LazyLock::new(|| run(Path::new(SMALL), &["--json", "--check-determinism"]));
+
 #[test]
 fn the_same_seed_gives_the_same_json_output() {
-    let output = run(Path::new(SMALL), &["--json", "--check-determinism"]);
+    let output = SMALL_AS_JSON.clone();
     assert_eq!(code(&output), 0);
     insta::with_settings!({ filters => WALL_CLOCK }, { insta::assert_snapshot!(out(&output)) });
 }
 
 #[test]
 fn every_field_that_tools_rely_on_exists() {
-    let object = json(&run(Path::new(SMALL), &["--json"]));
+    let object = json(&SMALL_AS_JSON);
     for field in ["scenario", "verdict", "trace_hash", "state_hash", "replay"] {
         assert!(object[field].is_string(), "{field}");
     }
@@ -208,7 +218,7 @@ fn every_field_that_tools_rely_on_exists() {
 #[test]
 fn each_verdict_maps_to_the_correct_exit_code() {
     let folder = Folder::new("verdicts");
-    let short = ("duration = \"10s\"", "duration = \"10s\"\nevents_max = 5000");
+    let short = ("duration = \"10s\"", "duration = \"10s\"\nevents_max = 1000");
     // The partition lasts until the end of the run, and the cluster has no time to recover.
     let hasty = [("settle = \"30s\"", "settle = \"1ms\""), ("for = \"3s\", ", "")];
     let idle = ("restart = { at = \"6s\", node = \"n2\" }", "restart = { at = \"6s\", node = \"n3\" }");
@@ -247,7 +257,7 @@ fn each_verdict_maps_to_the_correct_exit_code() {
 fn a_write_that_exists_only_as_hints_is_delayed_but_not_lost() {
     let folder = Folder::new("late");
     let hasty = [("settle = \"30s\"", "settle = \"1ms\"\nheal_every = \"0s\""), ("for = \"3s\", ", "")];
-    let object = json(&run(&folder.scenario("late.toml", &hasty), &["--json"]));
+    let object = json(&run(&folder.variant(SMALL, "late.toml", &hasty), &["--json"]));
     assert!(object["facts"]["stood_in"].as_u64() > Some(0), "{object}");
     assert_eq!(object["verdict"], "liveness", "{object}");
 }
@@ -286,7 +296,7 @@ fn invalid_arguments_and_files_cause_exit_code_2_and_an_explanation() {
 fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     let folder = Folder::new("history");
     let target = folder.0.join("out");
-    let scenario = folder.scenario("quorum.toml", &[QUORUM]);
+    let scenario = folder.variant(SMALL, "quorum.toml", &[QUORUM]);
     let output = run(&scenario, &["--verbose", "--out", target.to_str().expect("valid UTF-8")]);
     assert_eq!(code(&output), 0);
     let report = fs::read_to_string(target.join("report.txt")).expect("the report");
@@ -321,7 +331,7 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
 #[test]
 fn a_history_is_checked_against_the_guarantees_of_its_scenario() {
     let folder = Folder::new("sloppy");
-    let output = run(Path::new(SMALL), &["--out", folder.0.to_str().expect("valid UTF-8")]);
+    let output = run(Path::new(LIGHT), &["--out", folder.0.to_str().expect("valid UTF-8")]);
     assert_eq!(code(&output), 0);
     let path = folder.0.join("history.jsonl");
     let path = path.to_str().expect("valid UTF-8");
@@ -386,7 +396,7 @@ fn the_page_is_self_contained_and_well_formed_and_shows_every_fault() {
     // Healed copies are disabled, because the first copy that failed to recover would end the run.
     let hasty = [("settle = \"30s\"", "settle = \"1ms\"\nheal_every = \"0s\""), ("for = \"3s\", ", "")];
     let failing = folder.scenario("hasty <&>.toml", &[&[QUORUM], &hasty[..]].concat());
-    for (scenario, verdict) in [(PathBuf::from(SMALL), "pass"), (failing, "liveness")] {
+    for (scenario, verdict) in [(PathBuf::from(LIGHT), "pass"), (failing, "liveness")] {
         let path = folder.0.join("page.html");
         let output = run(&scenario, &["--json", "--html", path.to_str().expect("valid UTF-8")]);
         let (object, page) = (json(&output), fs::read_to_string(&path).expect("the page"));

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::command::{Folder, SMALL, code, json, kvsim, out};
+use crate::command::{Folder, LIGHT, code, json, kvsim, out};
 
 const FAILURE: &str = "tests/sim/small-failure.toml";
 const PASSES: &str = "\nwith the changes\nPASS: ";
@@ -96,22 +96,22 @@ fn the_explanation_of_a_healed_copy_continues_in_the_copy() {
 
 #[test]
 fn a_run_that_passes_cannot_be_explained() {
-    let output = kvsim(["explain", SMALL, "--seed", "42"]);
+    let output = kvsim(["explain", LIGHT, "--seed", "42"]);
     let complaint = String::from_utf8_lossy(&output.stderr);
     assert!(code(&output) == 2 && complaint.contains("the verdict is pass"), "{complaint}");
 }
 
 #[test]
 fn the_debugger_traces_data_and_suspicions_to_their_origin() {
-    let told = debug(SMALL, "42", "until n1 down n4; why n1 down n4; show n1");
+    let told = debug(LIGHT, "42", "until n1 down n4; why n1 down n4; show n1");
     assert!(told.contains("suspects ") && told.contains("since event #"), "{told}");
-    let told = debug(SMALL, "42", "until n3 has k1; next 300; why n3 has k1; show k1; why c0");
+    let told = debug(LIGHT, "42", "until n3 has k1; next 300; why n3 has k1; show k1; why c0");
     assert!(told.contains("→ n3 has c") && told.contains("replica 1"), "{told}");
 }
 
 #[test]
 fn the_debugger_rewinds_to_the_moment_an_event_occurred() {
-    let told = debug(SMALL, "42", "until fact hint_stored; goto 6s; since fact member_down; next n2; back 2");
+    let told = debug(LIGHT, "42", "until fact hint_stored; goto 6s; since fact member_down; next n2; back 2");
     let moments: Vec<u64> =
         told.lines().filter_map(|line| line.strip_prefix('#')?.split(' ').next()?.parse().ok()).collect();
     let [stored, six, since, next, back] = moments[..] else { panic!("{told}") };
@@ -132,11 +132,11 @@ fn the_debugger_explains_why_a_command_fails() {
         ("why op 0", "numbered from 1"),
         ("undo", "there is no change to undo"),
     ] {
-        let output = kvsim(["debug", SMALL, "--seed", "42", "-x", commands]);
+        let output = kvsim(["debug", LIGHT, "--seed", "42", "-x", commands]);
         let told = String::from_utf8_lossy(&output.stderr);
         assert!(code(&output) == 1 && told.contains(complaint), "{commands}: {told}");
     }
-    let output = kvsim(["debug", SMALL, "--seed", "42", "--json", "-x", "next 5"]);
+    let output = kvsim(["debug", LIGHT, "--seed", "42", "--json", "-x", "next 5"]);
     let object: Value = json(&output);
     assert_eq!((&object["event"], &object["error"]), (&5.into(), &Value::Null));
 }
@@ -145,7 +145,7 @@ fn the_debugger_explains_why_a_command_fails() {
 #[test]
 fn a_fault_injected_in_the_debugger_changes_the_run() {
     let told = debug(
-        SMALL,
+        LIGHT,
         "42",
         "goto 2s; fault crash = { node = \"n3\", for = \"1s\" }; goto 2500ms; show; verdict",
     );

@@ -35,12 +35,20 @@ cache_bytes = 0
 count = 4
 keys = 40
 start = "2s"
-think = { min = "10ms", max = "40ms" }
-value_bytes = { min = 16, max = 256 }
 "#;
 
+/// The clients' load, which completes the `[clients]` table of [`CALM`].
+const FULL: &str = "think = { min = \"10ms\", max = \"40ms\" }\nvalue_bytes = { min = 16, max = 256 }\n";
+/// A quarter of the requests. The values are four times as large, so that the nodes write as many tables.
+const QUARTER: &str = "think = { min = \"40ms\", max = \"160ms\" }\nvalue_bytes = { min = 64, max = 1024 }\n";
+const LOAD: &str = if cfg!(debug_assertions) { QUARTER } else { FULL };
+
 fn scenario(more: &str) -> Arc<Scenario> {
-    let text = format!("{CALM}\n{more}\n");
+    scenario_under(LOAD, more)
+}
+
+fn scenario_under(load: &str, more: &str) -> Arc<Scenario> {
+    let text = format!("{CALM}{load}\n{more}\n");
     Arc::new(Scenario::read(&text, "faults").unwrap_or_else(|problem| panic!("{more}: {problem:?}")))
 }
 
@@ -49,8 +57,8 @@ fn ended(more: &str) -> Ended {
 }
 
 /// Runs five nodes with the given faults. The run must pass, and each fault must have an effect.
-fn effective(more: &str) -> Ended {
-    let ended = ended(more);
+fn effective(load: &str, more: &str) -> Ended {
+    let ended = run::run(scenario_under(load, more), 42, false, &mut |_| {});
     assert_eq!(ended.verdict, Verdict::Pass, "{more}: {:?}", ended.reasons);
     let effects = ended.world.faults().iter().zip(ended.world.effects());
     for (fault, effect) in effects {
@@ -65,8 +73,12 @@ fn effective(more: &str) -> Ended {
 /// Simulates several faults in a single run to save time. The faults occur at different times or on different nodes,
 /// and their effects are measured separately.
 fn family(faults: &[&str]) -> Ended {
+    family_under(LOAD, faults)
+}
+
+fn family_under(load: &str, faults: &[&str]) -> Ended {
     let faults: Vec<String> = faults.iter().map(|fault| format!("[[fault]]\n{fault}")).collect();
-    effective(&faults.join("\n"))
+    effective(load, &faults.join("\n"))
 }
 
 #[test]
@@ -143,14 +155,18 @@ fn node_slowdowns_take_effect_and_are_tolerated() {
     ]);
 }
 
+/// The errors strike only a few percent of the disk operations, so this test needs the full load.
 #[test]
 fn disk_failures_take_effect_and_are_tolerated() {
-    let ended = family(&[
-        r#"error = { at = "3s", for = "2s", node = "n1", on = "write", share = "5%" }"#,
-        r#"error = { at = "5s", for = "2s", node = "n2", on = "sync", share = "30%" }"#,
-        r#"error = { at = "3s", for = "6s", node = "n3", on = "read", share = "3%" }"#,
-        r#"full = { at = "7s", for = "2s", node = "n4" }"#,
-    ]);
+    let ended = family_under(
+        FULL,
+        &[
+            r#"error = { at = "3s", for = "2s", node = "n1", on = "write", share = "5%" }"#,
+            r#"error = { at = "5s", for = "2s", node = "n2", on = "sync", share = "30%" }"#,
+            r#"error = { at = "3s", for = "6s", node = "n3", on = "read", share = "3%" }"#,
+            r#"full = { at = "7s", for = "2s", node = "n4" }"#,
+        ],
+    );
     let recovered = ended.world.facts().find(|(fact, _)| *fact == Fact::Recovered);
     assert!(recovered.is_some_and(|(_, count)| count >= 2), "both nodes must be restarted: {recovered:?}");
 }
@@ -264,8 +280,9 @@ fn a_swarm_picks_different_fault_kinds_for_different_seeds_and_reports_them() {
 
 /// For each of its aims, the adversary finds a target in at least one run, and every run stays identical to its twin.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn the_adversary_finds_a_target_for_every_aim() {
-    let text = CALM.replace("duration = \"10s\"", "duration = \"20s\"");
+    let text = CALM.replace("duration = \"10s\"", "duration = \"20s\"") + LOAD;
     let text = text + "[adversary]\nevery = \"200ms\"\nfor = { min = \"200ms\", max = \"2s\" }\n";
     let scenario = Arc::new(Scenario::read(&text, "faults").expect("a scenario"));
     let mut missed = Vec::from(Aim::ALL);
@@ -287,7 +304,7 @@ fn the_adversary_finds_a_target_for_every_aim() {
 const ALONE: &str = "w = 1\nr = 1\nn = 1\nsloppy = false";
 
 fn alone(more: &str) -> Ended {
-    let text = format!("{CALM}\n[[fault]]\nwipe = {{ at = \"6s\", for = \"1s\", node = \"n2\" }}\n");
+    let text = format!("{CALM}{LOAD}\n[[fault]]\nwipe = {{ at = \"6s\", for = \"1s\", node = \"n2\" }}\n");
     let text = text.replace("nodes = 5", &format!("nodes = 5\n{ALONE}"));
     let text = text.replace("settle = \"30s\"", &format!("settle = \"30s\"\n{more}"));
     let scenario = Scenario::read(&text, "alone").unwrap_or_else(|problem| panic!("{problem:?}"));

@@ -1,5 +1,8 @@
 //! Tests for the simulator from the user's perspective: reproducible worlds, errors in scenario files, and the command
 //! line.
+//!
+//! A debug build simulates about fifteen times more slowly than an optimised one, so it skips the longest tests.
+//! `.ci/run` and `cargo test --release --test sim` run them.
 
 mod command;
 mod damage;

@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use crate::command::{Folder, SMALL, code, command, json, kvsim, out, run};
+use crate::command::{Folder, LIGHT, code, command, json, kvsim, out, run};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("valid UTF-8")
 }
 
-/// Writes the small scenario to a regression file.
+/// Writes the light scenario to a regression file.
 fn regression(folder: &Folder, name: &str, seed: u64, verdict: &str, more: &str) {
     let table = format!(
         "[regression]\nseed = {seed}\nverdict = \"{verdict}\"\n{more}\nstory = \"An example.\"\n\n[storage]"
@@ -21,7 +21,7 @@ fn regression(folder: &Folder, name: &str, seed: u64, verdict: &str, more: &str)
 fn a_regression_must_end_with_its_recorded_verdict() {
     let folder = Folder::new("regressions");
     let replay = || kvsim(["replay", text(&folder.0)]);
-    let object = json(&run(Path::new(SMALL), &["--json"]));
+    let object = json(&run(Path::new(LIGHT), &["--json"]));
     let trace = object["trace_hash"].as_str().expect("a hash");
 
     regression(&folder, "good.toml", 42, "pass", &format!("trace_hash = \"{trace}\""));

@@ -67,7 +67,7 @@ fn a_file_rejected_by_the_parser_does_not_match_the_schema() {
 }
 
 #[test]
-fn a_new_scenario_is_valid_and_passes_and_is_never_overwritten() {
+fn a_new_scenario_is_valid_and_is_never_overwritten() {
     let folder = Folder::new("new");
     let new = |name: &str| {
         let mut command = command(["new", name]);
@@ -80,12 +80,20 @@ fn a_new_scenario_is_valid_and_passes_and_is_never_overwritten() {
     let text = fs::read_to_string(&path).expect("the scenario");
     assert!(text.contains("kvsim run scenarios/mine.toml") && !text.contains("PATH"), "{text}");
     assert!(schema().accepts(&value(&text)));
-    let ended = run(&path, &["--json"]);
-    assert_eq!((code(&ended), &json(&ended)["verdict"]), (0, &Value::from("pass")), "{}", out(&ended));
+    assert!(kvsim::sim::scenario::Scenario::read(&text, "mine").is_ok());
 
     fs::write(&path, text.clone() + "# mine\n").expect("a file");
     assert_eq!(code(&new("mine")), 2);
     assert_eq!(fs::read_to_string(&path).expect("the scenario"), text + "# mine\n");
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
+fn a_new_scenario_passes() {
+    let folder = Folder::new("new-passes");
+    command(["new", "mine"]).current_dir(&folder.0).output().expect("kvsim can be started");
+    let ended = run(&folder.0.join("scenarios/mine.toml"), &["--json"]);
+    assert_eq!((code(&ended), &json(&ended)["verdict"]), (0, &Value::from("pass")), "{}", out(&ended));
 }
 
 #[test]

@@ -241,6 +241,7 @@ fn recorded(name: &str, seed: u64) -> BTreeMap<Bytes, Vec<Operation>> {
 
 /// `KVSIM_OPINIONS` sets the number of seeds per scenario.
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn an_independent_checker_reaches_the_same_verdicts() {
     let seeds: u64 = std::env::var("KVSIM_OPINIONS").map_or(1, |text| text.parse().expect("a number"));
     let (mut histories, mut operations, mut copies, mut broken) = (0, 0, 0, 0);

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::command::{BROKEN, Folder, code, command, json, out};
+use crate::command::{BROKEN, Folder, LIGHT, code, command, json, out};
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
@@ -57,7 +57,7 @@ fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
 
 #[test]
 fn a_run_that_passes_cannot_be_shrunk() {
-    let output = command(["shrink", "tests/sim/small.toml", "--seed", "42"]).output().expect("it starts");
+    let output = command(["shrink", LIGHT, "--seed", "42"]).output().expect("it starts");
     let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(code(&output), 2, "{complaint}");
     assert!(complaint.contains("the verdict is pass") && complaint.contains("kvsim sweep"), "{complaint}");

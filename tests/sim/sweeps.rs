@@ -25,6 +25,8 @@ fn sweep(folder: &Folder, results: &str, arguments: &[&str]) -> (i32, String) {
 fn scenarios(folder: &Folder) -> [PathBuf; 2] {
     let short = [
         ("duration = \"10s\"", "duration = \"3s\"\nheal_every = \"0s\""),
+        // In so short a run, rarer faults would have no effect with some seeds.
+        ("loss = \"0.5%\"\nduplication = \"0.5%\"", "loss = \"5%\"\nduplication = \"5%\""),
         ("start = \"2s\"", "start = \"1s\""),
         ("at = \"4s\", for = \"3s\"", "at = \"1500ms\", for = \"1s\""),
         ("at = \"5s\"", "at = \"1600ms\""),
@@ -98,28 +100,39 @@ fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     assert!(told.contains("0 of 2 runs"), "{told}");
 }
 
-/// The process is killed mid-sweep, leaving a torn last line in its ledger. The resumed sweep produces the same result
-/// as an uninterrupted one.
+/// The sweep has so many seeds that it cannot finish before it is killed.
+#[test]
+fn a_killed_sweep_keeps_its_finished_runs() {
+    let folder = Folder::new("killed");
+    let [good, _] = scenarios(&folder);
+    let path = folder.0.join("killed.jsonl");
+    let plain = [text(&good), "--seeds", "1..1000000", "--json"];
+    let arguments = [&["sweep", "--results", text(&path)], &plain[..]].concat();
+    let mut child = command(arguments).stdout(Stdio::null()).spawn().expect("kvsim can be started");
+    let began = Instant::now();
+    let runs = || fs::read_to_string(&path).unwrap_or_default().matches('\n').count().saturating_sub(1);
+    while runs() < 2 && began.elapsed() < Duration::from_secs(300) {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    child.kill().expect("it runs");
+    child.wait().expect("it ends");
+    let finished = runs();
+    assert!(finished >= 2, "no runs were written");
+    let (_, told) = sweep(&folder, "killed.jsonl", &[&plain[..], &["--resume", "--time", "0s"]].concat());
+    let object: Value = serde_json::from_str(&told).expect("one object");
+    assert_eq!(object["seeds"], finished, "{told}");
+}
+
+/// The ledger ends with a torn line, as if the process had been killed while it recorded the third run.
 #[test]
 fn a_resumed_sweep_gives_the_same_result_as_an_uninterrupted_one() {
     let folder = Folder::new("resume");
     let [good, idle] = scenarios(&folder);
     let plain = [text(&good), text(&idle), "--seeds", "1..4", "--json"];
-    let whole = sweep(&folder, "whole.jsonl", &plain);
-
+    let whole = sweep(&folder, "killed.jsonl", &plain);
     let path = folder.0.join("killed.jsonl");
-    let arguments = [&["sweep", "--results", text(&path)], &plain[..]].concat();
-    let mut child = command(arguments).stdout(Stdio::null()).spawn().expect("kvsim can be started");
-    let began = Instant::now();
-    let lines = || fs::read_to_string(&path).unwrap_or_default().lines().count();
-    while lines() < 3 {
-        assert!(began.elapsed() < Duration::from_secs(300), "no runs were written");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    child.kill().expect("it runs");
-    child.wait().expect("it ends");
-    let written = fs::read_to_string(&path).expect("the ledger");
-    assert!(written.lines().count() < 7, "the sweep was killed too late");
+    let written: String =
+        fs::read_to_string(&path).expect("the ledger").split_inclusive('\n').take(4).collect();
     fs::write(&path, &written[..written.len() - 7]).expect("a torn line");
 
     let resumed = [&plain[..], &["--resume"]].concat();

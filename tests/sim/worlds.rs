@@ -13,9 +13,16 @@ use kvsim::sim::scenario::verdict::Verdict;
 use kvsim::sim::world::World;
 use kvsim::sim::world::operation::Kind;
 
+fn text(name: &str) -> String {
+    std::fs::read_to_string(crate::file(name)).expect("the scenario exists")
+}
+
 fn small() -> Arc<Scenario> {
-    let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
-    Arc::new(Scenario::read(&text, "small").expect("a scenario"))
+    Arc::new(Scenario::read(&text("small.toml"), "small").expect("a scenario"))
+}
+
+fn light() -> Arc<Scenario> {
+    Arc::new(Scenario::read(&text("light.toml"), "light").expect("a scenario"))
 }
 
 fn run_until(world: &mut World, end: Instant) {
@@ -25,7 +32,7 @@ fn run_until(world: &mut World, end: Instant) {
 }
 
 fn hashes(seed: u64) -> (u64, u64) {
-    let mut world = World::new(small(), seed);
+    let mut world = World::new(light(), seed);
     run_until(&mut world, Instant::ZERO + Duration::from_secs(8));
     (world.trace_hash(), world.state_hash())
 }
@@ -61,7 +68,7 @@ fn a_clone_taken_during_a_job_and_a_partition_ends_in_the_same_state_as_the_orig
 
 #[test]
 fn healed_copies_do_not_change_a_run() {
-    let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
+    let text = text("small.toml");
     let ended = |every: &str| {
         let text = text.replace("[storage]", &format!("heal_every = \"{every}\"\n[storage]"));
         run::run(Arc::new(Scenario::read(&text, "small").expect("a scenario")), 42, false, &mut |_| {})
@@ -76,7 +83,7 @@ fn healed_copies_do_not_change_a_run() {
 
 #[test]
 fn a_full_run_passes_and_matches_its_twin() {
-    let ended = run::run(small(), 42, true, &mut |_| {});
+    let ended = run::run(light(), 42, true, &mut |_| {});
     assert_eq!(ended.verdict, Verdict::Pass, "{:?}", ended.reasons);
     for name in ["nodes", "durable", "held", "provenance", "recency", "converge", "hints"] {
         assert!(
@@ -123,7 +130,7 @@ fn clients_with_sessions_see_their_own_writes() {
 /// Each client group runs at its own rate, and clients are numbered consecutively across all groups.
 #[test]
 fn client_groups_run_independently() {
-    let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
+    let text = text("small.toml");
     let groups = "[[clients]]\ncount = 2\nrate = 50\nmix = { get = 1 }\n\n[[clients]]\nmix = { put = 1 }";
     let scenario = Scenario::read(&text.replacen("[clients]", groups, 1), "groups").expect("two groups");
     assert_eq!(scenario.clients.len(), 2);

@@ -114,7 +114,7 @@ fn lower_layers_never_import_higher_ones() {
 /// Returns a finding for each line in `folder`, other than unit tests, that refers to one of the `banned` modules.
 fn references(folder: &str, banned: &[String]) -> Vec<String> {
     let sources: Vec<_> =
-        sources().into_iter().filter(|source| source.path.with_extension("").starts_with(folder)).collect();
+        sources().iter().filter(|source| source.path.with_extension("").starts_with(folder)).collect();
     assert!(!sources.is_empty(), "{folder} does not exist");
     let mut findings = Vec::new();
     for source in sources.iter().filter(|source| !source.path.ends_with("tests.rs")) {
@@ -163,9 +163,10 @@ fn the_core_is_pure() {
                 findings.push(format!("{place}: no {what} in the core; use {instead}"));
             };
             let file = source.path.to_string_lossy().replace('\\', "/");
+            let used: Vec<&str> = words(line).collect();
             for (word, instead) in CORE_BANS {
                 let door = DOORS.iter().any(|(open, home)| open == word && *home == file);
-                if !door && words(line).any(|found| found == *word) {
+                if !door && used.contains(word) {
                     found(word, instead);
                 }
             }
@@ -209,14 +210,15 @@ fn banned_words_do_not_occur() {
     for source in sources() {
         let file = source.path.to_string_lossy().replace('\\', "/");
         for (index, line) in source.code.lines().enumerate() {
+            let used: Vec<&str> = words(line).collect();
             for (word, instead) in BANS {
-                if words(line).any(|found| found == *word) {
+                if used.contains(word) {
                     findings.push(format!("{file}:{}: no {word}; use {instead}", index + 1));
                 }
             }
             let in_core = layer(&source.room).is_some_and(|layer| layer <= CORE);
             for (word, home) in DOORS.iter().filter(|(word, _)| in_core || *word == "bincode") {
-                if file != *home && words(line).any(|found| found == *word) {
+                if file != *home && used.contains(word) {
                     findings.push(format!("{file}:{}: {word} belongs in {home}", index + 1));
                 }
             }
@@ -280,7 +282,7 @@ fn is_fn_head(head: &str) -> bool {
 fn every_file_is_part_of_the_crate() {
     let sources = sources();
     let mut declared = BTreeSet::new();
-    for source in &sources {
+    for source in sources {
         let folder = source.path.parent().expect("every file has a parent directory");
         let stem = source.path.file_stem().expect("a file has a name").to_string_lossy().to_string();
         let home = if stem == "mod" || stem == "lib" { folder.to_path_buf() } else { folder.join(&stem) };

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 pub(crate) struct Source {
     pub(crate) path: PathBuf,
@@ -13,7 +14,13 @@ pub(crate) struct Source {
     pub(crate) code: String,
 }
 
-pub(crate) fn sources() -> Vec<Source> {
+/// Returns all files in `src`. The tests share one copy.
+pub(crate) fn sources() -> &'static [Source] {
+    static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
+    &SOURCES
+}
+
+fn read_sources() -> Vec<Source> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut paths = Vec::new();
     collect(&root.join("src"), &mut paths);

@@ -304,7 +304,8 @@ mod tests {
     #[test]
     fn seeking_past_the_end_stops_at_the_end_of_the_run() {
         // This duration is not a multiple of the check interval.
-        let scenario = Scenario::read(&SMALL.replace("duration = \"10s\"", "duration = \"9100ms\""), "small");
+        let text = include_str!("../../../tests/sim/light.toml");
+        let scenario = Scenario::read(&text.replace("duration = \"10s\"", "duration = \"9100ms\""), "light");
         let mut session = Session::new(Arc::new(scenario.expect("a scenario")), 42);
         session.go_to_end();
         let (end, last) = (session.events(), session.last().map(String::from));

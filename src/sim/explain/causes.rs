@@ -92,7 +92,8 @@ mod tests {
     #[test]
     fn a_queued_request_is_still_the_cause_of_its_response() {
         let text = "[cluster]\nnodes = 1\nn = 1\n[run]\nduration = \"600ms\"\n[clients]\ncount = 30\n\
-                    mix = { get = 1 }\nthink = { min = \"0us\", max = \"50us\" }\n[expect]\nidle = true\n";
+                    start = \"570ms\"\nmix = { get = 1 }\nthink = { min = \"0us\", max = \"50us\" }\n\
+                    [expect]\nidle = true\n";
         let scenario = Arc::new(Scenario::read(text, "busy").expect("a scenario"));
         let mut causes = Causes::default();
         let (mut requests, mut answers, mut waited) = (BTreeMap::new(), 0, 0);

@@ -210,10 +210,14 @@ mod tests {
     }
 
     fn bench() -> Bench {
-        let text = include_str!("../../../tests/sim/small.toml");
-        let mut simulation =
-            Simulation::new(Arc::new(Scenario::read(text, "small").expect("a valid scenario")), 42);
-        simulation.run_until(Instant::ZERO + Duration::from_millis(6_500));
+        static PARTITIONED: std::sync::LazyLock<Simulation> = std::sync::LazyLock::new(|| {
+            let text = include_str!("../../../tests/sim/small.toml");
+            let mut simulation =
+                Simulation::new(Arc::new(Scenario::read(text, "small").expect("a valid scenario")), 42);
+            simulation.run_until(Instant::ZERO + Duration::from_millis(6_500));
+            simulation
+        });
+        let simulation = PARTITIONED.clone();
         let kept = simulation.judge.stable.first_hint().expect("stand-ins keep hints");
         let (keeper, target, key, mut clock) = kept;
         let Dot { actor, counter } = clock.entries()[0];
