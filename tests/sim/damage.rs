@@ -55,7 +55,7 @@ fn run_with_rot(nodes: &[usize], seed: u64) -> Simulation {
 
 #[test]
 fn replicas_repair_the_tables_of_a_node_under_load() {
-    for seed in [42, 43] {
+    for seed in 42..=if cfg!(debug_assertions) { 42 } else { 43 } {
         let Simulation { world, judge } = run_with_rot(&[1], seed);
         let (probe, mut ghost) = (probe(&world), judge.ghost().clone());
         // The bits were flipped directly rather than by a fault, so the judge is unaware of the damage.

@@ -198,6 +198,7 @@ fn record(ops: &[Op], nodes: &[u64]) -> Vec<Operation> {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn the_context_and_visibility_checks_agree_with_an_exhaustive_search() {
     let (mut right, mut wrong, mut missed) = (0, [0, 0], [0, 0]);
     for seed in 0..20_000 {

@@ -68,10 +68,10 @@ fn a_clone_taken_during_a_job_and_a_partition_ends_in_the_same_state_as_the_orig
 
 #[test]
 fn healed_copies_do_not_change_a_run() {
-    let text = text("small.toml");
+    let text = text("light.toml");
     let ended = |every: &str| {
         let text = text.replace("[storage]", &format!("heal_every = \"{every}\"\n[storage]"));
-        run::run(Arc::new(Scenario::read(&text, "small").expect("a scenario")), 42, false, &mut |_| {})
+        run::run(Arc::new(Scenario::read(&text, "light").expect("a scenario")), 42, false, &mut |_| {})
     };
     let (often, never) = (ended("1s"), ended("0s"));
     assert_eq!((often.verdict, never.verdict), (Verdict::Pass, Verdict::Pass), "{:?}", often.reasons);
