@@ -255,7 +255,10 @@ impl Judge {
         let is_steady = steady::period_of(self.ghost.steady.all(), operation).is_some();
         let present = if is_steady { &promise.less(harmed) } else { &lasting };
         self.audit.acknowledged(present, replicas, world.hosts(), &mut self.stable, now);
-        self.audit.promise(lasting);
+        // Once a replica has forgotten its votes, an older state with a higher ballot can replace this write.
+        if !(operation.is_strong && self.ghost.has_forgotten(&operation.key)) {
+            self.audit.promise(lasting);
+        }
     }
 
     /// Returns whether the chain check can identify the proposal behind an acknowledged write. A single replica makes

@@ -106,7 +106,8 @@ impl World {
         self.strike(node);
         self.crash(node, Unsynced::Lost);
         self.hosts[node].harmed = false;
-        self.effects[index].effective = amount > 0;
+        // An old copy has an effect even if it replaces an empty disk.
+        self.effects[index].effective = amount > 0 || self.hosts[node].disk.used() > 0;
         self.effects[index].amount = amount;
     }
 
