@@ -5,7 +5,7 @@
 //! - [`listing`] converts a run into a [`plan`]: a scenario without random clients or faults. A plan lists every
 //!   operation and every fault so that each can be removed individually.
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
-//! - [`focus`] proposes plans that keep only a few operations.
+//! - [`focus`] proposes plans that keep only a few operations, and [`variants`] proposes random ones.
 //! - An [`attempt`] runs a smaller plan, and the [`shrinker`] keeps trying until no smaller plan reproduces the
 //!   failure.
 //!
@@ -20,3 +20,4 @@ pub mod listing;
 pub mod plan;
 pub mod rewrite;
 pub mod shrinker;
+pub mod variants;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::vec::Vec;
 
 use super::failure::Failure;
-use super::plan::Plan;
-use crate::base::checksum::{checksum, state_hash};
+use super::plan::{Plan, Redraw};
+use crate::base::checksum::{checksum, mix, state_hash};
 use crate::base::time::Instant;
 use crate::sim::drive::run::{self, Ended};
 use crate::sim::judge::check::finding::Finding;
@@ -19,6 +19,8 @@ use crate::sim::world::timing::Timing;
 pub const EVENTS_OF_START: u64 = 300;
 /// The maximum number of additional seeds to try per plan.
 const SEEDS_MAX: u64 = 24;
+/// The percentages of frames, syncs, requests and responses that a rough timing may disturb.
+const ROUGHNESS: [u64; 3] = [4, 10, 25];
 
 /// The details of a run that reproduces the failure.
 #[derive(Clone, Debug)]
@@ -60,27 +62,42 @@ pub struct Tried {
     pub found: Option<(Plan, Seen)>,
 }
 
-/// Runs a plan unchanged, then with starved timing if the plan requests it, then with calm timing, and then with timing
-/// drawn from successive seeds. Starts no further runs once `budget` events have been processed. `missed` contains the
-/// event counts of earlier misses; those runs are not repeated.
+/// Returns the seeds and timings to try for a plan, in order: its own, calm timing, and then new draws.
+fn timings(plan: &Plan) -> impl Iterator<Item = (u64, Timing)> {
+    let drawn = |seed: u64| match plan.redraw {
+        Redraw::Usual => (seed, Timing::recorded()),
+        Redraw::Starved => (seed, Timing::recorded().starved()),
+        // Keeping the seed preserves the times at which the nodes' timers expire.
+        Redraw::Rough => {
+            let seed = mix(mix(plan.seed, 0), seed);
+            (plan.seed, Timing::rough(seed, ROUGHNESS[(seed % ROUGHNESS.len() as u64) as usize]))
+        }
+    };
+    let listed = plan.timing.as_deref().map(|choices| Timing::listed(choices.into()));
+    let own = [
+        Some(listed.unwrap_or_else(|| drawn(plan.seed).1)),
+        (plan.redraw == Redraw::Starved).then(|| Timing::rough(0, 0).starved()),
+        Some(Timing::listed(Vec::new())),
+    ];
+    let own = own.into_iter().flatten().map(|timing| (plan.seed, timing));
+    own.chain([plan.seed].into_iter().chain(0..SEEDS_MAX).map(drawn))
+}
+
+/// Runs a plan with one timing after another. Starts no further runs once `budget` events have been processed. `missed`
+/// contains the event counts of earlier misses; those runs are not repeated.
 pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64, u64>) -> Tried {
     let (text, mut tried) = (plan.text_without_timing(), Tried::default());
     // A rewritten plan may be invalid: for example, one side of a partition may be empty.
     let Ok(scenario) = Scenario::read(&text, "plan") else { return tried };
     let run =
         |seed, timing| run::run(Arc::new(Scenario { timing, ..scenario.clone() }), seed, false, &mut |_| {});
-    let listed = plan.timing.as_deref().map(|choices| Timing::listed(choices.into()));
-    let own = [
-        Some(listed.unwrap_or_else(Timing::recorded)),
-        plan.is_starved.then(Timing::starved),
-        Some(Timing::listed(Vec::new())),
-        Some(Timing::recorded()),
-    ];
-    let own = own.into_iter().flatten().map(|timing| (plan.seed, timing));
     let (mut spent, mut identities) = (0, Vec::new());
-    for (seed, timing) in own.chain((0..SEEDS_MAX).map(|seed| (seed, Timing::recorded()))) {
+    for (seed, timing) in timings(&plan) {
+        if spent > budget {
+            break;
+        }
         let identity = checksum(state_hash(&(seed, &timing)), text.as_bytes());
-        if spent > budget || identities.contains(&identity) {
+        if identities.contains(&identity) {
             continue;
         }
         identities.push(identity);
@@ -104,10 +121,13 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
             || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some();
         let timing = match ended.world.scenario().timing.choices() {
             _ if is_enough => Some(made.into()),
-            Some(_) if plan.is_starved => continue,
+            None if plan.redraw != Redraw::Usual => {
+                spent += ended.world.events();
+                continue;
+            }
             listed => listed,
         };
-        tried.found = Some((Plan { timing, seed, ..plan }, seen));
+        tried.found = Some((Plan { timing, seed, ..plan.clone() }, seen));
         break;
     }
     tried

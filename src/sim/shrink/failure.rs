@@ -31,6 +31,12 @@ impl Failure {
         ["availability", "throughput", "latency", "staleness", "never"].contains(&self.check.as_str())
     }
 
+    /// Returns whether a correct store avoids this failure however many frames are lost or late. Even a correct store
+    /// may miss a limit, or fail to recover if its repair frames are lost.
+    pub fn survives_any_timing(&self) -> bool {
+        self.verdict == Verdict::Safety && !self.is_over_limit()
+    }
+
     /// Returns all failures of a run, each with the first finding that exhibits it. The primary failure comes first.
     /// The list is empty unless the verdict is `safety` or `liveness`.
     pub fn all(ended: &Ended) -> Vec<(Failure, Option<Finding>)> {

@@ -3,6 +3,7 @@
 //! Most failures can be reproduced with only a few operations, and the finding usually suggests which ones. A good
 //! guess saves a lot of time, because removing operations chunk by chunk initially requires many long runs.
 
+use core::ops::RangeBounds;
 use std::collections::{BTreeMap, BTreeSet};
 use std::vec::Vec;
 
@@ -10,10 +11,9 @@ use toml::Value;
 
 use super::attempt::Seen;
 use super::failure::Failure;
-use super::plan::{Part, Plan, span};
+use super::plan::{Part, Plan, Redraw, span};
 use super::rewrite;
 use crate::base::time::{Duration, Instant};
-use crate::sim::scenario::verdict::Verdict;
 
 /// A plan with at most this many operations is also tried with [crowded](rewrite::crowded) memtables.
 const CROWDED_MAX: usize = 64;
@@ -49,12 +49,13 @@ enum Pressure {
 }
 
 /// An operation in a plan.
-struct Timed<'a> {
-    at: u64,
+pub struct Timed<'a> {
+    pub at: u64,
     /// The client's index across all groups.
     client: u32,
-    key: &'a str,
-    part: Part,
+    pub key: &'a str,
+    pub part: Part,
+    pub entry: &'a Value,
 }
 
 impl Focus {
@@ -74,10 +75,8 @@ impl Focus {
         let mut pressures = std::vec![(Pressure::None, usize::MAX)];
         if !failure.is_over_limit() {
             pressures.push((Pressure::Crowded, CROWDED_MAX));
-            // Even a correct store may fail to recover if its repair frames are lost.
-            pressures
-                .extend((failure.verdict == Verdict::Safety).then_some((Pressure::Starved, STARVED_MAX)));
         }
+        pressures.extend(failure.survives_any_timing().then_some((Pressure::Starved, STARVED_MAX)));
         for (base, short) in bases.iter().enumerate() {
             for operations in few(&by_time(short), &short.fault_starts(), seen) {
                 for (pressure, _) in pressures.iter().filter(|(_, most)| operations.len() <= *most) {
@@ -92,9 +91,10 @@ impl Focus {
         Focus { bases, proposals }
     }
 
-    /// Returns the number of proposals that keep at most `most` operations.
-    pub fn count(&self, most: usize) -> usize {
-        self.proposals.iter().take_while(|proposal| proposal.operations.len() <= most).count()
+    /// Returns the indices of the proposals whose number of operations is within `sizes`, in order.
+    pub fn sized(&self, sizes: impl RangeBounds<usize>) -> Vec<usize> {
+        let is_within = |number: &usize| sizes.contains(&self.proposals[*number].operations.len());
+        (0..self.proposals.len()).filter(is_within).collect()
     }
 
     /// Returns the proposal at the given index, or `None` if it does not apply to the plan.
@@ -105,7 +105,7 @@ impl Focus {
         match pressure {
             Pressure::None => Some(plan),
             Pressure::Crowded => rewrite::crowded(&plan),
-            Pressure::Starved => Some(Plan { timing: Some([].into()), is_starved: true, ..plan }),
+            Pressure::Starved => Some(Plan { timing: Some([].into()), redraw: Redraw::Starved, ..plan }),
         }
     }
 }
@@ -120,15 +120,8 @@ fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> BTreeSet<BTree
     let set =
         |some: &[&Timed]| some.iter().map(|operation| operation.part.clone()).collect::<BTreeSet<Part>>();
     let set_at = |places: &[usize]| places.iter().map(|place| operations[*place].part.clone()).collect();
-    let places: BTreeMap<(u32, u64), usize> =
-        operations.iter().enumerate().map(|(place, one)| ((one.client, one.at), place)).collect();
-    // An operation starts after its listed time if its client is busy, and a retry is not listed at all.
-    let place_of =
-        |(client, start): (u32, Instant)| Some(*places.range((client, 0)..=(client, start.0)).next_back()?.1);
     let finding = seen.finding.as_ref();
-    let named = finding.into_iter().flat_map(|finding| &finding.operations);
-    let named: Vec<usize> = named.filter_map(|one| place_of((one.client, one.start))).collect();
-    let failed: Vec<usize> = seen.failed.iter().copied().filter_map(place_of).collect();
+    let (named, failed) = (named(operations, seen), places(operations, seen.failed.iter().copied()));
     let mut few = BTreeSet::from([set_at(&named), set_at(&failed)]);
     for count in NEIGHBOURS {
         let around = named
@@ -161,13 +154,29 @@ fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> BTreeSet<BTree
     few
 }
 
+/// Returns the indices of the operations that the finding refers to.
+pub fn named(operations: &[Timed], seen: &Seen) -> Vec<usize> {
+    let named = seen.finding.iter().flat_map(|finding| &finding.operations);
+    places(operations, named.map(|one| (one.client, one.start)))
+}
+
+/// Returns the indices of the operations that the given clients started at the given times.
+fn places(operations: &[Timed], starts: impl Iterator<Item = (u32, Instant)>) -> Vec<usize> {
+    let places: BTreeMap<(u32, u64), usize> =
+        operations.iter().enumerate().map(|(place, one)| ((one.client, one.at), place)).collect();
+    // An operation starts after its listed time if its client is busy, and a retry is not listed at all.
+    let place_of =
+        |(client, start): (u32, Instant)| Some(*places.range((client, 0)..=(client, start.0)).next_back()?.1);
+    starts.filter_map(place_of).collect()
+}
+
 /// Returns the sizes to try: 1, 4, 16 and so on, ending with `all`.
 fn sizes(all: usize) -> impl Iterator<Item = usize> {
     (0..).map(|power| 4usize.pow(power)).take_while(move |size| size * 2 <= all).chain([all])
 }
 
 /// Returns all operations in a plan, sorted by time.
-fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
+pub fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
     let mut all = Vec::new();
     let mut first = 0;
     for (group, operations) in plan.groups().enumerate() {
@@ -179,7 +188,7 @@ fn by_time(plan: &Plan) -> Vec<Timed<'_>> {
             let at = operation.as_table().and_then(|table| span(table, "at")).unwrap_or_default().0;
             let key = operation.get("key").and_then(Value::as_str).unwrap_or_default();
             let client = first + client(operation);
-            all.push(Timed { at, client, key, part: Part::Operation(group, index) });
+            all.push(Timed { at, client, key, part: Part::Operation(group, index), entry: operation });
         }
         first += operations.iter().map(|operation| client(operation) + 1).max().unwrap_or_default();
     }

@@ -13,7 +13,7 @@ use toml::{Table, Value};
 
 use super::failure::Failure;
 use super::faults;
-use super::plan::{Plan, set_span};
+use super::plan::{Plan, Redraw, set_span};
 use crate::base::bytes::Bytes;
 use crate::base::id::RequestId;
 use crate::base::time::{Duration, Instant};
@@ -28,6 +28,8 @@ use crate::sim::world::timing::Timing;
 
 /// The client group settings, besides the consistency knobs, that also apply to listed operations.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
+/// The expectations that apply only to the scenario's own cluster, settings and schedule.
+const LIMITS: [&str; 6] = ["failures", "throughput", "latency", "staleness", "never", "at_most"];
 
 /// Returns a copy of the scenario that records the timing of each run. Recording does not affect a run.
 pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
@@ -82,14 +84,14 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
         groups.push(group);
     }
     table.insert("clients".into(), groups.into());
-    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed, is_starved: false };
-    expect_only(&mut plan, failure);
+    let mut plan = Plan { table, timing: Some(world.timing().made().into()), seed, redraw: Redraw::Usual };
     // In a short enough run, one failed operation would violate a percentage limit, so the plan uses a count instead.
     if let Some(limit) = scenario.expect.availability {
         plan.table.get_mut("expect").and_then(Value::as_table_mut).and_then(|it| it.remove("availability"));
         let most = limit.failures_max(world.history().len() as u64);
         plan.set("expect", "failures", draws::number(most));
     }
+    expect_only(&mut plan, failure);
     plan
 }
 
@@ -100,6 +102,9 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
     expect.remove("facts");
     expect.remove("breaks");
+    if !failure.is_over_limit() {
+        expect.retain(|key, _| !LIMITS.contains(&key));
+    }
     if let Some(holds) = expect.get_mut("holds").and_then(Value::as_array_mut) {
         holds.retain(|name| name.as_str() == Some(&failure.check));
     }

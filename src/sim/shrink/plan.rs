@@ -45,8 +45,18 @@ pub struct Plan {
     pub timing: Option<Arc<[Choice]>>,
     /// The seed for everything that the plan does not list, such as the nodes' random numbers.
     pub seed: u64,
-    /// Whether attempts also try [starved](timing::Timing::starved) timing.
-    pub is_starved: bool,
+    pub redraw: Redraw,
+}
+
+/// How attempts draw a new timing for a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Redraw {
+    /// As the scenario specifies.
+    Usual,
+    /// See [`Timing::starved`](timing::Timing::starved).
+    Starved,
+    /// See [`Timing::rough`](timing::Timing::rough).
+    Rough,
 }
 
 impl Plan {

@@ -33,6 +33,39 @@ pub fn until(plan: &Plan, end: Duration) -> Plan {
     plan
 }
 
+/// Drops the faults that have ended by `start`. A fault without a duration ends as soon as it begins.
+pub fn without_faults_before(plan: &Plan, start: Duration) -> Plan {
+    let mut plan = plan.clone();
+    plan.faults_mut().retain_mut(|fault| {
+        let end = |body: &mut Table| ["at", "for"].map(|key| span(body, key).unwrap_or_default().0);
+        body(fault).map(end).is_some_and(|[at, lasts]| at + lasts >= start.0)
+    });
+    plan
+}
+
+/// Adds a partition that cuts the link between two nodes from `at` to `end`. If the nodes are the same, it cuts all
+/// links of that node.
+pub fn with_cut(plan: &Plan, nodes: [usize; 2], at: Duration, end: Duration) -> Plan {
+    let nodes = BTreeSet::from(nodes);
+    let groups: Vec<Vec<String>> = nodes.iter().map(|node| [format!("n{}", node + 1)].into()).collect();
+    let mut body = Table::from_iter([("groups".into(), groups.into())]);
+    body.extend((nodes.len() > 1 && plan.nodes() > 2).then(|| ("partial".into(), true.into())));
+    set_span(&mut body, "at", at);
+    set_span(&mut body, "for", Duration(end.0 - at.0));
+    let mut plan = plan.clone();
+    plan.faults_mut().push(Table::from_iter([("partition".into(), body.into())]).into());
+    plan
+}
+
+/// Makes every crash strike at the given kind of moment.
+pub fn with_crashes_on(plan: &Plan, moment: &str) -> Plan {
+    let mut plan = plan.clone();
+    for crash in plan.faults_mut().iter_mut().filter_map(|fault| fault.get_mut("crash")?.as_table_mut()) {
+        crash.insert("on".into(), moment.into());
+    }
+    plan
+}
+
 /// Shortens pauses (periods in which nothing starts or ends) to at most `longest`. If `only` is set, shortens only the
 /// pause with that index. Otherwise, shortens every pause except the one before the first operation or fault.
 pub fn with_pauses(plan: &Plan, longest: Duration, only: Option<usize>) -> Plan {

@@ -1,13 +1,16 @@
 //! [`Shrinker`]: tries smaller plans and adopts each one that still fails in the same way.
 //!
-//! The search starts with a few operations on the affected key, because small runs are fast. It then proceeds in
-//! rounds. Each round shortens the run, removes faults and operations, shortens pauses, removes nodes and settings, and
-//! makes the plan easier to read. Parts are removed in progressively smaller chunks, down to a single part (Zeller,
-//! Hildebrandt: "Simplifying and Isolating Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal:
-//! removing any single part makes the failure disappear.
+//! The search starts with a few operations on the affected key, because small runs are fast. If they do not fail, it
+//! tries to find the failure again in random variants. It then proceeds in rounds. Each round shortens the run, removes
+//! faults and operations, shortens pauses, removes nodes and settings, and makes the plan easier to read. Parts are
+//! removed in progressively smaller chunks, down to a single part (Zeller, Hildebrandt: "Simplifying and Isolating
+//! Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal: removing any single part makes the
+//! failure disappear.
 //!
 //! The shrinker neither spawns threads nor reads a clock. The caller runs the attempts ([`Search`]).
 
+use core::mem;
+use core::ops::RangeBounds;
 use std::collections::BTreeMap;
 use std::vec::Vec;
 
@@ -16,8 +19,9 @@ use toml::Table;
 use super::attempt::{Miss, Seen, Tried, attempt};
 use super::failure::Failure;
 use super::focus::Focus;
-use super::plan::{Part, Plan};
+use super::plan::{Part, Plan, Redraw};
 use super::rewrite;
+use super::variants::Variants;
 use crate::base::time::Duration;
 
 /// The event budgets for reruns with different timings: one each for focusing on a few operations, removing parts, and
@@ -25,10 +29,20 @@ use crate::base::time::Duration;
 const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
-/// Above this number of operations, shrinking piece by piece is slow, so the search first retries the small variants.
+/// The event budgets for finding the failure again in random variants: one for a large plan, for which the only
+/// alternative is a long series of long runs, and one for a plan that has already been reduced.
+const EVENTS_TO_FIND: u64 = 3_000_000;
+const EVENTS_TO_FIND_AGAIN: u64 = 400_000;
+/// The number of random candidates between two checks of the budget.
+const BATCH: usize = 128;
+/// Proposals with more operations than this are slow to run, so they are tried only after the random variants.
+const SMALL: usize = 64;
+/// Above this number of operations, shrinking piece by piece is so slow that the search first retries the variants.
 const LARGE: usize = 256;
-/// The factor by which the budget for that retry exceeds the usual budget.
-const PERSISTENCE: u64 = 4;
+/// If no chunk can be removed from this many chunks of timing choices, the failure depends on most of the timing.
+const CHUNKS_MAX: usize = 32;
+/// The search for smaller variants ends once a plan has this many operations.
+const TINY: usize = 8;
 /// The maximum number of pauses that are shortened individually.
 const PAUSES_MAX: usize = 40;
 
@@ -50,6 +64,10 @@ pub struct Shrinker<'a> {
     missed: BTreeMap<u64, u64>,
     /// The number of runs so far.
     pub runs: u64,
+    /// The number of events in the runs that did not fail in the same way.
+    events: u64,
+    /// The number of random candidates so far.
+    sampled: u64,
     /// The other failures encountered during the search, with their counts.
     pub met: BTreeMap<Failure, u64>,
     search: &'a Search<'a>,
@@ -65,8 +83,8 @@ impl<'a> Shrinker<'a> {
         tell: &'a dyn Fn(&Plan, u64),
     ) -> Shrinker<'a> {
         let (missed, met) = Default::default();
-        let best = Plan { table: Table::new(), timing: None, seed: 0, is_starved: false };
-        Shrinker { failure, best, seen, missed, runs: 0, met, search, tell }
+        let best = Plan { table: Table::new(), timing: None, seed: 0, redraw: Redraw::Usual };
+        Shrinker { failure, best, seen, missed, runs: 0, events: 0, sampled: 0, met, search, tell }
     }
 
     /// Finds the initial plan: part of the listed run if possible, otherwise the whole run. Returns false if even the
@@ -75,30 +93,29 @@ impl<'a> Shrinker<'a> {
         let whole = |number: usize| {
             Some(if number == 0 { listed.clone() } else { Plan { timing: None, ..listed.clone() } })
         };
-        Ok(self.focus(listed, usize::MAX, 1)? || self.adopt(2, 0, &whole)?.is_some())
+        let focus = Focus::new(listed, &self.seen, &self.failure);
+        Ok(self.focus(&focus, ..=SMALL)?
+            || self.vary(listed, EVENTS_TO_FIND)?
+            || self.focus(&focus, SMALL + 1..)?
+            || self.adopt(2, 0, &whole)?.is_some())
     }
 
     /// Shrinks the plan until it is 1-minimal.
     pub fn shrink(&mut self) -> Progress<()> {
-        let size = |plan: &Plan| plan.operations() + plan.faults().len() + plan.nodes();
         if self.best.operations() > LARGE {
-            self.focus(&self.best.clone(), LARGE / 4, PERSISTENCE)?;
+            self.vary(&self.best.clone(), EVENTS_TO_FIND)?;
         }
+        let mut operations = usize::MAX;
         loop {
-            let before = size(&self.best);
-            self.end_earlier()?;
-            self.remove(Plan::fault_parts)?;
-            self.remove(Plan::operation_parts)?;
-            if !self.failure.is_over_limit() {
-                self.shorten_pauses()?;
-                self.remove_nodes()?;
-                self.remove(Plan::setting_parts)?;
-                self.tidy()?;
-            }
-            if size(&self.best) == before {
+            self.reduce()?;
+            let before = mem::replace(&mut operations, self.best.operations());
+            let is_worthwhile = (TINY + 1..before).contains(&operations);
+            if !(is_worthwhile && self.vary(&self.best.clone(), EVENTS_TO_FIND_AGAIN)?) {
                 break;
             }
-            self.focus(&self.best.clone(), usize::MAX, 1)?;
+        }
+        if self.roughen()? {
+            self.reduce()?;
         }
         loop {
             let before = self.best.clone();
@@ -113,6 +130,27 @@ impl<'a> Shrinker<'a> {
             if self.best == before {
                 return Ok(());
             }
+        }
+    }
+
+    /// Simplifies the plan in rounds, until a round removes no operation, fault or node.
+    fn reduce(&mut self) -> Progress<()> {
+        let size = |plan: &Plan| plan.operations() + plan.faults().len() + plan.nodes();
+        loop {
+            let before = size(&self.best);
+            self.end_earlier()?;
+            self.remove(Plan::fault_parts)?;
+            self.remove(Plan::operation_parts)?;
+            if !self.failure.is_over_limit() {
+                self.shorten_pauses()?;
+                self.remove_nodes()?;
+                self.remove(Plan::setting_parts)?;
+                self.tidy()?;
+            }
+            if size(&self.best) == before {
+                return Ok(());
+            }
+            self.focus(&Focus::new(&self.best, &self.seen, &self.failure), ..)?;
         }
     }
 
@@ -138,6 +176,7 @@ impl<'a> Shrinker<'a> {
             self.runs += misses.len() as u64 + u64::from(found.is_some());
             for Miss { identity, events, failure } in misses {
                 self.missed.insert(identity, events);
+                self.events += events;
                 failure.into_iter().for_each(|other| *self.met.entry(other).or_default() += 1);
             }
             if let Some(found) = found {
@@ -155,13 +194,50 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Tries variants of the plan that keep at most `most` operations, with `effort` times the usual budget. Returns
-    /// whether any variant fails in the same way.
-    fn focus(&mut self, plan: &Plan, most: usize, effort: u64) -> Progress<bool> {
-        let focus = Focus::new(plan, &self.seen, &self.failure);
-        let count = focus.count(most);
-        let budget = effort * (EVENTS_TO_FOCUS / count.max(1) as u64).min(EVENTS_TO_REWRITE * 3);
-        Ok(self.adopt(count, budget, &|number| focus.plan(number))?.is_some())
+    /// Tries the proposals whose number of operations is within `sizes`. Returns whether any fails in the same way.
+    fn focus(&mut self, focus: &Focus, sizes: impl RangeBounds<usize>) -> Progress<bool> {
+        let budget = (EVENTS_TO_FOCUS / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
+        let numbers = focus.sized(sizes);
+        Ok(self.adopt(numbers.len(), budget, &|place| focus.plan(numbers[place]))?.is_some())
+    }
+
+    /// Tries random variants of the plan. Returns whether any fails in the same way. A limit applies only to the
+    /// scenario's own schedule, so a plan that violates one is never varied.
+    fn vary(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
+        if self.failure.is_over_limit() {
+            return Ok(false);
+        }
+        let variants = Variants::new(plan, &self.seen, &self.failure);
+        self.sample(budget, &|number| variants.plan(number))
+    }
+
+    /// Tries to replace a timing that depends on many small differences with a few lost or late frames. Returns whether
+    /// it succeeded.
+    fn roughen(&mut self) -> Progress<bool> {
+        self.remove_chunks(Plan::choice_parts, CHUNKS_MAX)?;
+        let best = self.best.clone();
+        let rough = |seed| Some(Plan { timing: None, seed, redraw: Redraw::Rough, ..best.clone() });
+        let is_worthwhile = best.choices().len() > CHUNKS_MAX
+            && best.redraw != Redraw::Rough
+            && self.failure.survives_any_timing();
+        Ok(is_worthwhile && self.sample(EVENTS_TO_FIND_AGAIN, &rough)?)
+    }
+
+    /// Runs random candidates, once each, until one fails in the same way or `budget` events have been processed.
+    /// Returns whether a candidate was adopted.
+    fn sample(&mut self, budget: u64, candidate: &(dyn Fn(u64) -> Option<Plan> + Sync)) -> Progress<bool> {
+        let end = self.events + budget;
+        while self.events < end {
+            let (first, runs) = (self.sampled, self.runs);
+            self.sampled += BATCH as u64;
+            if self.adopt(BATCH, 0, &|number| candidate(first + number as u64))?.is_some() {
+                return Ok(true);
+            }
+            if self.runs == runs {
+                break; // No candidate is valid.
+            }
+        }
+        Ok(false)
     }
 
     /// Tries to end the run shortly after the failure. Also tries to disable healed copies of the world, because a
@@ -199,9 +275,14 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Removes chunks of the parts that `parts_of` lists, working backwards from the end. The first chunk contains
-    /// every part.
+    /// Removes every part that `parts_of` lists and that the failure does not need.
     fn remove(&mut self, parts_of: fn(&Plan) -> Vec<Part>) -> Progress<()> {
+        self.remove_chunks(parts_of, usize::MAX)
+    }
+
+    /// Removes chunks of the parts that `parts_of` lists, working backwards from the end. The first chunk contains
+    /// every part. The chunks get smaller until they are single parts or there are at least `most` of them.
+    fn remove_chunks(&mut self, parts_of: fn(&Plan) -> Vec<Part>, most: usize) -> Progress<()> {
         let mut size = parts_of(&self.best).len().max(1);
         loop {
             let mut end = usize::MAX;
@@ -220,7 +301,7 @@ impl<'a> Shrinker<'a> {
                     None => break,
                 }
             }
-            if size == 1 {
+            if size == 1 || parts_of(&self.best).len() / size >= most {
                 return Ok(());
             }
             size = size.min(parts_of(&self.best).len()).div_ceil(2).max(1);

@@ -9,6 +9,7 @@ use core::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::vec::Vec;
 
+use crate::base::checksum::mix;
 use crate::base::time::{Duration, Instant};
 use crate::node::message::Message;
 
@@ -107,10 +108,12 @@ pub struct Timing {
     listed: Option<Arc<[Choice]>>,
     /// Whether each listed choice has been used.
     used: Vec<bool>,
-    /// The choices drawn so far, if recording is enabled.
-    drawn: Option<Vec<Choice>>,
+    /// The choices drawn so far, if recording is enabled, each with whether it is calm.
+    drawn: Option<Vec<(Choice, bool)>>,
     /// See [`Timing::starved`].
     is_starved: bool,
+    /// The seed and the percentage of a [rough](Timing::rough) source.
+    rough: Option<(u64, u64)>,
 }
 
 /// The hash excludes the recorded choices, because they have no effect on a run.
@@ -118,6 +121,8 @@ impl Hash for Timing {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         if let Some(listed) = &self.listed {
             (listed, &self.used, self.is_starved).hash(hasher);
+        } else if self.is_starved || self.rough.is_some() {
+            (self.is_starved, self.rough).hash(hasher);
         }
     }
 }
@@ -133,10 +138,16 @@ impl Timing {
         Timing { drawn: Some(Vec::new()), ..Timing::default() }
     }
 
-    /// Returns a source that drops and records every repair frame sent while no client is waiting. Everything else is
-    /// calm. A few lost frames can thus mimic a long backlog.
-    pub fn starved() -> Timing {
-        Timing { is_starved: true, drawn: Some(Vec::new()), ..Timing::listed(Vec::new()) }
+    /// Returns a source that loses or delays `percent` of all frames, syncs, requests and responses, and records its
+    /// choices. Everything else is calm, and so is gossip, because some checks assume that news spreads in time.
+    pub fn rough(seed: u64, percent: u64) -> Timing {
+        Timing { rough: Some((seed, percent)), ..Timing::recorded() }
+    }
+
+    /// Makes a recording source drop every repair frame sent while no client is waiting. A few lost frames can thus
+    /// mimic a long backlog.
+    pub fn starved(self) -> Timing {
+        Timing { is_starved: true, ..self }
     }
 
     /// Returns the course of a frame that is lost because the source is [starved](Timing::starved).
@@ -146,7 +157,7 @@ impl Timing {
             return None;
         }
         let course = Course { is_lost: true, ..Course::taking(Duration::ZERO) };
-        self.drawn.as_mut()?.push(Choice { subject, at: now, course });
+        self.drawn.as_mut()?.push((Choice { subject, at: now, course }, false));
         Some(course)
     }
 
@@ -167,10 +178,13 @@ impl Timing {
         if self.listed.is_some() {
             return self.take_nearest(subject, now).unwrap_or(Course::taking(shortest));
         }
-        if let Some(record) = &mut self.drawn {
-            record.push(Choice { subject, at: now, course: drawn });
-        }
-        drawn
+        let Some(record) = &mut self.drawn else { return drawn };
+        let course = match self.rough {
+            Some((seed, percent)) => roughly(subject.kind, mix(seed, record.len() as u64), percent, shortest),
+            None => drawn,
+        };
+        record.push((Choice { subject, at: now, course }, course == Course::taking(shortest)));
+        course
     }
 
     /// Like [`Timing::choose`], for subjects that cannot be lost or duplicated.
@@ -195,10 +209,34 @@ impl Timing {
     pub fn made(&self) -> Vec<Choice> {
         let listed = self.listed.iter().flat_map(|listed| listed.iter().zip(&self.used));
         let used = listed.filter(|(_, is_used)| **is_used).map(|(choice, _)| choice);
-        let mut made: Vec<Choice> = used.chain(self.drawn.iter().flatten()).copied().collect();
-        made.sort_by_key(|choice| (choice.subject, choice.at));
-        made
+        let mut made: Vec<(Choice, bool)> = used.map(|choice| (*choice, false)).collect();
+        made.extend(self.drawn.iter().flatten());
+        made.sort_by_key(|(choice, _)| (choice.subject, choice.at));
+        // A calm choice must be listed only if its event would otherwise take the next choice.
+        let mut kept: Vec<Choice> = Vec::new();
+        for (choice, is_calm) in made.into_iter().rev() {
+            let is_near = |next: &Choice| next.subject == choice.subject && next.at <= choice.at + NEAR;
+            if !is_calm || kept.last().is_some_and(is_near) {
+                kept.push(choice);
+            }
+        }
+        kept.reverse();
+        kept
     }
+}
+
+/// Returns a course for a [rough](Timing::rough) source. Delays range up to half a second, and short ones are as common
+/// as long ones.
+fn roughly(kind: &str, draw: u64, percent: u64, shortest: Duration) -> Course {
+    let below = |purpose: u64, bound: u64| mix(draw, purpose) % bound;
+    if kind == "gossip" || below(0, 100) >= percent {
+        return Course::taking(shortest);
+    }
+    if !is_local(kind) && below(1, 2) == 0 {
+        return Course { is_lost: true, ..Course::taking(Duration::ZERO) };
+    }
+    let delay = Duration::from_micros(100 * (1 + below(2, 10 << below(3, 10))));
+    Course::taking(Duration(shortest.0 + delay.0))
 }
 
 #[cfg(test)]
@@ -208,7 +246,7 @@ mod tests {
     #[test]
     fn a_starved_source_records_the_repairs_that_it_loses() {
         let frame = |kind| Subject { kind, from: 0, to: 1 };
-        let mut timing = Timing::starved();
+        let mut timing = Timing::recorded().starved();
         let mut is_lost = |kind, is_idle| timing.starve(frame(kind), Instant(7), || is_idle).is_some();
         assert!(is_lost("store", true) && !is_lost("store", false) && !is_lost("gossip", true));
         let mut replayed = Timing::listed(timing.made());
@@ -216,6 +254,21 @@ mod tests {
         let calm = Course::taking(Duration(1));
         let lost = [(); 2].map(|()| replayed.choose(frame("store"), Instant(7), calm, calm.takes).is_lost);
         assert_eq!(lost, [true, false]);
+    }
+
+    /// The frames come in bursts, so a calm frame is often close enough to take the choice of a later frame.
+    #[test]
+    fn the_few_choices_of_a_rough_source_reproduce_all_its_courses() {
+        let (subject, calm) = (Subject { kind: "store", from: 0, to: 1 }, Course::taking(Duration(1)));
+        let courses = |timing: &mut Timing| -> Vec<Course> {
+            let at = |frame: u64| Instant::ZERO + Duration::from_millis(frame / 3 * 20 + frame % 3 * 4);
+            (0..300).map(|frame| timing.choose(subject, at(frame), calm, calm.takes)).collect()
+        };
+        let mut rough = Timing::rough(1, 10);
+        let drawn = courses(&mut rough);
+        assert!(drawn.iter().any(|course| course.is_lost) && drawn.iter().any(|course| course.takes > NEAR));
+        assert!(rough.made().len() < 100);
+        assert_eq!(courses(&mut Timing::listed(rough.made())), drawn);
     }
 
     #[test]
