@@ -9,6 +9,7 @@ use crate::node::context::Shared;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::replica::surplus::Surplus;
+use crate::node::timer::Timer;
 use crate::repair::merkle::LEAVES;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
@@ -43,6 +44,11 @@ impl<'a> Look<'a> {
     /// Returns the replicas of a key in ring order, or an empty list while the cluster is forming.
     pub fn replicas(self, key: &[u8]) -> &'a [NodeId] {
         self.replicas_of(slot_of(key))
+    }
+
+    /// Returns the timer that expires next.
+    pub fn next_timer(self) -> Option<Timer> {
+        self.shared.timers.earliest()
     }
 
     /// Returns whether this node knows of `node`.

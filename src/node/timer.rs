@@ -117,6 +117,11 @@ impl Timers {
         self.fronts().map(|entry| entry.0).min()
     }
 
+    /// Returns the timer with the earliest deadline.
+    pub fn earliest(&self) -> Option<Timer> {
+        self.fronts().min().map(|entry| entry.1)
+    }
+
     /// Removes and returns the earliest timer that is due at `now`.
     pub fn pop_due(&mut self, now: Instant) -> Option<Timer> {
         let &(at, timer) = self.fronts().filter(|entry| entry.0 <= now).min()?;

@@ -6,17 +6,21 @@
 //! - [`record`] lists what happened to one key during a run.
 //! - [`trial`] reruns a failing simulation with an event omitted or delayed, and [`needed`] uses such trials to find
 //!   the events on which the failure depends.
+//! - [`chances`] finds the steps in which the nodes of a stuck cluster did nothing.
+//! - [`outage`] acts out the power failure that a failed audit assumes.
 //! - [`diagram`] renders the recorded interactions between clients and nodes as text, and [`drawing`] renders them as
 //!   SVG.
 //! - [`narrative`] summarises the most important events in prose.
 //! - [`explanation`] combines the results into text, a web page or JSON.
 
 pub mod causes;
+pub mod chances;
 pub mod diagram;
 pub mod drawing;
 pub mod explanation;
 pub mod narrative;
 pub mod needed;
+pub mod outage;
 pub mod record;
 pub mod trial;
 pub mod watched;

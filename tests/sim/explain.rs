@@ -152,6 +152,15 @@ fn a_fault_injected_in_the_debugger_changes_the_run() {
     assert!(told.contains("n3   not running") && told.contains(PASSES), "{told}");
 }
 
+#[test]
+fn a_reboot_loses_only_unsynced_data() {
+    let after =
+        |event: &str| debug(FAILURE, "1", &format!("until event {event}; reboot n1; next; diff 99ms"));
+    let (unsynced, synced) = (after("c1 to n1"), after("c1 to n1; until event synced n1"));
+    assert!(unsynced.contains("recovered") && !unsynced.contains("k0 on n1"), "{unsynced}");
+    assert!(synced.contains("recovered") && synced.contains("k0 on n1: nothing → 1"), "{synced}");
+}
+
 /// Opens the small failing scenario in the debugger at the given address and returns one command's output as JSON.
 fn answer_at(address: &str, command: &str) -> Value {
     json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))

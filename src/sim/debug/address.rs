@@ -17,6 +17,7 @@ pub fn of(session: &Session) -> String {
         Edit::Next(Change::Delay(by)) => format!("{at}; delay {}ns; ", by.0),
         Edit::Reseed(salt) => format!("{at}; reseed {salt}; "),
         Edit::Calm => format!("{at}; calm; "),
+        Edit::Reboot(node) => format!("{at}; reboot n{}; ", node + 1),
         Edit::Faults { typed, .. } => format!("{at}; fault {typed}; "),
     });
     format!("{}{}:{}", edits.collect::<String>(), session.events(), fingerprint(session.world()))
@@ -29,7 +30,7 @@ pub fn fingerprint(world: &World) -> String {
 /// Returns the commands that lead from the start of a run to the moment at `address`.
 pub fn commands(address: &str) -> impl Iterator<Item = String> {
     address.split(';').map(str::trim).map(|part| match part.split(' ').next() {
-        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "") => part.into(),
+        Some("omit" | "delay" | "fault" | "reseed" | "calm" | "reboot" | "") => part.into(),
         _ => format!("goto {part}"),
     })
 }

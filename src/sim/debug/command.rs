@@ -19,7 +19,7 @@ use crate::sim::scenario::swarm::draws;
 use crate::sim::world::Change;
 
 /// The syntax and description of each command.
-pub const COMMANDS: [(&str, &str); 27] = [
+pub const COMMANDS: [(&str, &str); 28] = [
     ("next [COUNT]", "step forward one or more events"),
     ("next n3", "go to the next event on a node"),
     ("back [COUNT]", "step back one or more events"),
@@ -43,6 +43,7 @@ pub const COMMANDS: [(&str, &str); 27] = [
     ("delay 10ms", "delay the next event"),
     ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", on = \"now\" }"),
     ("reseed 7", "generate different latencies and operations from now on"),
+    ("reboot NODE", "cut the power of a running node and restart it at once"),
     ("calm", "stop the clients and end all faults, as in a healed copy"),
     ("undo", "undo the last change and rewind to where it was made"),
     ("verdict", "show how the run ends with and without the changes"),
@@ -112,6 +113,7 @@ impl Debugger {
             }
             ["fault", ..] => self.fault(line.trim_start().trim_start_matches("fault")),
             ["reseed", salt] => self.change(Edit::Reseed(number(salt)?.unsigned_abs())),
+            ["reboot", name] => self.change(Edit::Reboot(node(self.session.world(), name)?)),
             ["calm"] => self.change(Edit::Calm),
             ["undo"] if self.session.undo() => Ok(self.place()),
             ["undo"] => Err("there is no change to undo".into()),

@@ -36,6 +36,8 @@ pub enum Edit {
     Reseed(u64),
     /// Stops the clients and ends all faults, as in a healed copy.
     Calm,
+    /// Makes a node lose power and restart.
+    Reboot(usize),
     /// Injects the faults that the user specified in `typed`.
     Faults { typed: String, faults: Vec<Fault> },
 }
@@ -251,6 +253,7 @@ fn apply(world: &mut World, edit: &Edit) {
         Edit::Next(change) => world.change_next(*change),
         Edit::Reseed(salt) => world.reseed(*salt),
         Edit::Calm => world.calm_next(),
+        Edit::Reboot(node) => world.reboot_next(*node),
         Edit::Faults { faults, .. } => faults.iter().for_each(|fault| world.add_fault(fault.clone())),
     }
 }

@@ -31,7 +31,11 @@ pub fn describe(world: &World, event: &Event) -> String {
             format!("{kind} n{} -> n{} {}", from + 1, to + 1, message(cluster, frame))
         }
         Event::Closed { from, to } => format!("{kind} n{} -> n{}", from + 1, to + 1),
-        Event::Start { .. } | Event::Ready { .. } | Event::Wake { .. } | Event::Supervise { .. } => {
+        Event::Start { .. }
+        | Event::Ready { .. }
+        | Event::Wake { .. }
+        | Event::Supervise { .. }
+        | Event::Reboot { .. } => {
             format!("{kind} n{}", whom + 1)
         }
         Event::Synced { sync, .. } => format!("{kind} n{} sync {sync}", whom + 1),

@@ -10,9 +10,11 @@ use std::vec::Vec;
 use minijinja::context;
 use serde_json::{Value, json};
 
+use super::chances::{self, Chance};
 use super::diagram::Diagram;
-use super::needed::{ALIKE, LATE, Map, Nearest, Needed, OMITTED, SENDER};
-use super::record::{Kind, Recorder, Row};
+use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER};
+use super::outage::Outage;
+use super::record::{Kind, Lane, Recorder, Row};
 use super::trial::Trial;
 use super::{drawing, narrative};
 use crate::base::time::Instant;
@@ -41,6 +43,9 @@ pub struct Explanation<'a> {
     key: Option<String>,
     rows: Vec<Row>,
     needed: Needed,
+    /// If the rows continue in a copy of the world: the last event before the copy, and the debugger commands that turn
+    /// the world into that copy.
+    copy: Option<(u64, Vec<String>)>,
     /// The frames that nodes receive while the cluster fails to recover.
     last_frames: Option<String>,
     /// The nearest passing run. Its rows start at the changed event.
@@ -57,18 +62,36 @@ impl<'a> Explanation<'a> {
         let key = key
             .or_else(|| ended.world.history().iter().rfind(|one| one.is_write()).map(|one| one.key.clone()));
         let trial = Trial { scenario: Arc::new(ended.world.scenario().clone()), seed: ended.seed, failure };
-        let (_, Recorder { mut rows, causes, .. }) = trial.record(key.clone(), None);
         let end = finding.as_ref().and_then(end_of);
-        let last = ended.world.events();
+        let audit = end.filter(|_| trial.failure.check == "audit");
+        let outage = audit.and_then(|at| Outage::act_out(&trial, key.clone(), at));
+        let losses =
+            outage.iter().zip(&finding).flat_map(|(outage, finding)| outage.losses(finding)).collect();
+        let end = end.filter(|_| outage.is_none());
+        let (Recorder { mut rows, causes, .. }, copy) = match outage {
+            Some(Outage { after, commands, recorder }) => (recorder, Some((after, commands))),
+            None => {
+                let healed = ended.failed_in_copy().then(|| (ended.world.events(), ["calm".into()].into()));
+                (trial.record(key.clone(), None).1, healed)
+            }
+        };
+        let last = copy.as_ref().map_or(ended.world.events(), |(after, _)| *after);
         // The recorder is one event ahead of the run.
         rows.retain(|row| row.event < causes.noted());
-        let last_frames = (ended.verdict == Verdict::Liveness).then(|| last_frames(&rows));
+        let is_stuck = ended.verdict == Verdict::Liveness;
+        let last_frames = is_stuck.then(|| last_frames(&rows));
         rows.retain(|row| end.is_none_or(|end| row.at <= end));
-        if let Some(calm) = rows.iter_mut().find(|row| row.event > last) {
-            calm.what.insert_str(0, "in a copy of the world, ");
+        if let Some(first) = rows.iter_mut().find(|row| row.event > last) {
+            first.what.insert_str(0, "in a copy of the world, ");
         }
         let most = EVENTS_MAX / (ended.world.events() + ended.heals.effort().1 + EVENTS_OF_START);
-        let needed = Needed::find(&trial, &rows, &causes, last, most.max(40) as usize, map);
+        let mut needed = Needed::find(&trial, &rows, last, most.max(40) as usize, map);
+        if is_stuck {
+            needed.chances = chances::missed(&rows, &stuck_nodes(ended));
+            show_chances(&mut rows, &needed.chances);
+        }
+        needed.losses = losses;
+        needed.mark(&rows, &causes);
         let mut nearest = needed.nearest(&trial, key.as_ref());
         if end.is_none() {
             let matters = |row: &Row| {
@@ -93,6 +116,7 @@ impl<'a> Explanation<'a> {
             key,
             rows,
             needed,
+            copy,
             last_frames,
             nearest,
         })
@@ -110,9 +134,13 @@ impl<'a> Explanation<'a> {
         stuck.chain(self.last_frames.as_deref()).collect()
     }
 
-    /// Returns the last event before the healed copy in which the failure was found, if there is such a copy.
-    fn copied_after(&self) -> Option<u64> {
-        self.ended.failed_in_copy().then(|| self.ended.world.events())
+    /// Returns the address at which the debugger opens the last event of the diagram.
+    fn last_address(&self) -> String {
+        let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
+        match self.copy.as_ref().filter(|(after, _)| *after < last) {
+            Some((after, commands)) => format!("'{after}; {}; {last}'", commands.join("; ")),
+            None => last.to_string(),
+        }
     }
 
     pub fn text(&self) -> String {
@@ -180,7 +208,8 @@ impl<'a> Explanation<'a> {
             "summary": Summary::of(self.ended),
             "story": narrative::tell(&diagram),
             "needed": self.needed,
-            "copied_after": self.copied_after(),
+            "copied_after": self.copy.as_ref().map(|(after, _)| after),
+            "copied_with": self.copy.as_ref().map(|(_, commands)| commands),
             "stuck": self.stuck(),
             "rows": diagram.rows.iter().map(|(_, row)| *row).collect::<Vec<_>>(),
             "nearest": self.nearest.as_ref().map(|nearest| {
@@ -213,9 +242,7 @@ impl<'a> Explanation<'a> {
     fn suggestions(&self) -> Vec<Suggestion> {
         let run = &self.setting.replay;
         let debug = run.replacen("kvsim run", "kvsim debug", 1);
-        let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
-        let copy = self.copied_after().filter(|copy| *copy < last);
-        let last = copy.map_or(last.to_string(), |copy| format!("'{copy}; calm; {last}'"));
+        let last = self.last_address();
         let mut commands = std::vec![(format!("{debug} --at {last}"), "opens the run at its last event")];
         let passing = self.nearest.as_ref().map(|nearest| format!("{debug} --at '{}'", address(nearest)));
         commands.extend(passing.map(|command| (command, "opens the passing run")));
@@ -242,20 +269,51 @@ fn causes(needed: &Needed) -> String {
             "Omitting a frame marked with + prevents this failure only if its duplicates are omitted too.",
         ),
         (SENDER, "An event marked with ^ led to another marked event, or belongs to a marked fault."),
+        (
+            MISSED,
+            "An event marked with ? is a missed chance: the cluster is stuck, and the node never acts on such an \
+             event. This mark is not tested, and the node may be right to do nothing.",
+        ),
+        (
+            LOSS,
+            "The audit assumes a power failure, so a copy of the world suffers one. In an event marked with !, a node \
+             of that copy restarts without data that it had before.",
+        ),
     ];
     let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
     let tried = match needed.tried {
         1 => "One event was omitted.".into(),
         tried => format!("{tried} events were omitted, one at a time."),
     };
-    let none = needed.marks.is_empty().then_some("The failure does not depend on any of them.");
-    used.map(|(_, meaning)| meaning).chain(none).fold(tried, |text, meaning| format!("{text} {meaning}"))
+    let is_tested = |mark: &char| ![MISSED, LOSS].contains(mark);
+    let none =
+        (!needed.marks.values().any(is_tested)).then_some("The failure does not depend on any of them.");
+    none.into_iter()
+        .chain(used.map(|(_, meaning)| meaning))
+        .fold(tried, |text, meaning| format!("{text} {meaning}"))
 }
 
 /// Returns the time at which the failure became visible. A finding from the `durable` check records only when the write
 /// was made, not when it was lost.
 fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
+}
+
+/// Returns the nodes that the failed checks refer to, other than just to report their beliefs.
+fn stuck_nodes(ended: &Ended) -> BTreeSet<Lane> {
+    let findings = ended.checks.iter().filter(|check| !check.ok).flat_map(|check| &check.findings);
+    let nodes = findings.filter(|finding| finding.kind != "beliefs").flat_map(|finding| &finding.nodes);
+    nodes.map(|node| Lane::Node(node.0 as u32)).collect()
+}
+
+/// Adds the absence of any effect to the rows of missed chances.
+fn show_chances(rows: &mut [Row], chances: &[Chance]) {
+    for Chance { event, times } in chances {
+        if let Some(Row { to: Some(node), changes, .. }) = rows.iter_mut().find(|row| row.event == *event) {
+            changes
+                .push(format!("{node} neither sends nor writes anything, as on all {times} such occasions"));
+        }
+    }
 }
 
 /// Lists what the nodes send to each other after the last request or fault. If a cluster does not recover because a

@@ -8,7 +8,7 @@ use std::vec::Vec;
 use serde::Serialize;
 
 use super::diagram::Diagram;
-use super::needed::SENDER;
+use super::needed::{LOSS, MISSED, SENDER};
 use super::record::{Kind, Row};
 
 const SENTENCES_MAX: usize = 12;
@@ -31,13 +31,14 @@ pub fn tell(diagram: &Diagram) -> Vec<Sentence> {
     rows.sort_by_key(|(weight, place, _)| (*weight, *place));
     rows.drain(..rows.len().saturating_sub(SENTENCES_MAX));
     rows.sort_by_key(|(_, place, _)| *place);
-    rows.into_iter().map(|(.., row)| Sentence { event: row.event, text: sentence(row) }).collect()
+    rows.into_iter().map(|(.., row)| Sentence { event: row.event, text: sentence(diagram, row) }).collect()
 }
 
 /// Returns the importance of a row, or `None` if it is routine.
 fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
     let is_marked = diagram.mark(row).is_some_and(|mark| mark != SENDER);
     match row.kind {
+        _ if matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
         Kind::Fault => Some(4),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(3),
@@ -51,7 +52,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
     }
 }
 
-fn sentence(row: &Row) -> String {
+fn sentence(diagram: &Diagram, row: &Row) -> String {
     let [from, to] = [row.from, row.to].map(|lane| lane.map(|lane| lane.to_string()).unwrap_or_default());
     let (what, changes) = (&row.what, row.changes.join(", and "));
     let event = match (row.kind, what.strip_prefix("asks ")) {
@@ -65,7 +66,11 @@ fn sentence(row: &Row) -> String {
         (Kind::Sync | Kind::Job | Kind::Change, _) if what.is_empty() => return format!("Now {changes}."),
         (Kind::Sync | Kind::Job | Kind::Change, _) => format!("On {to}, {what}"),
     };
-    if changes.is_empty() { format!("{event}.") } else { format!("{event}; now {changes}.") }
+    match diagram.mark(row) {
+        _ if changes.is_empty() => format!("{event}."),
+        Some(MISSED) => format!("{event}, but {changes}."),
+        _ => format!("{event}; now {changes}."),
+    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::vec::Vec;
 use serde::{Serialize, Serializer};
 
 use super::causes::Causes;
+use super::chances::Chance;
 use super::record::{Kind, Row};
 use super::trial::Trial;
 use crate::base::bytes::Bytes;
@@ -24,6 +25,8 @@ pub const OMITTED: char = '*';
 pub const LATE: char = '~';
 pub const ALIKE: char = '+';
 pub const SENDER: char = '^';
+pub const MISSED: char = '?';
+pub const LOSS: char = '!';
 
 /// The delays to try for each event, shortest first.
 const DELAYS: [Duration; 5] = [
@@ -47,6 +50,10 @@ pub struct Needed {
     /// Groups of frames with the same description. No single frame in a group is necessary for the failure, but the
     /// failure does not occur if the whole group and all later frames with that description are omitted.
     pub alike: Vec<Vec<u64>>,
+    /// The steps in which the nodes of a stuck cluster could have made progress but did nothing.
+    pub chances: Vec<Chance>,
+    /// The restarts in which a node loses data if the power fails when an audit assumes it does.
+    pub losses: Vec<u64>,
     /// The diagram marks for the events listed above, for other events belonging to the same faults, and for the causes
     /// of all these events.
     pub marks: BTreeMap<u64, char>,
@@ -78,10 +85,9 @@ pub struct Nearest {
 
 impl Needed {
     /// Finds the needed events among `rows`, from the first request or fault onwards. Events after `last` belong to a
-    /// healed copy, so no trial changes them. `most` limits the number of trials of each kind.
-    pub fn find(trial: &Trial, rows: &[Row], causes: &Causes, last: u64, most: usize, map: &Map) -> Needed {
-        let begins = |row: &Row| matches!(row.kind, Kind::Request | Kind::Fault);
-        let all = &rows[rows.iter().position(begins).unwrap_or_default()..];
+    /// copy of the world, so no trial changes them. `most` limits the number of trials of each kind.
+    pub fn find(trial: &Trial, rows: &[Row], last: u64, most: usize, map: &Map) -> Needed {
+        let all = after_startup(rows);
         let rows = &all[..all.partition_point(|row| row.event <= last)];
         let omitted = candidates(rows, &[Kind::Request, Kind::Fault, Kind::Frame, Kind::Job], most);
         let fails = map(omitted.len(), &|place| trial.fails_despite(omitted[place].event, Change::Omit));
@@ -99,7 +105,6 @@ impl Needed {
         }
         needed.find_late(trial, rows, most, map);
         needed.find_alike(trial, groups.into_iter().collect(), map);
-        needed.mark(all, causes);
         needed
     }
 
@@ -127,8 +132,8 @@ impl Needed {
     }
 
     /// An event may qualify for several marks. The mark for the most severe change takes precedence.
-    fn mark(&mut self, rows: &[Row], causes: &Causes) {
-        let marks = &mut self.marks;
+    pub fn mark(&mut self, rows: &[Row], causes: &Causes) {
+        let (rows, marks) = (after_startup(rows), &mut self.marks);
         marks.extend(self.alike.iter().flatten().map(|event| (*event, ALIKE)));
         marks.extend(self.late.iter().map(|late| (late.event, LATE)));
         marks.extend(self.frames.iter().chain(&self.others).map(|event| (*event, OMITTED)));
@@ -140,6 +145,8 @@ impl Needed {
                 marks.entry(row.event).or_insert(SENDER);
             }
         }
+        marks.extend(self.chances.iter().map(|chance| (chance.event, MISSED)));
+        marks.extend(self.losses.iter().map(|event| (*event, LOSS)));
         self.steps = marks.keys().map(|event| causes.step_of(*event)).collect();
     }
 
@@ -155,6 +162,11 @@ impl Needed {
             (ended.verdict == Verdict::Pass).then_some(Nearest { event, change, ended, rows: recorder.rows })
         })
     }
+}
+
+/// Returns the rows from the first request or fault onwards.
+fn after_startup(rows: &[Row]) -> &[Row] {
+    &rows[rows.iter().position(|row| matches!(row.kind, Kind::Request | Kind::Fault)).unwrap_or_default()..]
 }
 
 /// Returns at most `most` events of these kinds, in order. For a fault, only its start counts. Requests and faults rank

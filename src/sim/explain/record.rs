@@ -15,11 +15,13 @@ use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::time::Instant;
 use crate::node::fact::Fact;
+use crate::node::timer::Timer;
 use crate::node::wire;
 use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
+use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
 
@@ -91,6 +93,12 @@ pub struct Row {
     /// The numbers of the nodes whose data for the key changed during this event.
     #[serde(skip)]
     pub changed: Vec<u32>,
+    /// Whether the node is expected to act on the event: another node is waiting, or a repair is due.
+    #[serde(skip)]
+    pub is_chance: bool,
+    /// Whether the node neither sent nor wrote anything as a result of the event.
+    #[serde(skip)]
+    pub is_idle: bool,
 }
 
 impl Row {
@@ -111,6 +119,8 @@ impl Row {
             is_routine,
             carries_data,
             changed,
+            is_chance: false,
+            is_idle: true,
         }
     }
 }
@@ -132,6 +142,8 @@ pub struct Recorder {
     attempts: BTreeMap<usize, u64>,
     /// How many times each fact had occurred before the last event.
     facts: Vec<u64>,
+    /// The number of frames sent and log entries written before the last event.
+    actions: u64,
     pub causes: Causes,
     pub rows: Vec<Row>,
 }
@@ -147,6 +159,7 @@ impl Recorder {
         self.note_processes(world);
         self.note_changes(world);
         self.note_facts(world);
+        self.note_actions(world);
         self.causes.note(world);
         let row = self.next(world);
         self.rows.extend(row);
@@ -168,6 +181,10 @@ impl Recorder {
     fn note_processes(&mut self, world: &World) {
         for observation in world.observations() {
             let (host, what) = match *observation {
+                Observation::Unexplained { host, ref what, .. } => {
+                    self.row_for(world, host, self.input_of(world.events())).changes.push(what.clone());
+                    continue;
+                }
                 Observation::Stopped { host } => (host, "stopped"),
                 Observation::Started { host } if world.hosts()[host].boot > 1 => (host, "started"),
                 _ => continue,
@@ -226,6 +243,15 @@ impl Recorder {
         }
     }
 
+    fn note_actions(&mut self, world: &World) {
+        let written = world.hosts().iter().filter_map(|host| Some(host.node.as_ref()?.appended().0));
+        let actions = world.network().counts().offered + written.sum::<u64>();
+        if let Some(place) = self.place_of(self.input_of(world.events())) {
+            self.rows[place].is_idle &= actions == self.actions;
+        }
+        self.actions = actions;
+    }
+
     /// Returns the event that delivered the input of a step. If the node was busy, that event precedes the step.
     fn input_of(&self, step: u64) -> u64 {
         self.causes.of(step).filter(|cause| self.causes.step_of(*cause) == step).unwrap_or(step)
@@ -237,9 +263,16 @@ impl Recorder {
         self.rows.get(first).filter(|row| row.event == event && row.kind != Kind::Lost).map(|_| first)
     }
 
-    /// Adds a change to the row for event `by` and returns the row. If that event has no row or belongs to a different
-    /// host, creates a row for the last event.
+    /// Adds a change to the row for event `by` and returns the row.
     fn add(&mut self, world: &World, host: usize, what: &str, by: u64) -> &mut Row {
+        let row = self.row_for(world, host, by);
+        row.changes.push(format!("n{} has {what}", host + 1));
+        row
+    }
+
+    /// Returns the row for event `by`, which the diagram will then show. If that event has no row or belongs to a
+    /// different host, creates a row for the last event.
+    fn row_for(&mut self, world: &World, host: usize, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
         let is_here = |place: &usize| self.rows[*place].to.is_none_or(|lane| Some(lane) == to);
         let place = self.place_of(by).filter(is_here).unwrap_or_else(|| {
@@ -247,7 +280,6 @@ impl Recorder {
             self.rows.len() - 1
         });
         let row = &mut self.rows[place];
-        row.changes.push(format!("n{} has {what}", host + 1));
         row.concerns_key = true;
         row
     }
@@ -300,6 +332,7 @@ impl Recorder {
                 let concerns_key = self.key.as_ref() == Some(&operation.key);
                 Some(Row { from, to, concerns_key, ..row(Kind::Response, what) })
             }
+            Event::Strike { index } if !can_strike(world, *index) => None,
             Event::Fault { index } | Event::Strike { index } | Event::Heal { index } => {
                 let action = &world.faults()[*index].action;
                 let ends = if matches!(event, Event::Heal { .. }) { " ends" } else { "" };
@@ -316,13 +349,16 @@ impl Recorder {
                 Some(row)
             }
             Event::Calm => {
-                let ends = |index: &usize| world.faults()[*index].action.ends();
-                let faults = in_force(world).filter(ends).collect();
+                let faults = in_force(world).filter(|index| world.faults()[*index].action.ends()).collect();
                 Some(Row { faults, ..row(Kind::Fault, "clients stop and all faults end".into()) })
             }
             Event::Synced { node, .. } => Some(inside(*node, Kind::Sync, "a sync completes")),
             Event::Slice { node, .. } => Some(inside(*node, Kind::Job, "a background job runs")),
-            Event::Wake { node, .. } => Some(inside(*node, Kind::Change, "a timer expires")),
+            Event::Wake { node, .. } => {
+                let (what, is_chance) = wake(&world.hosts()[*node as usize], at);
+                Some(Row { is_chance, ..inside(*node, Kind::Change, what) })
+            }
+            Event::Reboot { node } => Some(inside(*node, Kind::Fault, "the power fails")),
             Event::Start { node } | Event::Supervise { node, .. } => {
                 Some(inside(*node, Kind::Change, "the node starts"))
             }
@@ -340,6 +376,7 @@ impl Recorder {
         let cluster = world.scenario().nodes[0].cluster;
         let decoded = wire::decode(cluster, frame);
         let is_routine = decoded.as_ref().is_ok_and(|(_, message)| words::is_routine(message));
+        let is_chance = decoded.as_ref().is_ok_and(|(_, message)| words::calls_for_action(message));
         let (what, concerns_key, carries_data) = match decoded {
             Ok((_, message)) => {
                 let operation = words::operation(&message);
@@ -354,7 +391,32 @@ impl Recorder {
             Err(error) => (error.to_string(), false, false),
         };
         let (from, to) = (Some(Lane::Node(from)), Some(Lane::Node(to)));
-        Row { from, to, concerns_key, carries_data, is_routine, ..Row::new(event, at, Kind::Frame, what) }
+        let row = Row::new(event, at, Kind::Frame, what);
+        Row { from, to, concerns_key, carries_data, is_routine, is_chance, ..row }
+    }
+}
+
+/// Describes a wake-up at `at`, and returns whether it is a chance to repair something.
+fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
+    let is_due = host.wake_at == Some(at) && host.next_wake().is_some_and(|next| next <= at);
+    let Some(node) = host.node.as_ref().filter(|_| is_due && host.busy_until <= at && host.inbox.is_empty())
+    else {
+        return ("a timer expires", false);
+    };
+    let timer = node.next_timer();
+    let is_chance = match timer {
+        Some(Timer::Gossip | Timer::Exchange | Timer::Transfer) => true,
+        Some(Timer::Handoff) => node.hints() > 0,
+        _ => false,
+    };
+    (timer.map_or("a timer expires", words::timer), is_chance)
+}
+
+/// Returns false for the deadline of a crash that has already happened.
+fn can_strike(world: &World, fault: usize) -> bool {
+    match world.faults()[fault].action {
+        Action::Crash { node, .. } => world.hosts()[node].doomed.is_some_and(|doom| doom.fault == fault),
+        _ => true,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::base::id::OpId;
 use crate::causal::siblings::Siblings;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::request::{Command, Outcome};
+use crate::node::timer::Timer;
 use crate::node::wire;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::quorum::write::Ack;
@@ -113,6 +114,34 @@ pub fn is_routine(message: &Message) -> bool {
     }
 }
 
+/// Returns whether the sender of a message is waiting for the recipient to act on it.
+pub fn calls_for_action(message: &Message) -> bool {
+    match message {
+        Message::Gossip(gossip) => gossip.wants_reply,
+        // Equal hashes need no reply, and the recipient alone knows whether they are equal.
+        Message::Exchange(_) => !is_routine(message),
+        Message::LayoutWanted => true,
+        message => operation(message).is_some_and(|(_, is_response)| !is_response),
+    }
+}
+
+/// Describes the expiry of a timer.
+pub fn timer(timer: Timer) -> &'static str {
+    match timer {
+        Timer::Gossip => "it is time to gossip",
+        Timer::Layout => "it is time to advance the layout change",
+        Timer::Exchange => "it is time to compare hashes with another replica",
+        Timer::Handoff => "it is time to hand off hints",
+        Timer::Scrub => "it is time to check a table",
+        Timer::Jobs => "it is time to retry jobs",
+        Timer::Reserve => "it is time to reserve disk space",
+        Timer::Count => "it is time to compute hashes",
+        Timer::Transfer => "it is time to continue a transfer",
+        Timer::Op(_) => "an operation times out",
+        Timer::Late(_) | Timer::Whole(_) => "a reply is overdue",
+    }
+}
+
 /// Returns the zero-based index of the node on which an event will occur.
 pub fn node(world: &World, event: &Event) -> Option<usize> {
     match *event {
@@ -122,6 +151,7 @@ pub fn node(world: &World, event: &Event) -> Option<usize> {
         | Event::Wake { node, .. }
         | Event::Synced { node, .. }
         | Event::Slice { node, .. }
+        | Event::Reboot { node }
         | Event::Supervise { node, .. } => Some(node as usize),
         Event::Request { client, .. } => {
             let operation = world.history().iter().rev().find(|operation| operation.client == client)?;
@@ -166,7 +196,8 @@ pub fn message(message: &Message) -> String {
             let accused: Vec<String> = gossip.accusations.iter().map(|one| one.accused.to_string()).collect();
             let accused =
                 if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };
-            format!("news about members{accused}")
+            let asks = if gossip.wants_reply { " and a request for news" } else { "" };
+            format!("news about members{asks}{accused}")
         }
         Message::Stopping => "announces that it is stopping".into(),
         Message::LayoutWanted => "asks for the layouts".into(),

@@ -53,6 +53,8 @@ pub enum Event {
     Supervise { node: u32, boot: u32 },
     /// Clients stop, all faults end, and all nodes start.
     Calm,
+    /// A running node loses power and restarts at once. Only the debugger and explanations schedule this event.
+    Reboot { node: u32 },
 }
 
 impl Event {
@@ -79,6 +81,7 @@ impl Event {
             Event::Copy { index } => ("copy", index as u64),
             Event::Supervise { node, .. } => ("supervise", node.into()),
             Event::Calm => ("calm", 0),
+            Event::Reboot { node } => ("reboot", node.into()),
         }
     }
 
@@ -102,6 +105,7 @@ impl Event {
             Event::Fault { .. } => (11, 0),
             Event::Heal { .. } => (12, 0),
             Event::Calm => (13, 0),
+            Event::Reboot { .. } => (21, 0),
             Event::Strike { .. } => (14, 0),
             Event::Order { .. } => (20, 0),
             Event::Garbled { from, sum, .. } => (15, *sum ^ u64::from(*from)),

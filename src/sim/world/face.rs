@@ -25,6 +25,7 @@ use crate::node::outlook::Outlook;
 use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace};
 use crate::node::request::Rejection;
+use crate::node::timer::Timer;
 use crate::node::wire::Sender;
 use crate::repair::merkle::LEAVES;
 use crate::ring::layout::Layout;
@@ -172,6 +173,11 @@ impl Core {
     /// Returns the last log position that this node has written.
     pub fn appended(&self) -> Position {
         self.0.look().appended()
+    }
+
+    /// Returns the timer that expires next.
+    pub fn next_timer(&self) -> Option<Timer> {
+        self.0.look().next_timer()
     }
 
     /// Returns this node's view of the cluster and what the node is waiting for.

@@ -82,6 +82,7 @@ impl World {
             Event::Copy { index } => self.copy(index),
             Event::Heal { index } => self.heal(index),
             Event::Calm => self.begin_calm(),
+            Event::Reboot { node } => self.reboot(node as usize),
         }
     }
 }

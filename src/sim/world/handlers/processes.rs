@@ -149,6 +149,18 @@ impl World {
         self.arm(node);
     }
 
+    /// Makes a node lose power and restart before any later event. Unlike a fault, this also works in the calm phase.
+    pub fn reboot_next(&mut self, node: usize) {
+        self.queue.schedule(self.now, Event::Reboot { node: node as u32 });
+    }
+
+    pub(super) fn reboot(&mut self, node: usize) {
+        if self.hosts[node].is_up() {
+            self.crash(node, Unsynced::Lost);
+            self.start(node);
+        }
+    }
+
     pub(super) fn supervise(&mut self, node: usize) {
         if !self.hosts[node].is_up() {
             self.start(node);
