@@ -202,9 +202,12 @@ mod tests {
 
     #[test]
     fn the_coordinator_proceeds_alone_if_a_replica_does_not_answer() {
-        let (mut bench, mut questions, op, _, [first, _]) = asked();
-        let refused = bench.act(|replica, ctx| questions.on_fetched(op, first, &Held::Refused, replica, ctx));
-        assert_eq!(refused.map(|ended| ended.1), Some(Certainty::Alone));
+        let (mut bench, mut questions, op, _, [first, second]) = asked();
+        let mut answer = |node, held: Held| {
+            bench.act(|replica, ctx| questions.on_fetched(op, node, &held, replica, ctx)).map(|ended| ended.1)
+        };
+        assert_eq!(answer(first, Held::Refused), None, "the other replica may know of an earlier write");
+        assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Certainty::Alone));
         let (mut bench, mut questions, op, ..) = asked();
         let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("the query was open");
         assert_eq!((late.1, questions.len()), (Certainty::Alone, 0));
