@@ -104,7 +104,10 @@ impl fmt::Display for Outlook {
         let lost = [("its disk", &self.rebuilt_from), ("a table", &self.repaired_from)];
         for (what, nodes) in lost.into_iter().filter_map(|(what, from)| Some((what, from.as_ref()?))) {
             let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-            write!(f, "; restoring {what}, waiting for data from [{}]", nodes.join(" "))?;
+            write!(f, "; restoring {what}")?;
+            if !nodes.is_empty() {
+                write!(f, ", waiting for data from [{}]", nodes.join(" "))?;
+            }
         }
         if self.waiting > 0 || self.durable < self.appended {
             let (durable, appended) = (self.durable.0, self.appended.0);

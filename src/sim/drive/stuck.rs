@@ -49,8 +49,15 @@ pub fn explain(world: &World) -> Vec<Finding> {
         add(Finding::new("rebuilding", text).on([node]));
         concerned.insert(node);
     }
-    for node in nodes.iter().filter(|node| node.hands_over()).map(|node| node.id()) {
-        let text = format!("{node} has joined another cluster but has not finished handing over its data");
+    for (node, placement) in
+        nodes.iter().filter(|node| node.hands_over()).map(|node| (node.id(), node.placement()))
+    {
+        let text = match placement {
+            Some(_) => {
+                format!("{node} has joined another cluster but has not finished handing over its data")
+            }
+            None => format!("{node} has not received the cluster's layout"),
+        };
         add(Finding::new("handing-over", text).on([node]));
         concerned.insert(node);
     }
