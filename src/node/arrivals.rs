@@ -16,15 +16,17 @@ use crate::node::wire::Sender;
 
 /// The maximum size, in bytes, of a value remembered as part of an outcome.
 const VALUE_REMEMBERED_MAX: usize = 1 << 10;
+/// The number of generations to remember per peer. The highest one is not always the one that is running: a peer that
+/// has lost its disk continues from the generation known through gossip, which may have missed a short run.
+const GENERATIONS_MAX: usize = 3;
 
 /// The writes most recently forwarded by each peer.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Arrivals(BTreeMap<NodeId, Received>);
+pub struct Arrivals(BTreeMap<NodeId, BTreeMap<Generation, Received>>);
 
 /// The writes forwarded by one generation of a peer. Peers number their operations in ascending order.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 struct Received {
-    generation: Generation,
     /// The highest-numbered writes and their outcomes. An outcome is `None` until it is known.
     latest: BTreeMap<OpId, Option<Outcome>>,
     /// The highest operation number evicted from `latest`.
@@ -43,12 +45,12 @@ pub enum Arrival {
 impl Arrivals {
     /// Records a forwarded write and returns what was already known about it. Retains up to `max` writes per sender.
     pub fn insert(&mut self, Sender { node, generation, .. }: Sender, op: OpId, max: usize) -> Arrival {
-        let new = || Received { generation, latest: BTreeMap::new(), forgotten: None };
-        let received = self.0.entry(node).or_insert_with(new);
-        if generation > received.generation {
-            *received = new();
-        }
-        if generation < received.generation || Some(op) <= received.forgotten {
+        let generations = self.0.entry(node).or_default();
+        generations.entry(generation).or_default();
+        // An evicted generation is lower than all that remain, so it is evicted again whenever it returns.
+        keep_last(generations, GENERATIONS_MAX);
+        let Some(received) = generations.get_mut(&generation) else { return Arrival::Known };
+        if Some(op) <= received.forgotten {
             return Arrival::Known;
         }
         match received.latest.get(&op) {
@@ -63,12 +65,16 @@ impl Arrivals {
 
     /// Returns whether the outcome of any forwarded write is still unknown.
     pub fn has_open(&self) -> bool {
-        self.0.values().any(|received| received.latest.values().any(Option::is_none))
+        self.0
+            .values()
+            .flat_map(BTreeMap::values)
+            .any(|received| received.latest.values().any(Option::is_none))
     }
 
     /// Records the outcome of a forwarded write.
     pub fn answered(&mut self, node: NodeId, op: OpId, outcome: &Outcome) {
-        if let Some(slot) = self.0.get_mut(&node).and_then(|received| received.latest.get_mut(&op)) {
+        let mut generations = self.0.get_mut(&node).into_iter().flat_map(BTreeMap::values_mut).rev();
+        if let Some(slot) = generations.find_map(|received| received.latest.get_mut(&op)) {
             *slot = Some(match outcome {
                 Outcome::Swapped { old, .. } if old.len() > VALUE_REMEMBERED_MAX => {
                     outcome.without_old_value()
@@ -103,13 +109,16 @@ mod tests {
     }
 
     #[test]
-    fn a_write_from_a_restarted_peer_is_new_but_one_from_its_previous_run_is_not() {
+    fn each_generation_of_a_peer_has_its_own_record() {
         let mut arrivals = Arrivals::default();
         let mut is_new = |sender, op| arrivals.insert(sender, OpId(op), 1) == Arrival::New;
         assert!(is_new(sender(1, 1), 9) && is_new(sender(1, 1), 10));
         assert!(is_new(sender(2, 1), 9), "peers number their operations independently");
         assert!(is_new(sender(1, 2), 3));
-        assert!(!is_new(sender(1, 1), 11));
+        assert!(!is_new(sender(1, 1), 10));
+        assert!(is_new(sender(1, 1), 11), "a peer that has lost its disk may return with a lower generation");
+        assert!(is_new(sender(1, 3), 3) && is_new(sender(1, 4), 3));
+        assert!(!is_new(sender(1, 1), 11) && !is_new(sender(1, 1), 12), "generation 1 has been forgotten");
     }
 
     #[test]

@@ -124,7 +124,8 @@ impl Promise {
     ///
     /// During a layout change, more replicas than usual may have the write, and some of them will later discard
     /// it. In addition, the coordinator and the node that received the client's request may disagree about the
-    /// replicas. The promise therefore covers at most as many copies as the client requested.
+    /// replicas. The promise therefore covers at most as many copies as the client requested, or a majority for a
+    /// register.
     pub fn across_changes(self, world: &World, operation: usize) -> Promise {
         let scenario = world.scenario();
         if !scenario.changes_layout() {
@@ -132,7 +133,11 @@ impl Promise {
         }
         let group = world.clients[world.history()[operation].client as usize].group;
         let config = Config { n: scenario.fewest_replicas(), ..scenario.nodes[self.asked].clone() };
-        let disks = self.disks.min(Asked::of(&scenario.clients[group].options, &config).copies).min(config.n);
+        let copies = match world.history()[operation].is_strong {
+            true => config.n / 2 + 1,
+            false => Asked::of(&scenario.clients[group].options, &config).copies,
+        };
+        let disks = self.disks.min(copies).min(config.n);
         Promise { disks, places: Places::default(), ..self }
     }
 
