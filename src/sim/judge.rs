@@ -135,6 +135,7 @@ impl Judge {
             // earlier.
             let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
+            self.vote_ledger.excuse_keys(&lost.forgotten);
             self.ghost.note(harm, lost);
             self.note_bad_disk(world, *host);
         }

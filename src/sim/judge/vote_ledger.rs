@@ -102,6 +102,11 @@ impl VoteLedger {
         self.words.retain(|(host, _), _| *host != replica);
     }
 
+    /// Discards all replies about registers whose newest state has lost its last copy.
+    pub fn excuse_keys(&mut self, keys: &[Bytes]) {
+        self.words.retain(|(_, key), _| !keys.contains(key));
+    }
+
     /// Returns the result of the vote check, or `None` if no replica has promised or accepted anything.
     pub fn check(&self) -> Option<Check> {
         let looked_at = format!("{} promises and votes on registers, all kept", self.count);
