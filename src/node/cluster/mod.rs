@@ -725,6 +725,16 @@ mod tests {
         assert_eq!(cluster.settled(), None, "node 2 may have nothing to fetch under the next layout");
     }
 
+    #[test]
+    fn a_founder_ignores_a_first_layout_that_lists_its_lost_disk() {
+        let mut bench = Bench::new(1);
+        let mut cluster = founder(&mut bench, 1);
+        let history = found(&mut cluster, &mut bench).expect("the node is the sole founder");
+        assert!(!cluster.ignores(&history, &bench.shared.identity));
+        bench.shared.identity.birth ^= 2;
+        assert!(cluster.ignores(&history, &bench.shared.identity));
+    }
+
     /// The ongoing layout change is waiting for the member that lost its disk, so replacing that member must not depend
     /// on the change completing.
     #[test]

@@ -404,3 +404,14 @@ fn only_replicas_that_have_the_agreed_state_count_as_acknowledgements() {
     assert_eq!(poll.agreed(), Some(state(7)));
     assert_eq!(poll.acks(), 2);
 }
+
+#[test]
+fn during_a_change_a_state_needs_a_majority_of_each_replica_set() {
+    let mut poll = Run { sets: (&[0, 1, 2], &[3, 4, 5]), ..Run::new(0) }.poll(1);
+    for node in [0, 1, 2, 3] {
+        poll.take(NodeId(node), RegisterAnswer::Accepted);
+    }
+    assert!(!poll.is_chosen(), "four of six is not enough");
+    poll.take(NodeId(4), RegisterAnswer::Accepted);
+    assert!(poll.is_chosen());
+}
