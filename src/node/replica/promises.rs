@@ -121,6 +121,16 @@ mod tests {
     use crate::node::testing::Bench;
 
     #[test]
+    fn a_replica_remembers_the_highest_series_that_its_sources_have_swept() {
+        Bench::new(3).act(|replica, ctx| {
+            for series in [7, 5] {
+                inherit_swept(series, &mut replica.store, ctx.disk).expect("the disk works");
+                assert_eq!(swept_series(&mut replica.store, ctx.disk).ok(), Some(7));
+            }
+        });
+    }
+
+    #[test]
     fn the_promise_for_a_removed_register_remains_in_force() {
         let mut bench = Bench::new(3);
         let ballot = |round| RegisterBallot { round, ..RegisterBallot::default() };

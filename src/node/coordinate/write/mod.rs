@@ -531,6 +531,10 @@ impl Writes {
             let outcome = write.unknown(ctx.identity.cluster);
             reply(op, &mut write, outcome, ctx);
         }
+        if write.is_held_back {
+            // No replica has been asked yet, and a hint could be handed off before the write is on this node's disk.
+            return;
+        }
         let missing = write.tally.missing().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>();
         missing.iter().for_each(|&node| ctx.responses.writes.note_timeout(node, write.started, ctx.now.mono));
         missing.into_iter().for_each(|target| keep_hint(target, &write.key, &write.siblings, ctx));
