@@ -110,7 +110,7 @@ fn a_change_does_not_reuse_the_ballot_of_a_read() {
     proposer.begin(2, Command::Get { context: None });
     let (op, _) = proposer.asked();
     (1..=2).for_each(|node| {
-        proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true })
+        proposer.answer(op, node, RegisterAnswer::Holds { state: state.clone(), is_vote: true });
     });
     let (_, deleted) = proposer.promise(&state);
     let Proposer { bench, registers, .. } = &mut proposer;
