@@ -100,7 +100,7 @@ fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     assert!(told.contains("0 of 2 runs"), "{told}");
 }
 
-/// The sweep has so many seeds that it cannot finish before it is killed.
+/// The test requests a million seeds to ensure that it kills a running sweep.
 #[test]
 fn a_killed_sweep_keeps_its_finished_runs() {
     let folder = Folder::new("killed");

@@ -1,7 +1,7 @@
 //! Disks that refuse work during a storm.
 //!
-//! Such a fault is harmless by itself, because the other replicas take over. It matters when the cluster is relying on
-//! that disk to recover from something else, so each fault starts close to one of the storm's other faults.
+//! The other replicas usually mask such a fault. It matters most when the cluster is relying on that disk to recover
+//! from something else, so each fault starts close to one of the storm's other faults.
 
 use std::format;
 use std::string::String;
