@@ -75,7 +75,7 @@ impl DuplicateCheck {
         }
     }
 
-    /// Resends the probe or completes the check. Must be called in every gossip round.
+    /// Resends the probe or completes the check.
     pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
         match self.asking.take() {
             Some((address, 0)) => {

@@ -121,7 +121,19 @@ impl Mechanisms {
     /// Handles a timer that affects only the mechanisms.
     pub fn on_timer(&mut self, timer: Timer, ctx: &mut Context) {
         match timer {
-            Timer::Handoff => self.hand_off(ctx),
+            Timer::Duplicate => self.duplicates.round(&mut self.replica.store, ctx),
+            Timer::Rebuild => self.repair.rebuild.round(&mut self.replica, ctx),
+            Timer::Exchange => {
+                for range in self.repair.round(&mut self.replica, ctx) {
+                    self.hints.find(&range, &mut self.replica, ctx);
+                }
+            }
+            Timer::Handoff => self.hints.round(&mut self.replica, ctx),
+            Timer::Expiry => {
+                for (op, read) in self.expiry.round(&mut self.replica, ctx) {
+                    self.act_alone(op, read, ctx);
+                }
+            }
             Timer::Scrub => self.replica.store.engine.scrub(),
             Timer::Jobs => self.replica.store.engine.pause_jobs(false),
             Timer::Reserve => self.replica.restore_reserve(ctx),
@@ -134,8 +146,13 @@ impl Mechanisms {
             Timer::Op(op) => self.expire(op, ctx),
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
             Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
-            Timer::Gossip | Timer::Layout | Timer::Exchange => {
-                debug_assert!(false, "cluster timers must not reach the mechanisms");
+            Timer::Heartbeat
+            | Timer::Sweep
+            | Timer::Proposal
+            | Timer::Gossip
+            | Timer::Layout
+            | Timer::Surplus => {
+                debug_assert!(false, "the router handles the timers that need the cluster's state");
             }
         }
     }
@@ -146,26 +163,11 @@ impl Mechanisms {
         self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
     }
 
-    /// Hands off hints to their targets and deletes expired keys.
-    fn hand_off(&mut self, ctx: &mut Context) {
-        self.hints.round(&mut self.replica, ctx);
-        for (op, read) in self.expiry.round(&mut self.replica, ctx) {
-            self.act_alone(op, read, ctx);
-        }
-    }
-
     /// Coordinates a request that did not come from a client. Its outcome arrives as if this node had forwarded the
     /// request to itself.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
         self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
-    }
-
-    /// Runs one repair round.
-    pub fn repair(&mut self, ctx: &mut Context) {
-        for range in self.repair.round(&mut self.replica, ctx) {
-            self.hints.find(&range, &mut self.replica, ctx);
-        }
     }
 
     /// Performs this node's next step in the sweep of deleted keys.

@@ -64,7 +64,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
         // The node gossips immediately so that the other members can confirm that its disk is not an old copy.
-        timers.replace(env.now.mono, Timer::Gossip);
+        Timer::WITH_GOSSIP.into_iter().for_each(|timer| timers.replace(env.now.mono, timer));
     }
     if at.replica.store.is_counting() {
         timers.set(env.now.mono, Timer::Count);

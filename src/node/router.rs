@@ -156,18 +156,14 @@ impl Node {
     }
 
     fn on_timer(&mut self, timer: Timer, env: &mut Env) {
-        if timer == Timer::Gossip {
-            self.act(env, |at, ctx| at.duplicates.round(&mut at.replica.store, ctx));
-        }
         match timer {
-            Timer::Gossip | Timer::Handoff | Timer::Exchange if self.at.duplicates.is_asking() => {}
-            Timer::Gossip => {
-                self.cluster.beat(self.at.hints.targets(), env);
-                self.follow(env, life::begin_due_series);
-                self.act(env, Mechanisms::sweep);
+            _ if self.at.duplicates.is_asking() && timer.involves_peers() => {}
+            Timer::Heartbeat => self.cluster.beat(self.at.hints.targets(), env),
+            Timer::Proposal => {
                 self.follow(env, layouts::look_after);
                 self.follow(env, layouts::propose);
-                self.act(env, |at, ctx| at.repair.rebuild.round(&mut at.replica, ctx));
+            }
+            Timer::Gossip => {
                 self.cluster.remember(&mut self.at.replica.store, env.disk);
                 self.cluster.gossip_round(&mut self.shared.rng, env.out);
             }
@@ -176,10 +172,11 @@ impl Node {
                     self.cluster.gossip_round(&mut self.shared.rng, env.out);
                 }
             }
-            Timer::Exchange => {
-                self.act(env, Mechanisms::repair);
-                self.follow(env, layouts::remove_surplus);
+            Timer::Sweep => {
+                self.follow(env, life::begin_due_series);
+                self.act(env, Mechanisms::sweep);
             }
+            Timer::Surplus => self.follow(env, layouts::remove_surplus),
             _ => self.act(env, |at, ctx| at.on_timer(timer, ctx)),
         }
         self.shared.timers.repeat(timer, &self.shared.config, env.now.mono);

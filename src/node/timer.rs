@@ -6,17 +6,32 @@ use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
 
-/// The work that is due at a deadline.
+/// The work that is due at a deadline. Each timer belongs to one mechanism. Timers with the same deadline fire in this
+/// order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Advance the heartbeat and send gossip.
+    /// Probe the address of a possible duplicate of this node.
+    Duplicate,
+    /// Advance the heartbeat and check which members have gone silent.
+    Heartbeat,
+    /// Take the next step in the sweep of deleted keys.
+    Sweep,
+    /// Propose the next layout if one is needed.
+    Proposal,
+    /// Start or continue fetching the slots that this node lacks.
+    Rebuild,
+    /// Send gossip.
     Gossip,
     /// Check whether a layout change can proceed.
     Layout,
     /// Compare this node's Merkle trees with those of another node.
     Exchange,
-    /// Hand off the hints whose targets are up, and delete expired keys.
+    /// Remove the data of slots that have moved to other nodes.
+    Surplus,
+    /// Hand off the hints whose targets are up.
     Handoff,
+    /// Delete expired keys.
+    Expiry,
     /// Check a table for damage, including data that no client reads.
     Scrub,
     /// Retry flushes and compactions.
@@ -35,6 +50,31 @@ pub enum Timer {
     Whole(OpId),
 }
 
+impl Timer {
+    /// The timers that fire together in each gossip round, so that the gossip reports the results of the others.
+    pub const WITH_GOSSIP: [Timer; 6] =
+        [Timer::Duplicate, Timer::Heartbeat, Timer::Sweep, Timer::Proposal, Timer::Rebuild, Timer::Gossip];
+
+    /// Returns whether the timer starts periodic work that involves other nodes.
+    pub fn involves_peers(self) -> bool {
+        use Timer::{Exchange, Expiry, Gossip, Handoff, Heartbeat, Proposal, Rebuild, Surplus, Sweep};
+        matches!(
+            self,
+            Heartbeat | Sweep | Proposal | Rebuild | Gossip | Exchange | Surplus | Handoff | Expiry
+        )
+    }
+
+    /// Returns the interval of a periodic timer.
+    fn period(self, config: &Config) -> Option<Duration> {
+        match self {
+            Timer::Exchange | Timer::Surplus => Some(config.exchange_every),
+            Timer::Handoff | Timer::Expiry => Some(config.gossip_every),
+            Timer::Scrub => Some(config.scrub_every),
+            _ => Timer::WITH_GOSSIP.contains(&self).then_some(config.gossip_every),
+        }
+    }
+}
+
 /// The deadlines, in several queues. Each kind of operation timer has its own queue. Timers of the same kind have
 /// similar durations, so they are usually inserted and removed at the ends of their queue.
 #[derive(Clone, Debug, Default, Hash)]
@@ -43,34 +83,28 @@ pub struct Timers {
 }
 
 impl Timers {
-    /// Returns the periodic timers. Each one first fires at a random time so that nodes started together do not stay in
-    /// lockstep.
+    /// Returns the periodic timers. Each group first fires at a random time so that nodes started together do not stay
+    /// in lockstep.
     pub fn first(config: &Config, now: Instant, rng: &mut Stream) -> Timers {
+        let groups: [(&[Timer], Duration); 4] = [
+            (&Timer::WITH_GOSSIP, config.gossip_every.divided(16)),
+            (&[Timer::Exchange, Timer::Surplus], config.exchange_every),
+            (&[Timer::Handoff, Timer::Expiry], config.gossip_every),
+            (&[Timer::Scrub], config.scrub_every),
+        ];
         let mut timers = Timers::default();
-        let mut first = |every: Duration| now + rng.between(Duration::ZERO, every);
-        timers.set(first(config.gossip_every.divided(16)), Timer::Gossip);
-        timers.set(first(config.exchange_every), Timer::Exchange);
-        timers.set(first(config.gossip_every), Timer::Handoff);
-        timers.set(first(config.scrub_every), Timer::Scrub);
+        for (group, within) in groups {
+            let at = now + rng.between(Duration::ZERO, within);
+            group.iter().for_each(|&timer| timers.set(at, timer));
+        }
         timers
     }
 
     /// Re-arms a periodic timer after it has fired.
     pub fn repeat(&mut self, timer: Timer, config: &Config, now: Instant) {
-        let every = match timer {
-            Timer::Gossip | Timer::Handoff => config.gossip_every,
-            Timer::Exchange => config.exchange_every,
-            Timer::Scrub => config.scrub_every,
-            Timer::Layout
-            | Timer::Jobs
-            | Timer::Reserve
-            | Timer::Count
-            | Timer::Transfer
-            | Timer::Op(_)
-            | Timer::Late(_)
-            | Timer::Whole(_) => return,
-        };
-        self.set(now + every, timer);
+        if let Some(period) = timer.period(config) {
+            self.set(now + period, timer);
+        }
     }
 
     fn queue(&mut self, timer: Timer) -> &mut SortedQueue<(Instant, Timer), ()> {
@@ -103,9 +137,10 @@ impl Timers {
         all.any(|(_, timer)| matches!(timer, Timer::Op(open) if *open < op))
     }
 
-    /// Returns the number of pending deadlines.
-    pub fn count(&self) -> usize {
-        self.queues.iter().map(SortedQueue::len).sum()
+    /// Returns the number of operations that have a deadline.
+    pub fn ops(&self) -> usize {
+        let [ops, ..] = &self.queues;
+        ops.len()
     }
 
     /// Returns the earliest deadline in each queue.

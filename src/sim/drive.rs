@@ -12,6 +12,7 @@ pub mod conclude;
 pub mod difference;
 pub mod heal;
 pub mod narrate;
+pub mod operator;
 pub mod run;
 pub mod service;
 pub mod simulation;

@@ -1,6 +1,7 @@
 //! The [`Judge`] watches a [`World`] and decides whether the store keeps its promises. The world does not depend on the
 //! judge.
 //!
+//! - The judge reads running nodes through [`inspect`] and their disks through [`remains`].
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
 //!   fault may happen.
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
@@ -22,9 +23,11 @@ pub mod expect;
 pub mod ghost;
 pub mod hint_ledger;
 pub mod history;
+pub mod inspect;
 pub mod membership;
 pub mod probe;
 pub mod promise;
+pub mod remains;
 pub mod stable;
 pub mod steady;
 pub mod vote_ledger;
@@ -37,12 +40,14 @@ use crate::base::id::{NodeId, OpId};
 use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+use crate::ring::token::slot_of;
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
 use crate::sim::judge::stable::{StableStorage, host_of};
@@ -54,6 +59,7 @@ use crate::sim::world::face::Core;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
+use crate::sim::world::operation::Operation;
 use crate::storage::Position;
 
 /// A judge that follows a single world, event by event.
@@ -69,6 +75,8 @@ pub struct Judge {
     chains: Chains,
     /// The host whose sync completes with the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
+    /// The end of each node's log after its latest step.
+    appended: Vec<Position>,
     membership: Membership,
     /// Failures that no simulated fault explains.
     violations: Vec<Finding>,
@@ -86,6 +94,7 @@ impl Judge {
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
             syncing: None,
+            appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
             violations: Vec::new(),
         }
@@ -144,7 +153,7 @@ impl Judge {
 
     /// Records a fault on the disk in `host`. If disks have been swapped, that disk may belong to a different node.
     fn note_bad_disk(&mut self, world: &World, host: usize) {
-        self.ghost.note_bad_disk(world.hosts()[host].owner().and_then(host_of).unwrap_or(host));
+        self.ghost.note_bad_disk(remains::owner(&world.hosts()[host]).and_then(host_of).unwrap_or(host));
     }
 
     /// Records the observations from the last event in `world`.
@@ -156,6 +165,7 @@ impl Judge {
         for observation in world.observations() {
             match observation {
                 Observation::Started { host } => {
+                    self.stepped(world, *host, 0);
                     self.ghost.steady.follow(world);
                     self.membership.started(*host, hosts, now);
                     if !self.stable.is_stopped() {
@@ -163,9 +173,7 @@ impl Judge {
                         self.hint_ledger.start(*host, &hosts[*host], &mut self.stable);
                     }
                 }
-                &Observation::HintsDropped { host, hints, after, upto } => {
-                    self.hint_ledger.dropped(host, Drops { after, upto, hints });
-                }
+                &Observation::Stepped { host, dropped_hints } => self.stepped(world, host, dropped_hints),
                 Observation::Stopped { host } => {
                     self.ghost.steady.follow(world);
                     self.membership.stopped(*host, hosts, now);
@@ -174,13 +182,13 @@ impl Judge {
                         self.stable.read_again(*host, hosts);
                     }
                 }
-                Observation::Closed { host, appended } => self.closed(world, *host, *appended),
-                Observation::Believes { host, down } => self.membership.heard(*host, down, world),
+                Observation::Closed { host } => self.closed(world, *host),
+                Observation::Believes { host } => self.believes(world, *host),
                 Observation::Answered { operation } => {
                     self.adversary.note_read(now, &world.history()[*operation].key);
                 }
-                Observation::Acknowledged { operation, dot, durable, hints, replicas } => {
-                    self.acknowledged(world, *operation, *dot, (*durable, *hints), replicas);
+                Observation::Acknowledged { operation, dot, durable, hints } => {
+                    self.acknowledged(world, *operation, *dot, (*durable, *hints));
                 }
                 Observation::RegisterAsked { proposer, op, key, ask } => {
                     self.vote_ledger.asked(*proposer, *op, key, ask);
@@ -191,8 +199,8 @@ impl Judge {
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
                     self.voted(world, *replica, (*proposer, *op), answer);
                 }
-                Observation::Adopted => self.ghost.steady.follow(world),
-                Observation::Lost { .. } => {}
+                Observation::Adopted { .. } => self.ghost.steady.follow(world),
+                Observation::Lost { .. } | Observation::OrderDue { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
                     let forgets = !lost.versions.is_empty();
@@ -214,7 +222,22 @@ impl Judge {
         }
     }
 
-    fn closed(&mut self, world: &World, host: usize, appended: Position) {
+    fn stepped(&mut self, world: &World, host: usize, dropped_hints: u64) {
+        let upto = world.hosts()[host].node.as_ref().map(Core::appended).unwrap_or_default();
+        let after = core::mem::replace(&mut self.appended[host], upto);
+        if dropped_hints > 0 {
+            self.hint_ledger.dropped(host, Drops { after, upto, hints: dropped_hints });
+        }
+    }
+
+    fn believes(&mut self, world: &World, host: usize) {
+        let Some(node) = &world.hosts()[host].node else { return };
+        let down = node.down().filter_map(host_of).filter(|&other| other < world.hosts().len());
+        self.membership.heard(host, &down.collect(), world);
+    }
+
+    fn closed(&mut self, world: &World, host: usize) {
+        let appended = world.hosts()[host].closed.as_ref().expect("the node has just shut down").appended();
         if let Some(why) = audit::broken_close(&world.hosts()[host], appended) {
             let text = format!("n{} closed at {}: {why}", host + 1, world.now());
             self.violations.push(Finding::new("closed-badly", text).on_host(host).at(world.now()));
@@ -236,8 +259,9 @@ impl Judge {
         }
     }
 
-    fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8), replicas: &[NodeId]) {
+    fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8)) {
         let (now, operation, (durable, hints)) = (world.now(), &world.history()[index], copies);
+        let replicas = replicas_for(world, operation);
         self.adversary.note_write(world, operation, dot, durable + hints);
         if let Some(value) = operation.put().filter(|_| self.has_seen_proposal(world, index)) {
             self.chains.acknowledged(&operation.key, dot, value, now);
@@ -334,4 +358,12 @@ impl Judge {
         self.audit.stop();
         self.stable.stop();
     }
+}
+
+/// Returns the replicas of an operation's key according to the node that the client contacted. That node may have
+/// stopped during the step in which it replied.
+fn replicas_for<'a>(world: &'a World, operation: &Operation) -> &'a [NodeId] {
+    let asked = &world.hosts()[operation.node as usize - 1];
+    let own = asked.node.as_ref().or(asked.closed.as_ref()).and_then(Core::placement);
+    own.or(asked.placement.as_ref()).map_or(&[], |placement| placement.replicas(slot_of(&operation.key)))
 }

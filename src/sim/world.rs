@@ -4,9 +4,9 @@
 //! clone behaves exactly like the original. Nothing in a world reads a real clock, and all random numbers derive from
 //! the seed.
 //!
-//! This file defines the state, and the [`handlers`] mutate it. The world accesses its nodes only through [`face`], and
-//! does not depend on the judge. Any information that would be lost before the judge could read it is recorded as an
-//! [`Observation`].
+//! This file defines the state, and the [`handlers`] mutate it. The world drives its nodes through [`face`], never reads
+//! their state, and does not depend on the judge. Any information that would be lost before the judge could read it is
+//! recorded as an [`Observation`].
 
 pub mod clock;
 pub mod coverage;
@@ -211,7 +211,8 @@ impl World {
     /// Processes the next event. Returns `None` if there are no more events.
     ///
     /// This method applies a fault even if it destroys data. A
-    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault is allowed.
+    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault is allowed. It
+    /// also checks the nodes' invariants and gives the operator's orders.
     pub fn step(&mut self) -> Option<Step> {
         let (at, event) = self.queue.pop()?;
         assert!(at >= self.now, "time must not run backwards");

@@ -7,6 +7,7 @@ use kvsim::disk::{Disk, FileKind};
 use kvsim::node::fact::Fact;
 use kvsim::sim::drive::simulation::Simulation;
 use kvsim::sim::judge::check;
+use kvsim::sim::judge::inspect::Inspect;
 use kvsim::sim::judge::probe::probe;
 use kvsim::sim::scenario::Scenario;
 use kvsim::sim::world::World;

@@ -145,6 +145,12 @@ fn the_world_never_uses_the_judge() {
 }
 
 #[test]
+fn the_world_never_reads_a_node() {
+    let internals = [".look(", ".store(", "crate::node::replica", "crate::node::identity"];
+    finish(references("src/sim/world", &internals.map(String::from)));
+}
+
+#[test]
 fn the_router_stays_thin() {
     assert!(include_str!("../../src/node/router.rs").lines().count() < 250);
 }

@@ -10,6 +10,7 @@ use crate::node::fact::Fact;
 use crate::sim::drive::narrate;
 use crate::sim::explain::watched::Watched;
 use crate::sim::explain::words;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 
 /// The syntax and meaning of each condition.

@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::sim::explain::{watched, words};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;

@@ -16,6 +16,7 @@ use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::stuck;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, Finding, failed, texts};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::probe::probe;
 use crate::sim::scenario::heal::HealPlan;
 use crate::sim::scenario::verdict::Verdict;

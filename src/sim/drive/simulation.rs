@@ -1,14 +1,18 @@
 //! [`Simulation`]: a world and the judge that watches it.
 
+use std::format;
 use std::string::String;
 use std::sync::Arc;
 use std::vec::Vec;
 
 use crate::base::checksum::state_hash;
 use crate::base::time::Instant;
+use crate::sim::drive::operator;
 use crate::sim::judge::Judge;
 use crate::sim::judge::adversary::Decision;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::Scenario;
+use crate::sim::world::observation::Observation;
 use crate::sim::world::{Part, Step, World};
 
 /// A world together with its judge. A clone behaves exactly like the original.
@@ -31,9 +35,36 @@ impl Simulation {
             self.world.refuse_next();
         }
         let step = self.world.step();
-        self.judge.observe(&self.world);
+        self.react();
         self.aim();
         step
+    }
+
+    /// Acts on the observations that call for a look at a node, then shows all observations to the judge.
+    fn react(&mut self) {
+        // A reaction can cause further observations.
+        let mut seen = 0;
+        while let Some(observation) = self.world.observations().get(seen) {
+            seen += 1;
+            let node = |host: usize| self.world.hosts()[host].node.as_ref();
+            match *observation {
+                Observation::OrderDue { fault } => operator::act(&mut self.world, fault),
+                Observation::Adopted { host } => {
+                    if let Some(placement) = node(host).and_then(|node| node.placement().cloned()) {
+                        self.world.share_placement(&placement);
+                    }
+                }
+                Observation::Stepped { host, .. } => {
+                    if let Some(violated) = node(host).and_then(Inspect::violated) {
+                        let (name, now) = (host + 1, self.world.now());
+                        let what = format!("invariant violated by n{name} at {now}: {violated}");
+                        self.world.condemn(host, "invariant", what);
+                    }
+                }
+                _ => {}
+            }
+        }
+        self.judge.observe(&self.world);
     }
 
     /// Lets the judge's adversary choose targets for faults that have none yet.
@@ -67,7 +98,7 @@ impl Simulation {
     /// Immediately stops all clients, ends all faults and starts all nodes.
     pub fn calm_down(&mut self) {
         self.world.calm_down();
-        self.judge.observe(&self.world);
+        self.react();
     }
 
     /// Returns the named parts of the simulation, most informative first. When two simulations differ, their parts are

@@ -11,6 +11,7 @@ use crate::node::outlook::Outlook;
 use crate::repair::merkle::LEAVES;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::probe::{Key, Probe, probe};
 use crate::sim::world::World;
 use crate::sim::world::face::Core;

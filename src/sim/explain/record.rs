@@ -17,6 +17,7 @@ use crate::base::time::Instant;
 use crate::node::fact::Fact;
 use crate::node::timer::Timer;
 use crate::node::wire;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
@@ -405,7 +406,8 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
     };
     let timer = node.next_timer();
     let is_chance = match timer {
-        Some(Timer::Gossip | Timer::Exchange | Timer::Transfer) => true,
+        Some(timer) if Timer::WITH_GOSSIP.contains(&timer) => true,
+        Some(Timer::Exchange | Timer::Transfer) => true,
         Some(Timer::Handoff) => node.hints() > 0,
         _ => false,
     };

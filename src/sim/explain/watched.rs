@@ -5,6 +5,7 @@ use std::vec::Vec;
 
 use super::words;
 use crate::base::bytes::Bytes;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::host::Host;

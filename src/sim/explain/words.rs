@@ -128,9 +128,17 @@ pub fn calls_for_action(message: &Message) -> bool {
 /// Describes the expiry of a timer.
 pub fn timer(timer: Timer) -> &'static str {
     match timer {
-        Timer::Gossip => "it is time to gossip",
+        // These timers fire together.
+        Timer::Duplicate
+        | Timer::Heartbeat
+        | Timer::Sweep
+        | Timer::Proposal
+        | Timer::Rebuild
+        | Timer::Gossip => "it is time to gossip",
         Timer::Layout => "it is time to advance the layout change",
         Timer::Exchange => "it is time to compare hashes with another replica",
+        Timer::Surplus => "it is time to remove data that has moved",
+        Timer::Expiry => "it is time to delete expired keys",
         Timer::Handoff => "it is time to hand off hints",
         Timer::Scrub => "it is time to check a table",
         Timer::Jobs => "it is time to retry jobs",

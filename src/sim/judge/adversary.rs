@@ -17,6 +17,8 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains;
 use crate::sim::scenario::Asked;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
@@ -122,7 +124,7 @@ fn last_copies(world: &World, told: &Told, is_late: bool) -> Vec<usize> {
     }
     let has = |&replica: &usize| {
         let host = &world.hosts()[replica];
-        let held = host.after_power_loss().and_then(|mut remains| remains.load(&told.key));
+        let held = remains::after_power_loss(host).and_then(|mut remains| remains.load(&told.key));
         host.is_up() && held.is_some_and(|held| held.clock().covers(dot))
     };
     let copies: Vec<usize> = replicas.iter().copied().filter(has).collect();
@@ -225,7 +227,7 @@ mod tests {
         let (simulation, told, target) = struck(Aim::LastCopy, FaultKind::Wipe);
         let dot = told.written.expect("a write was acknowledged");
         let has = |host: &Host| {
-            let mut remains = host.after_power_loss().expect("the disk contains a store");
+            let mut remains = remains::after_power_loss(host).expect("the disk contains a store");
             remains.load(&told.key).expect("the store is intact").clock().covers(dot)
         };
         let hosts = simulation.world.hosts();

@@ -38,9 +38,11 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::promise::Promise;
+use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::{StableStorage, disk_of, host_of};
-use crate::sim::world::face::{Core, Remains};
+use crate::sim::world::face::Core;
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
@@ -121,7 +123,7 @@ impl Audit {
         if promise.broken(now, &left, site).is_some() {
             // Table repair bypasses the log, so a disk can contain data that never appeared in its log.
             let has = |number: &usize| {
-                let remains = hosts[disk_of(*number, hosts)].after_power_loss();
+                let remains = remains::after_power_loss(&hosts[disk_of(*number, hosts)]);
                 remains
                     .and_then(|mut remains| remains.load(key))
                     .is_some_and(|held| held.clock().covers(*dot))
@@ -168,7 +170,8 @@ impl Audit {
             return;
         }
         let disks: Vec<&Host> = (0..hosts.len()).map(|number| &hosts[disk_of(number, hosts)]).collect();
-        let mut remains: Vec<_> = disks.iter().map(|host| (host.harmed, host.after_power_loss())).collect();
+        let mut remains: Vec<_> =
+            disks.iter().map(|host| (host.harmed, remains::after_power_loss(host))).collect();
         for (host, (harmed, remains)) in disks.iter().zip(&remains) {
             if let (Some(remains), false) = (remains, harmed) {
                 self.synced(host, remains.appended(), now);
@@ -210,11 +213,11 @@ pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
     if host.harmed {
         return None; // A fault has changed the data. Only the next start will detect the change.
     }
-    let left = host.after_power_loss().map_or(Position::default(), |remains| remains.appended());
+    let left = remains::after_power_loss(host).map_or(Position::default(), |remains| remains.appended());
     if left < appended {
         return Some(format!("it had {} writes in its log, but only {} on its disk", appended.0, left.0));
     }
-    (!host.is_closed()).then(|| "its log has no end frame, as if it had crashed".into())
+    (!remains::is_closed(host)).then(|| "its log has no end frame, as if it had crashed".into())
 }
 
 /// Returns a finding for a broken promise: after a power failure, only the hosts in `left` would still have the write.
@@ -355,9 +358,13 @@ mod tests {
             .find_map(|_| {
                 simulation.step().expect("events remain");
                 let Simulation { world, judge } = &simulation;
-                let Observation::Acknowledged { replicas, .. } = world.observations().last()? else {
-                    return None;
-                };
+                let replicas =
+                    world.observations().iter().rev().find_map(|observation| match observation {
+                        Observation::Acknowledged { operation, .. } => {
+                            Some(crate::sim::judge::replicas_for(world, &world.history()[*operation]))
+                        }
+                        _ => None,
+                    })?;
                 let made = judge.audit.promises.last()?;
                 let ask = |disks| {
                     let (mut audit, mut stable) = (Audit::new(1), judge.stable.clone());

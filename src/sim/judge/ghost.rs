@@ -26,11 +26,12 @@ use crate::causal::context;
 use crate::causal::dot::Dot;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::host_of;
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
-use crate::sim::world::face::Remains;
 use crate::sim::world::fault::Action;
 use crate::sim::world::operation::{End, Operation};
 
@@ -219,7 +220,7 @@ impl Ghost {
     pub fn lost(&self, world: &World, instead: Option<(usize, &SimDisk)>) -> Losses {
         let remains = world.hosts().iter().enumerate().filter_map(|(number, host)| {
             let disk = instead.filter(|(other, _)| *other == number).map_or(&host.disk, |(_, disk)| disk);
-            Some((number, host.remains_of(disk.without_unreadable())?))
+            Some((number, remains::of_disk(host, disk.without_unreadable())?))
         });
         let mut remains: Vec<(usize, Remains)> = remains.collect();
         let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
@@ -315,7 +316,7 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
     let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
         let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
         let disk = disk.or(host.harmed.then_some(&host.disk))?;
-        Some((number, host.store_on(disk.without_unreadable())))
+        Some((number, remains::after_kill(host, disk.without_unreadable())))
     });
     stores.collect()
 }
@@ -346,11 +347,12 @@ pub fn loses_layout(world: &World, harmed: usize, disk: &SimDisk) -> bool {
     let version = |number: usize| {
         let host = &world.hosts()[number];
         let in_force = host.node.as_ref().and_then(|node| Some(node.placement()?.layout().version));
-        in_force.or_else(|| Some(host.after_power_loss()?.layout()?.version))
+        in_force.or_else(|| Some(remains::after_power_loss(host)?.layout()?.version))
     };
     let known: Vec<Option<u32>> = (0..world.hosts().len()).map(version).collect();
     let newest = known.iter().copied().max().flatten();
-    let left = world.hosts()[harmed].remains_of(disk.clone()).and_then(|mut remains| remains.layout());
+    let left =
+        remains::of_disk(&world.hosts()[harmed], disk.clone()).and_then(|mut remains| remains.layout());
     let Some(left) = left else {
         let mut others = known.iter().enumerate().filter(|(number, _)| *number != harmed);
         return newest.is_some() && others.all(|(_, version)| version.is_none());

@@ -25,6 +25,7 @@ use crate::causal::dot::Dot;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::probe::Probe;
 use crate::sim::judge::stable::{DeletedHint, StableStorage, host_of};
 use crate::sim::world::face::Core;

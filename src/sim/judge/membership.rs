@@ -15,6 +15,7 @@ use std::vec::Vec;
 
 use crate::base::id::NodeId;
 use crate::base::time::{Duration, Instant};
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::fault;
 use crate::sim::world::host::Host;

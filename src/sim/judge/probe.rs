@@ -12,6 +12,8 @@ use crate::base::map::Map;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::node::request::Rejection;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains;
 use crate::sim::world::World;
 use crate::sim::world::fault::Action;
 
@@ -114,7 +116,7 @@ pub fn probe(world: &World) -> Probe {
             key.replicas.insert(replicas);
         }
         floor = floor.max(node.floor());
-        let remains = if hints > 0 { host.after_power_loss() } else { None };
+        let remains = if hints > 0 { remains::after_power_loss(host) } else { None };
         for (_, name, clock) in remains.map(|mut remains| remains.hints()).unwrap_or_default() {
             probe.hinted.entry(id).or_insert_with(|| name.clone());
             probe.keys.entry(name).or_default().hinted.push(clock);

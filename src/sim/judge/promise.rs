@@ -20,6 +20,7 @@ use crate::causal::dot::Dot;
 use crate::node::config::Config;
 use crate::node::consistency::{Durability, Options};
 use crate::quorum::tally::Level;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::Asked;
 use crate::sim::world::World;
 

@@ -15,7 +15,8 @@ use crate::base::id::NodeId;
 use crate::base::map::Map;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
-use crate::sim::world::face::{DurableLog, Logged, Remains};
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::{self, DurableLog, Logged, Remains};
 use crate::sim::world::host::Host;
 use crate::storage::Position;
 
@@ -58,8 +59,9 @@ pub fn host_of(node: NodeId) -> Option<usize> {
 
 /// Returns the host that holds a node's disk. A fault may have swapped the disks of nodes that are down.
 pub fn disk_of(number: usize, hosts: &[Host]) -> usize {
-    let has =
-        |other: &usize| !hosts[*other].is_up() && hosts[*other].owner().and_then(host_of) == Some(number);
+    let has = |other: &usize| {
+        !hosts[*other].is_up() && remains::owner(&hosts[*other]).and_then(host_of) == Some(number)
+    };
     let elsewhere = if hosts[number].is_up() { None } else { (0..hosts.len()).find(has) };
     elsewhere.unwrap_or(number)
 }
@@ -80,7 +82,7 @@ impl StableStorage {
 
     /// Discards the cached state of a disk, reads its hints, and starts tailing its log.
     pub fn start(&mut self, number: usize, host: &Host) {
-        let mut remains = host.after_power_loss();
+        let mut remains = remains::after_power_loss(host);
         let recovered = remains.as_ref().map(Remains::appended).unwrap_or_default();
         let hints = remains.as_mut().map(Remains::hints).unwrap_or_default();
         let hints = hints.into_iter().map(|(target, key, clock)| ((target, key), clock)).collect();
@@ -140,7 +142,7 @@ impl StableStorage {
         self.catch_up(number, hosts);
         let StableDisk { data, .. } = &mut Arc::make_mut(&mut self.disks)[number];
         data.get_or_insert_with(key.clone(), || {
-            let remains = hosts[disk_of(number, hosts)].after_power_loss();
+            let remains = remains::after_power_loss(&hosts[disk_of(number, hosts)]);
             let held = remains.and_then(|mut remains| remains.load(key));
             held.map(|held| held.clock().clone()).unwrap_or_default()
         })

@@ -8,6 +8,7 @@ use std::vec::Vec;
 use crate::base::id::Slot;
 use crate::base::time::Instant;
 use crate::ring::layout::LayoutId;
+use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::fault::Action;
 use crate::sim::world::operation::Operation;

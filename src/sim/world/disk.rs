@@ -71,6 +71,8 @@ struct Inode {
     /// Whether a sync of this file has failed. As on Linux, the unwritten pages are then marked clean, so later syncs
     /// report success without writing those pages (Rebello et al. 2020).
     sync_failed: bool,
+    /// Whether a fault has changed the contents.
+    is_damaged: bool,
 }
 
 /// An atomic change to the directory.
@@ -208,7 +210,14 @@ impl SimDisk {
         };
         let flipped = inode.content.flip_bit(bit);
         inode.durable.flip_bit(bit);
+        inode.is_damaged |= flipped;
         flipped
+    }
+
+    /// Returns the number of table files whose contents a fault has changed.
+    pub fn damaged_tables(&self) -> usize {
+        let tables = self.names.iter().filter(|(file, _)| file.kind == FileKind::Table);
+        tables.filter(|(_, inode)| self.inodes[*inode].is_damaged).count()
     }
 
     /// Replaces this disk with an empty one. Syncs in progress become no-ops.

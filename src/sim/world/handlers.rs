@@ -9,7 +9,7 @@
 //! | `disks` | faults that change, replace or swap the contents of disks |
 //! | `faults` | the start and end of every fault, and the calm phase |
 //! | `stale` | frames from superseded processes, which must have no effect |
-//! | `watch` | observations of nodes and their messages, for the judge |
+//! | `watch` | observations of replies and messages, for the judge |
 
 mod clients;
 mod disks;

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::vec::Vec;
 
-use crate::base::id::NodeId;
 use crate::base::rng::{Ppm, Stream};
 use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
@@ -15,13 +14,14 @@ use crate::node::config::Config;
 use crate::node::input::{Env, Input};
 use crate::node::open::OpenError;
 use crate::node::outbox::Outbox;
+use crate::node::wire::Sender;
 use crate::ring::placement::Placement;
 use crate::sim::world::clock::{Clock, ClockPlan};
 use crate::sim::world::disk::{Cost, SimDisk, SyncMark, Unsynced};
-use crate::sim::world::face::{self, Core, Remains};
+use crate::sim::world::face::Core;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::impair::Impairments;
-use crate::storage::{self, Job, JobId, Progress, SyncRequest, SyncTicket};
+use crate::storage::{Job, JobId, Progress, SyncRequest, SyncTicket};
 
 /// The maximum number of queued inputs that a node handles before it starts a sync.
 const BATCH: u8 = 4;
@@ -93,6 +93,10 @@ struct Step {
 #[derive(Clone, Debug, Hash)]
 pub struct Host {
     pub node: Option<Core>,
+    /// The sender details for the running node's frames.
+    pub sender: Option<Sender>,
+    /// The final state of a node that has shut down cleanly and has not been restarted.
+    pub closed: Option<Core>,
     pub disk: SimDisk,
     pub clock: Clock,
     /// The number of times the node has started. Events from an earlier boot have no effect.
@@ -136,6 +140,10 @@ pub struct Host {
 }
 
 impl Host {
+    pub fn config(&self) -> &Config {
+        &self.config
+    }
+
     pub fn site(&self) -> &Site {
         &self.config.site
     }
@@ -151,6 +159,8 @@ impl Host {
         let stream = |purpose| Stream::new(seed, purpose, number);
         Host {
             node: None,
+            sender: None,
+            closed: None,
             disk: SimDisk::new(),
             clock: Clock::draw(clocks, seed, number),
             boot: 0,
@@ -235,7 +245,8 @@ impl Host {
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
         let opened = Core::open(self.config.clone(), seed, &mut env);
         self.charge(now);
-        self.node = Some(opened?);
+        self.closed = None;
+        (self.node, self.sender) = Some(opened?).unzip();
         Ok(())
     }
 
@@ -249,7 +260,7 @@ impl Host {
         env.usage.worked = self.worked;
         self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
         env.is_followed = self.batched > 0;
-        node.step(input, &mut env);
+        self.sender = Some(node.step(input, &mut env));
         self.charge(now);
     }
 
@@ -275,7 +286,7 @@ impl Host {
     /// Shuts down the node.
     pub fn close(&mut self, now: Instant, out: &mut Outbox) {
         let Some(node) = &mut self.node else { return };
-        node.close(&mut Env::new(self.clock.read(now), &mut self.disk, out));
+        self.sender = Some(node.close(&mut Env::new(self.clock.read(now), &mut self.disk, out)));
         self.charge(now);
     }
 
@@ -296,46 +307,16 @@ impl Host {
         files.into_iter().map(&mut taken).sum()
     }
 
-    /// Returns the store that would remain on this host's disk if the power failed now, or `None` if that store could
-    /// not be opened.
-    pub fn after_power_loss(&self) -> Option<Remains> {
-        self.remains_of(self.disk.clone())
-    }
-
-    /// Returns the node that owns this host's disk, according to the identity stored on the disk.
-    pub fn owner(&self) -> Option<NodeId> {
-        face::owner(self.without_power(self.disk.clone()).1)
-    }
-
-    /// Returns whether a power failure now would leave a cleanly closed store on this host's disk.
-    pub fn is_closed(&self) -> bool {
-        let (config, disk) = self.without_power(self.disk.clone());
-        Remains::is_closed(config, disk)
-    }
-
-    /// Returns the store that would remain on `disk` if this host lost power. Ignores transient errors.
-    pub fn remains_of(&self, disk: SimDisk) -> Option<Remains> {
-        let (config, disk) = self.without_power(disk);
-        Remains::open(config, disk)
-    }
-
-    /// Returns the store that would remain on `disk` if only the process died, leaving unsynced data intact.
-    pub fn store_on(&self, mut disk: SimDisk) -> Option<Remains> {
-        disk.end_faults();
-        disk.fail_after(None);
-        Remains::open(storage::Config { reserve_bytes: 0, ..self.config.storage.clone() }, disk)
-    }
-
-    fn without_power(&self, mut disk: SimDisk) -> (storage::Config, SimDisk) {
+    /// Returns what would remain of `disk` if this host lost power. Ignores transient errors.
+    pub fn without_power(&self, mut disk: SimDisk) -> SimDisk {
         disk.end_faults();
         disk.crash(Unsynced::Lost, &mut self.torn.clone());
-        // Nothing writes to this store, so it needs no reserved space.
-        (storage::Config { reserve_bytes: 0, ..self.config.storage.clone() }, disk)
+        disk
     }
 
     /// Stops the node without cutting power to the disk.
     pub fn stop(&mut self) {
-        self.node = None;
+        (self.node, self.sender) = (None, None);
         self.inbox.clear();
         self.syncs.clear();
         self.jobs.clear();

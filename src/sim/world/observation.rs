@@ -1,15 +1,12 @@
 //! [`Observation`]: a detail of an event that cannot be recovered from the world's state afterwards.
 
-use std::collections::BTreeSet;
 use std::string::String;
 use std::sync::Arc;
-use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{NodeId, OpId};
+use crate::base::id::OpId;
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
-use crate::storage::Position;
 
 /// A detail of an event. Hosts are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -18,10 +15,14 @@ pub enum Observation {
     Started { host: usize },
     /// A node crashed or was stopped. It may already have been down.
     Stopped { host: usize },
-    /// A node shut down cleanly. `appended` is the position of the last write in its log.
-    Closed { host: usize, appended: Position },
+    /// A node shut down cleanly.
+    Closed { host: usize },
+    /// A node processed an input. `dropped_hints` is the number of hints that it reported dropping in that step.
+    Stepped { host: usize, dropped_hints: u64 },
     /// A node changed its view of which members are down.
-    Believes { host: usize, down: BTreeSet<usize> },
+    Believes { host: usize },
+    /// It is time for the operator to carry out the order in the fault with this index.
+    OrderDue { fault: usize },
     /// A coordinator acknowledged a write while the client was still waiting for the response.
     Acknowledged {
         /// The operation's index in the history.
@@ -31,12 +32,7 @@ pub enum Observation {
         durable: u8,
         /// The number of stand-ins that have the write on disk as a hint and count towards the quorum.
         hints: u8,
-        /// The key's replicas, according to the coordinator's placement.
-        replicas: Vec<NodeId>,
     },
-    /// A node reported dropping hints during a step. `hints` is the number dropped. The step's writes have log
-    /// positions greater than `after` and at most `upto`.
-    HintsDropped { host: usize, hints: u64, after: Position, upto: Position },
     /// A coordinator answered a read while the client was still waiting for the response.
     Answered {
         /// The operation's index in the history.
@@ -58,7 +54,7 @@ pub enum Observation {
     /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
     BlindAck,
     /// A node adopted or retired a layout.
-    Adopted,
+    Adopted { host: usize },
     /// A node founded a cluster.
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.

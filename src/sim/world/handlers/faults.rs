@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::base::id::NodeId;
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
-use crate::node::cluster::plan::{Order, Orders};
+use crate::node::cluster::plan::Orders;
 use crate::node::input::Input;
 use crate::sim::world::World;
 use crate::sim::world::disk;
 use crate::sim::world::event::Event;
-use crate::sim::world::face::Core;
 use crate::sim::world::fault::{Action, FaultKind};
+use crate::sim::world::observation::Observation;
 use crate::sim::world::workload::Client;
 
 /// How long an operator waits before reissuing an order that no node has accepted.
@@ -35,9 +34,9 @@ impl World {
                 self.give(*node, Input::Stopping);
                 self.close(index, *node);
             }
-            Action::Abort { node } => self.intervene(index, *node, Core::abort),
-            Action::Force { node } => self.intervene(index, *node, Core::force),
-            Action::Leave { .. } | Action::Replicas { .. } => self.order(index),
+            Action::Abort { .. } | Action::Force { .. } | Action::Leave { .. } | Action::Replicas { .. } => {
+                self.order(index);
+            }
             Action::Restart { node } => {
                 self.strike(*node);
                 self.effects[index].effective = !self.hosts[*node].is_up() && self.start(*node);
@@ -65,34 +64,25 @@ impl World {
         }
     }
 
-    /// Delivers an operator's order. An order to remove a node goes to the first running member other than that node.
-    /// If no such member exists, the operator retries later. As in the real runtime, such an order has no effect if the
-    /// recipient does not list the node as a member.
+    /// Tells the operator that an order is due. The operator reads the nodes' state, so it is not part of the world.
     pub(super) fn order(&mut self, index: usize) {
-        let (leaver, orders) = match self.faults[index].action {
-            Action::Leave { node } => (Some(node), Orders::of(NodeId(node as u64 + 1), Order::Leave)),
-            Action::Replicas { n } if self.last_order_of_n() == Some(index) => {
-                (None, Orders { n: Some(n), ..Orders::default() })
-            }
-            _ => return,
-        };
-        let lists = |by: usize, node: usize| {
-            let placement = self.hosts[by].node.as_ref().and_then(|node| node.placement());
-            placement.is_some_and(|placement| placement.layout().member(NodeId(node as u64 + 1)).is_some())
-        };
-        let mut others = (0..self.hosts.len()).filter(|&by| leaver != Some(by) && self.hosts[by].is_up());
-        let Some(by) = others.find(|&by| lists(by, by)) else {
-            return self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
-        };
-        if leaver.is_some_and(|node| !lists(by, node)) {
-            return;
-        }
+        self.observations.push(Observation::OrderDue { fault: index });
+    }
+
+    /// Makes the order in the fault at `index` due again after a delay.
+    pub fn repeat_order(&mut self, index: usize) {
+        self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
+    }
+
+    /// Carries out the fault at `index` by delivering `orders` to a node.
+    pub fn deliver_order(&mut self, index: usize, node: usize, orders: Orders) {
         self.effects[index].effective = true;
-        // Another node may still hold an earlier order and apply it after this one, so the operator keeps checking N.
-        if self.calm && orders.n.is_some() {
-            self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
-        }
-        self.give(by, Input::Order(orders));
+        self.give(node, Input::Order(orders));
+    }
+
+    /// Returns whether the clients have stopped and all faults have ended.
+    pub fn is_calm(&self) -> bool {
+        self.calm
     }
 
     /// Returns the index of the operator's latest order to change N, which supersedes all earlier ones.
@@ -100,14 +90,6 @@ impl World {
         let orders =
             (0..self.faults.len()).filter(|&index| self.faults[index].action.kind() == FaultKind::Replicas);
         orders.filter_map(|index| Some((self.effects[index].began?, index))).max().map(|(_, index)| index)
-    }
-
-    /// Delivers an order that depends on the recipient's state. The operator does not retry.
-    fn intervene(&mut self, index: usize, node: usize, orders: fn(&Core) -> Option<Orders>) {
-        if let Some(orders) = self.hosts[node].node.as_ref().and_then(orders) {
-            self.effects[index].effective = true;
-            self.give(node, Input::Order(orders));
-        }
     }
 
     /// Returns the adversary's faults that are still waiting for a target.

@@ -10,14 +10,13 @@ use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
-use crate::sim::world::face::Core;
 use crate::sim::world::network::Fate;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::{Course, Subject, kind_of};
 
 impl World {
     pub(super) fn send(&mut self, from: usize, at: Instant, out: &mut Outbox) {
-        let Some(sender) = self.hosts[from].node.as_ref().map(Core::sender) else { return };
+        let Some(sender) = self.hosts[from].sender else { return };
         for send in out.sends.drain(..) {
             let to = match &send.to {
                 Target::Node(id) => (id.0 as usize).checked_sub(1),

@@ -7,6 +7,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
 use crate::node::outbox::Reply;
+use crate::ring::placement::Placement;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Moment;
@@ -91,7 +92,7 @@ impl World {
             return self.strike(node);
         }
         let stale = self.before_stale(node, &input);
-        let (after, drops) = (self.appended(node), self.facts[Fact::HintDropped as usize]);
+        let drops = self.facts[Fact::HintDropped as usize];
         self.hosts[node].step(input, self.now, &mut self.scratch.outbox);
         if self.hosts[node].is_struck() {
             return self.strike_within(node);
@@ -100,12 +101,17 @@ impl World {
             self.after_stale(node, before);
         }
         self.absorb(node);
-        let hints = self.facts[Fact::HintDropped as usize] - drops;
-        if hints > 0 {
-            let upto = self.appended(node);
-            self.observations.push(Observation::HintsDropped { host: node, hints, after, upto });
+        let dropped_hints = self.facts[Fact::HintDropped as usize] - drops;
+        self.observations.push(Observation::Stepped { host: node, dropped_hints });
+    }
+
+    /// Shares a new placement among all nodes, because placements are slow to compute and separate copies would waste
+    /// memory.
+    pub fn share_placement(&mut self, placement: &Placement) {
+        if stage(placement) > self.placed {
+            self.placed = stage(placement);
+            self.hosts.iter_mut().for_each(|host| host.placement = Some(placement.clone()));
         }
-        self.inspect(node);
     }
 
     /// Records that a node behaved in a way that no injected fault explains.
@@ -170,17 +176,17 @@ impl World {
             self.coverage.note(fact, &self.faults, &self.effects, self.now);
             self.trace.word(fact as u64);
             match fact {
-                Fact::MemberDown | Fact::MemberUp => self.note_beliefs(node),
+                Fact::MemberDown | Fact::MemberUp => {
+                    self.observations.push(Observation::Believes { host: node })
+                }
                 Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
                 Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
                 Fact::ClusterYielded => self.observations.push(Observation::Yielded),
-                Fact::LayoutAdopted => {
-                    self.observations.push(Observation::Adopted);
-                    self.share_placement(node);
+                Fact::LayoutAdopted | Fact::LayoutsEnded => {
+                    self.observations.push(Observation::Adopted { host: node })
                 }
-                Fact::LayoutsEnded => self.observations.push(Observation::Adopted),
                 _ => {}
             }
         }
@@ -241,4 +247,11 @@ impl World {
             }
         }
     }
+}
+
+/// Returns how far a placement has advanced in the sequence of layout changes: the versions of the newest and oldest
+/// layouts in effect.
+fn stage(placement: &Placement) -> (u32, u32) {
+    let layouts = placement.history().layouts();
+    (placement.layout().version, layouts.first().map_or(0, |oldest| oldest.version))
 }

@@ -1,6 +1,7 @@
 //! Node crashes, stops and restarts.
 
 use std::format;
+use std::string::String;
 
 use crate::base::time::Duration;
 use crate::node::open::OpenError;
@@ -104,13 +105,20 @@ impl World {
         self.effects[index] = Effect { began: Some(self.now), effective: true, amount, ..Effect::default() };
         self.absorb(node);
         // If the disk failed while the node was shutting down, the node has halted instead.
-        if let Some(core) = &self.hosts[node].node {
-            self.observations.push(Observation::Closed { host: node, appended: core.appended() });
+        if let Some(core) = self.hosts[node].node.take() {
+            self.hosts[node].closed = Some(core);
+            self.observations.push(Observation::Closed { host: node });
             self.stop(node);
         }
         if let Some(lasts) = self.faults[index].lasts {
             self.queue.schedule(self.now + lasts, Event::Heal { index });
         }
+    }
+
+    /// Stops a node that has failed a check, because its later steps would be meaningless.
+    pub fn condemn(&mut self, node: usize, kind: &'static str, what: String) {
+        self.unexplained(node, kind, what);
+        self.stop(node);
     }
 
     /// Stops a node's process. The host keeps running and closes the node's connections to its peers.

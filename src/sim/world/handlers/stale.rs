@@ -22,8 +22,8 @@ impl World {
     /// Returns a clone of the receiver if `input` is a stale frame, and `None` otherwise.
     pub(super) fn before_stale(&self, node: usize, input: &Input) -> Option<Box<Host>> {
         let Input::Peer { from, .. } = input else { return None };
-        let sender = self.hosts.get((from.node.0 as usize).checked_sub(1)?)?.node.as_ref()?;
-        let is_stale = sender.sender().generation.outdates(from.generation);
+        let sender = self.hosts.get((from.node.0 as usize).checked_sub(1)?)?.sender?;
+        let is_stale = sender.generation.outdates(from.generation);
         is_stale.then(|| Box::new(self.hosts[node].clone()))
     }
 

@@ -1,0 +1,53 @@
+//! The simulated operator, who reads the nodes' status and gives the orders that a scenario contains.
+
+use crate::base::id::NodeId;
+use crate::node::cluster::plan::{Order, Orders};
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::world::World;
+use crate::sim::world::face::Core;
+use crate::sim::world::fault::Action;
+
+/// Gives the order in the fault at `index`.
+pub fn act(world: &mut World, index: usize) {
+    match world.faults()[index].action {
+        Action::Abort { node } => intervene(world, index, node, Core::abort),
+        Action::Force { node } => intervene(world, index, node, Core::force),
+        Action::Leave { node } => change(world, index, Some(node), Orders::of(id(node), Order::Leave)),
+        Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
+            change(world, index, None, Orders { n: Some(n), ..Orders::default() });
+        }
+        _ => {}
+    }
+}
+
+/// Delivers an order to the first running member other than `leaver`. If no such member exists, the operator retries
+/// later. As in the real runtime, an order to remove a node has no effect if the recipient does not list the node as a
+/// member.
+fn change(world: &mut World, index: usize, leaver: Option<usize>, orders: Orders) {
+    let lists = |by: usize, node: usize| {
+        let placement = world.hosts()[by].node.as_ref().and_then(Core::placement);
+        placement.is_some_and(|placement| placement.layout().member(id(node)).is_some())
+    };
+    let Some(by) = (0..world.hosts().len()).find(|&by| leaver != Some(by) && lists(by, by)) else {
+        return world.repeat_order(index);
+    };
+    if leaver.is_some_and(|node| !lists(by, node)) {
+        return;
+    }
+    // Another node may still hold an earlier order and apply it after this one, so the operator keeps checking N.
+    if world.is_calm() && orders.n.is_some() {
+        world.repeat_order(index);
+    }
+    world.deliver_order(index, by, orders);
+}
+
+/// Delivers an order that depends on the recipient's state. The operator does not retry.
+fn intervene(world: &mut World, index: usize, node: usize, orders: fn(&Core) -> Option<Orders>) {
+    if let Some(orders) = world.hosts()[node].node.as_ref().and_then(orders) {
+        world.deliver_order(index, node, orders);
+    }
+}
+
+fn id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
+}

@@ -1,0 +1,179 @@
+//! [`Inspect`]: how the judge, the operator and the reports read a running node. The world cannot use this interface.
+
+use crate::base::id::{NodeId, Slot};
+use crate::base::invariant::Broken;
+use crate::causal::siblings::Siblings;
+use crate::node::Node;
+use crate::node::cluster::plan::Orders;
+use crate::node::outlook::Outlook;
+use crate::node::replica::hint_store;
+use crate::node::request::Rejection;
+use crate::node::timer::Timer;
+use crate::node::wire::Sender;
+use crate::repair::merkle::LEAVES;
+use crate::ring::placement::Placement;
+use crate::sim::world::disk::SimDisk;
+use crate::sim::world::face::Core;
+use crate::storage::Position;
+
+impl Inspect for Core {
+    fn node(&self) -> &Node {
+        &self.0
+    }
+}
+
+/// Read-only access to a node.
+pub trait Inspect {
+    fn node(&self) -> &Node;
+
+    /// Returns the invariant that the node violates, if any.
+    fn violated(&self) -> Option<Broken> {
+        self.node().look().invariants().err()
+    }
+
+    fn id(&self) -> NodeId {
+        self.node().sender().node
+    }
+
+    /// Returns the sender information that the node includes in its frames.
+    fn sender(&self) -> Sender {
+        self.node().sender()
+    }
+
+    /// Returns the current placement, or `None` while the cluster is forming.
+    fn placement(&self) -> Option<&Placement> {
+        self.node().look().placement()
+    }
+
+    /// Returns a key's replicas, in ring order. The slice is empty while the cluster is forming.
+    fn replicas(&self, key: &[u8]) -> &[NodeId] {
+        self.node().look().replicas(key)
+    }
+
+    /// Returns a slot's replicas, in ring order. The slice is empty while the cluster is forming.
+    fn replicas_of(&self, slot: Slot) -> &[NodeId] {
+        self.node().look().replicas_of(slot)
+    }
+
+    /// Returns the slots for which this node holds data.
+    fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.node().look().slots()
+    }
+
+    /// Returns the leaves of a slot's Merkle tree.
+    fn tree(&self, slot: Slot) -> [u64; LEAVES] {
+        self.node().look().tree(slot)
+    }
+
+    /// Returns the number of hints that this node stores for other nodes.
+    fn hints(&self) -> u64 {
+        self.node().look().hints()
+    }
+
+    /// Returns whether this node may still have writes to hand over to the cluster it has joined.
+    fn hands_over(&self) -> bool {
+        self.node().look().hands_over()
+    }
+
+    /// Returns whether this node holds a hint for a key.
+    fn keeps_hint(&self, key: &[u8]) -> bool {
+        self.node().look().keeps_hint(key)
+    }
+
+    /// Returns whether this node believes that its latest data for a key is durable.
+    fn is_durable(&self, key: &[u8]) -> bool {
+        self.node().look().is_durable(key)
+    }
+
+    /// Returns whether this node has ever heard of `other`.
+    fn knows(&self, other: NodeId) -> bool {
+        self.node().look().knows(other)
+    }
+
+    /// Returns the members that this node considers down.
+    fn down(&self) -> impl Iterator<Item = NodeId> {
+        self.node().look().down()
+    }
+
+    /// Returns whether this node is still rebuilding a lost disk.
+    fn is_rebuilding(&self) -> bool {
+        !self.node().look().is_complete()
+    }
+
+    /// Returns whether a layout in force lists this node with a disk other than its current one.
+    fn has_unlisted_disk(&self) -> bool {
+        let mut layouts = self.placement().into_iter().flat_map(|placement| placement.history().layouts());
+        let birth = self.node().look().birth();
+        layouts.any(|layout| layout.member(self.id()).is_some_and(|member| member.birth != birth))
+    }
+
+    /// Returns whether this node is still computing its Merkle trees after a crash.
+    fn is_counting(&self) -> bool {
+        self.node().look().is_counting()
+    }
+
+    /// Returns the orders that roll back the layout change in progress, if there is one.
+    fn abort(&self) -> Option<Orders> {
+        self.node().look().abort()
+    }
+
+    /// Returns the orders to continue without the missing members, if too few members remain to agree on a layout.
+    fn force(&self) -> Option<Orders> {
+        let gone = self.node().look().missing_majority();
+        (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
+    }
+
+    /// Returns this node's floor: every replica is known to have all writes in the series below the floor.
+    fn floor(&self) -> u32 {
+        self.node().look().floor()
+    }
+
+    /// Returns the number of tables with unrepaired damage.
+    fn damaged_tables(&self) -> u64 {
+        self.node().look().damaged_tables()
+    }
+
+    /// Returns the last log position that this node believes to be durable.
+    fn durable(&self) -> Position {
+        self.node().look().durable()
+    }
+
+    /// Returns the last log position that this node has written.
+    fn appended(&self) -> Position {
+        self.node().look().appended()
+    }
+
+    /// Returns the timer that expires next.
+    fn next_timer(&self) -> Option<Timer> {
+        self.node().look().next_timer()
+    }
+
+    /// Returns this node's view of the cluster and what the node is waiting for.
+    fn outlook(&self) -> Outlook {
+        self.node().look().outlook()
+    }
+
+    /// Returns a reader for this node's data. `disk` must be the node's own disk.
+    fn reader(&self, disk: &SimDisk) -> Reader {
+        Reader { node: self.node().clone(), disk: disk.clone() }
+    }
+}
+
+/// A reader for one node's data. Reading would modify the node's caches, so the reader uses copies of the node and its
+/// disk.
+#[derive(Clone, Debug)]
+pub struct Reader {
+    node: Node,
+    disk: SimDisk,
+}
+
+impl Reader {
+    pub fn read(&mut self, key: &[u8]) -> Result<Siblings, Rejection> {
+        self.node.store().load(key, &mut self.disk).map_err(|_| Rejection::Damaged)
+    }
+
+    /// Returns the number of hints in the store, including those unknown to the node.
+    pub fn hints(&mut self) -> u64 {
+        hint_store::count(self.node.store(), &mut self.disk) as u64
+    }
+}

@@ -1,0 +1,154 @@
+//! [`Remains`]: how the judge reads a disk without asking its node.
+
+use std::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
+use crate::causal::clock::Clock;
+use crate::causal::siblings::{Siblings, SiblingsRef};
+use crate::node::cluster::notes;
+use crate::node::identity;
+use crate::node::replica::store::Store;
+use crate::node::replica::{hint_store, keyspace};
+use crate::ring::layout::Layout;
+use crate::sim::world::disk::SimDisk;
+use crate::sim::world::disk::durable::Durable;
+use crate::sim::world::host::Host;
+use crate::storage::{self, Engine, LogTail, Position};
+
+/// Returns the store that would remain on the host's disk if the power failed now, or `None` if that store could not be
+/// opened.
+pub fn after_power_loss(host: &Host) -> Option<Remains> {
+    of_disk(host, host.disk.clone())
+}
+
+/// Returns the store that would remain on `disk` if the host lost power.
+pub fn of_disk(host: &Host, disk: SimDisk) -> Option<Remains> {
+    Remains::open(config(host), host.without_power(disk))
+}
+
+/// Returns the store that would remain on `disk` if only the process died, leaving unsynced data intact.
+pub fn after_kill(host: &Host, mut disk: SimDisk) -> Option<Remains> {
+    disk.end_faults();
+    disk.fail_after(None);
+    Remains::open(config(host), disk)
+}
+
+/// Returns the node that owns the host's disk, according to the identity stored on the disk.
+pub fn owner(host: &Host) -> Option<NodeId> {
+    identity::read(&mut host.without_power(host.disk.clone())).ok().flatten().map(|identity| identity.node)
+}
+
+/// Returns whether a power failure now would leave a cleanly closed store on the host's disk. If so, the node has
+/// nothing to repair when it next starts.
+pub fn is_closed(host: &Host) -> bool {
+    let opened = Engine::open(config(host), &mut host.without_power(host.disk.clone()));
+    opened.is_ok_and(|(_, recovery)| recovery.clean)
+}
+
+/// The judge never writes to a store, so it needs no reserved space.
+fn config(host: &Host) -> storage::Config {
+    storage::Config { reserve_bytes: 0, ..host.config().storage.clone() }
+}
+
+/// The store on a disk, opened without its node.
+#[derive(Clone, Debug)]
+pub struct Remains {
+    store: Store,
+    disk: SimDisk,
+}
+
+impl Remains {
+    /// Opens the store on `disk`. Returns `None` if the disk contains no store that can be opened.
+    fn open(config: storage::Config, mut disk: SimDisk) -> Option<Remains> {
+        let store = Store::look(config, &mut disk).ok()?;
+        Some(Remains { store, disk })
+    }
+
+    /// Returns the number of damaged tables that the store kept when it was opened.
+    pub fn damaged_tables(&self) -> usize {
+        self.disk.damaged_tables()
+    }
+
+    /// Returns the last log position on the disk.
+    pub fn appended(&self) -> Position {
+        self.store.appended()
+    }
+
+    /// Returns the floor stored on disk. When it next starts, the node applies this floor to all its complete slots.
+    pub fn floor(&self) -> u32 {
+        self.store.floor_series()
+    }
+
+    /// Returns the newest layout stored on disk, if any.
+    pub fn layout(&mut self) -> Option<Layout> {
+        notes::layout(&mut self.disk)
+    }
+
+    /// Returns the siblings stored for a key, or `None` if the stored data is damaged.
+    pub fn load(&mut self, key: &[u8]) -> Option<Siblings> {
+        self.store.load(key, &mut self.disk).ok()
+    }
+
+    /// Returns the result of merging all readable hints for `key` that are addressed to any of `targets`.
+    pub fn load_hints(&mut self, key: &[u8], targets: &[NodeId]) -> Siblings {
+        hint_store::load_readable(&mut self.store, key, targets, &mut self.disk)
+    }
+
+    /// Returns the target, key and clock of each hint.
+    pub fn hints(&mut self) -> Vec<(NodeId, Bytes, Clock)> {
+        let mut hints = Vec::new();
+        let scanned = hint_store::each(&mut self.store, &mut self.disk, |target, key, clock| {
+            hints.push((target, Bytes::new(key), clock.unwrap_or_default()));
+        });
+        scanned.map(|()| hints).unwrap_or_default()
+    }
+}
+
+/// A reader that tails the durable part of a node's log without querying the node.
+#[derive(Clone, Debug, Hash)]
+pub struct DurableLog(LogTail);
+
+/// A write that a node has logged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Logged<'a> {
+    pub position: Position,
+    pub key: &'a [u8],
+    /// The target of the hint that was written or deleted, or `None` for a write to the node's own data.
+    pub hint_for: Option<NodeId>,
+    /// The clock of the stored siblings, or `None` if the key or the hint was deleted.
+    pub clock: Option<Clock>,
+}
+
+impl DurableLog {
+    /// Starts tailing the newest log of a node that has just started.
+    pub fn begin(disk: &SimDisk) -> Option<DurableLog> {
+        LogTail::begin(&mut disk.clone()).map(DurableLog)
+    }
+
+    /// Returns the last position read.
+    pub fn last(&self) -> Position {
+        self.0.last()
+    }
+
+    /// Returns whether a log was removed before it had been fully read.
+    pub fn has_gap(&self) -> bool {
+        self.0.has_gap()
+    }
+
+    /// Calls `each` for every write that has become durable since the last call.
+    pub fn read(&mut self, disk: &SimDisk, mut each: impl FnMut(Logged)) {
+        // An error means that the log is damaged, so nothing more can be read from it.
+        let _ = self.0.read(&mut Durable::of(disk), |position, engine_key, value| {
+            if let Some((_, key)) = keyspace::parse_data_key(engine_key) {
+                let clock =
+                    |value| keyspace::decode_value(value).map(|held: SiblingsRef| held.clock().clone());
+                let clock = value.map(|value| clock(value).unwrap_or_default());
+                each(Logged { position, key, hint_for: None, clock });
+            } else if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
+                let clock = value.map(|value| hint_store::clock(value).unwrap_or_default());
+                each(Logged { position, key, hint_for: Some(target), clock });
+            }
+        });
+    }
+}
