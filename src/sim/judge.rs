@@ -208,7 +208,12 @@ impl Judge {
                     self.ghost.note_bad_disk(*host);
                     self.ghost.replaced += 1;
                 }
-                Observation::RewriteStarted { host } => self.ghost.note_renewal(*host),
+                Observation::RewriteStarted { host } => {
+                    // If read errors caused the repair, it is the rewrite that destroys the table's hints, so the
+                    // promises are audited now, as they are before any other destruction.
+                    self.audit.audit(hosts, now);
+                    self.ghost.note_renewal(*host);
+                }
                 Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
                 Observation::Founded => self.ghost.note_founding(now),
                 Observation::SeriesUsed => self.ghost.note_series_used(),

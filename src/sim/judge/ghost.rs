@@ -316,7 +316,12 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
     let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
         let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
         let disk = disk.or(host.harmed.then_some(&host.disk))?;
-        Some((number, remains::after_kill(host, disk.without_unreadable())))
+        let disk = disk.without_unreadable();
+        let damaged = disk.damaged_tables();
+        // Recovery discards a table that a job is still writing, but the running node will rely on that table and
+        // delete the intact files that it replaces.
+        let is_lasting = |store: &Remains| !host.is_up() || store.damaged_tables() == damaged;
+        Some((number, remains::after_kill(host, disk).filter(is_lasting)))
     });
     stores.collect()
 }

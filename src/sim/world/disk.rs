@@ -214,6 +214,11 @@ impl SimDisk {
         flipped
     }
 
+    /// Returns whether a fault has changed the contents of any file.
+    pub fn is_damaged(&self) -> bool {
+        self.inodes.values().any(|inode| inode.is_damaged)
+    }
+
     /// Returns the number of table files whose contents a fault has changed.
     pub fn damaged_tables(&self) -> usize {
         let tables = self.names.iter().filter(|(file, _)| file.kind == FileKind::Table);

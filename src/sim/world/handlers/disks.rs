@@ -105,7 +105,7 @@ impl World {
         self.hosts[node].has_new_disk = true;
         self.strike(node);
         self.crash(node, Unsynced::Lost);
-        self.hosts[node].harmed = false;
+        self.hosts[node].harmed = self.hosts[node].disk.is_damaged();
         // An old copy has an effect even if it replaces an empty disk.
         self.effects[index].effective = amount > 0 || self.hosts[node].disk.used() > 0;
         self.effects[index].amount = amount;
