@@ -237,13 +237,18 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the stored data that the coordinator of `write` needs but has not seen: the clock and the parts of
     /// convergent types. Plain values are omitted because the coordinator can replace them without seeing them. Returns
-    /// `None` if `write` covers everything stored here or has already been replaced here.
+    /// `None` if `write` covers everything stored here or has already been replaced here. An increment does not count as
+    /// replaced merely because its actor has incremented again: its result must still include the other actors' parts.
     pub fn beside(&self, write: &Siblings) -> Option<Siblings> {
         if self.accepted.is_some() || write.accepted.is_some() {
             return None;
         }
         let own = write.versions.iter().map(Version::dot).chain(write.parts.iter().map(TypedPart::dot));
-        let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot);
+        let is_continued = |dot: Dot| {
+            let mut counts = self.parts.iter().filter(|part| matches!(part.content, PartContent::Counted(_)));
+            write.versions.is_empty() && counts.any(|part| part.dot.actor == dot.actor)
+        };
+        let stands = |dot: Dot| self.holds(dot) || holds(&self.parts, dot) || is_continued(dot);
         let mut unknown = self.versions.iter().map(Version::dot).chain(self.parts.iter().map(TypedPart::dot));
         if !unknown.any(|dot| !write.clock.covers(dot))
             || own.clone().next().is_some() && own.clone().all(|dot| self.clock.covers(dot) && !stands(dot))

@@ -281,7 +281,7 @@ impl Hints {
             let deadline = ctx.now.mono + ctx.config.consistency.timeout;
             let op = ctx.begin_op(deadline);
             self.handoffs.insert(op, Handoff { deadline, target, to, key: key.clone(), version });
-            ctx.send(to, Message::Store { op, key, siblings, early: false });
+            replica.send_stored(to, Message::Store { op, key, siblings, early: false }, ctx);
         }
     }
 

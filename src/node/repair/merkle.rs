@@ -113,21 +113,20 @@ pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Contex
 }
 
 /// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops after sending [`BATCH_BYTES`],
-/// leaving the remaining keys for the next round. Also skips a key that may hold an unsynced write by this node's spare
-/// actor, because such a write must not leave the node before it is on disk.
+/// leaving the remaining keys for the next round.
 pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Context) {
-    let (mut bytes, spare) = (0, replica.numbering.life().spare());
+    let mut bytes = 0;
     for key in keys {
         if bytes >= BATCH_BYTES {
             return;
         }
         if let Ok(siblings) = replica.store.load(key, ctx.disk)
             && !siblings.is_empty()
-            && (replica.store.is_durable(key) || siblings.clock().of_life(spare).next().is_none())
         {
             bytes += siblings.value_bytes();
             let siblings = Arc::new(siblings);
-            ctx.send(to, Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false });
+            let message = Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false };
+            replica.send_stored(to, message, ctx);
         }
     }
 }

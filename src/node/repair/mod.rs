@@ -153,12 +153,20 @@ impl Repair {
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
                     if let Some(content) = self.gather(part, &shared, replica, ctx) {
-                        ctx.send(from, Message::exchange(Exchange::Content { layout, content }));
+                        replica.send_stored(
+                            from,
+                            Message::exchange(Exchange::Content { layout, content }),
+                            ctx,
+                        );
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
                     if let Some(page) = self.supply(pass, part, wanted, &shared, replica, ctx) {
-                        ctx.send(from, Message::exchange(Exchange::Transferred { layout, page }));
+                        replica.send_stored(
+                            from,
+                            Message::exchange(Exchange::Transferred { layout, page }),
+                            ctx,
+                        );
                     }
                 }
                 Action::Receive(page) => self.rebuild.on_page(from, page, replica, ctx),
@@ -255,11 +263,13 @@ fn missing(covered: &Part, replica: &Replica, ctx: &Context) -> Vec<Part> {
 mod tests {
     use super::*;
     use crate::base::id::{Generation, NodeId};
+    use crate::causal::dot::Dot;
     use crate::disk::{Disk, FileKind, FileName};
     use crate::node::identity::Memory;
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
     use crate::node::wire::VERSION;
+    use crate::ring::slots::SlotSet;
     use crate::ring::token::slot_of;
     use crate::storage::Engine;
 
@@ -298,6 +308,33 @@ mod tests {
         let is_unknown = |slot| content.unknown.iter().any(|part| part.touches(Slot(slot)));
         assert!(is_unknown(slot.0 + 1), "the reply must list the slot that is still missing: {content:?}");
         assert!(is_unknown(slot.0), "the reply must list the damaged slot: {content:?}");
+    }
+
+    #[test]
+    fn stored_data_leaves_the_node_only_after_its_spare_writes_are_on_disk() {
+        let mut bench = Bench::new(3);
+        let (key, layout) = (bench.key(true), bench.placement.id());
+        let sender = Sender { node: NodeId(2), generation: Generation::nth(1), layout, version: VERSION };
+        let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));
+        let mut slots = SlotSet::default();
+        slots.insert(slot_of(&key));
+        let wanted = Wanted::new(slots, Slot(0), None, 4);
+        let (layout, part) = (layout.number(), transfer::everything());
+        let requests = [
+            Exchange::Want { slot: slot_of(&key), keys: alloc::vec![key.clone()] },
+            Exchange::Refetch { layout, part: part.clone() },
+            Exchange::Transfer { layout, pass: OpId(1), part, wanted },
+        ];
+        for request in requests {
+            bench.act(|replica, ctx| {
+                let position = replica.store.save(&key, None, &written("value"), ctx.disk);
+                let dot = Dot { actor: replica.numbering.life().spare(), counter: 1 };
+                replica.note_numbered(dot, position.expect("the disk has space"));
+                repair.on_exchange(sender, request.clone(), replica, ctx);
+            });
+            assert_eq!(bench.sent(), [], "the reply to {request:?} must wait for the disk");
+            assert_eq!(bench.sync().len(), 1, "the reply to {request:?} must follow the sync");
+        }
     }
 
     #[test]

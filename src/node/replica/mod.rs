@@ -27,6 +27,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::invariant::Broken;
 use crate::base::time::Duration;
+use crate::causal::dot::Dot;
 use crate::causal::siblings::Siblings;
 use crate::disk::{Disk, DiskError};
 use crate::node::context::Context;
@@ -55,6 +56,8 @@ pub struct Replica {
     pub(in crate::node) completeness: Completeness,
     queue: DurableQueue,
     jobs: JobPace,
+    /// The log position of the latest write by this node's spare actor.
+    last_spare: Position,
     /// Whether the disk was full after the last step.
     was_full: bool,
     /// Whether the newest log contains the notes that no other replica can restore.
@@ -64,7 +67,17 @@ pub struct Replica {
 impl Replica {
     pub fn new(store: Store, numbering: Numbering, completeness: Completeness) -> Replica {
         let (queue, jobs) = (DurableQueue::default(), JobPace::default());
-        Replica { store, numbering, completeness, queue, jobs, was_full: false, are_notes_logged: false }
+        let last_spare = Position::default();
+        Replica {
+            store,
+            numbering,
+            completeness,
+            queue,
+            jobs,
+            last_spare,
+            was_full: false,
+            are_notes_logged: false,
+        }
     }
 
     /// Merges a sibling set from a peer and replies once the set is on disk. If `early` is set, the node also replies
@@ -192,6 +205,30 @@ impl Replica {
             self.numbering.note_missing(missing);
         }
         merged
+    }
+
+    /// Records that this node has numbered a write with `dot` and logged it at `position`.
+    pub fn note_numbered(&mut self, dot: Dot, position: Position) {
+        if dot.actor.is_spare() {
+            self.last_spare = position;
+        }
+    }
+
+    /// Returns whether a write by this node's spare actor is not on disk yet. Such a write must not leave the node.
+    /// Otherwise, a crash could leave the node with no record of a write that other nodes have. Its next write to the
+    /// key would then either need another spare actor or wrongly claim to replace the lost write.
+    pub fn withholds(&self) -> bool {
+        self.last_spare > self.store.engine.durable()
+    }
+
+    /// Sends a message that contains stored data, waiting for the disk first if the replica
+    /// [withholds](Replica::withholds) a write. Drops the message if it would have to wait in a full queue.
+    pub fn send_stored(&mut self, to: NodeId, message: Message, ctx: &mut Context) {
+        if !self.withholds() {
+            ctx.send(to, message);
+        } else if !self.is_backlogged(to, ctx) {
+            self.reply_when_durable(self.store.appended(), to, message);
+        }
     }
 
     /// Sends `reply` once the log is durable up to `position`.

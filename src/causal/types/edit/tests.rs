@@ -421,3 +421,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_replica_reports_other_increments_to_one_that_its_successor_has_overtaken() {
+    let (mut first, mut other) = (Siblings::default(), Siblings::default());
+    edit(&mut first, by(1), &top(Update::Count(1)));
+    edit(&mut other, by(2), &top(Update::Count(10)));
+    let mut second = first.clone();
+    edit(&mut second, by(1), &top(Update::Count(2)));
+    let beside =
+        merged(&other, &second).beside(&first).expect("the first increment has not seen the other actor");
+    assert_eq!(merged(&first, &beside).counted(&top(Update::Count(1))[0]), 13);
+}

@@ -114,7 +114,7 @@ impl Writes {
         let record = if is_foreign { Proof::Majority } else { Proof::Either };
         ctx.out.facts.extend((actor.is_spare() && !numbered.again).then_some(Fact::SpareActorUsed));
         let tally = WriteTally::new(replicas, demands, counting(consistency), ctx.me(), record);
-        let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, ctx);
+        let op = self.open(asker, route, request, consistency, numbered, Source::Data, tally, replica, ctx);
         let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
         replica.reply_when_durable(position, ctx.me(), reply);
         if counting(consistency).least == Ack::InMemory {
@@ -145,7 +145,7 @@ impl Writes {
         let counting = counting(consistency);
         let tally = WriteTally::new(replicas, demands, counting, ctx.me(), Proof::Either);
         let is_new = !numbered.again;
-        let op = self.open(asker, route, request, consistency, numbered, Source::Hints, tally, ctx);
+        let op = self.open(asker, route, request, consistency, numbered, Source::Hints, tally, replica, ctx);
         if is_new {
             self.remember_as_stand_in(op, replica, ctx);
         }
@@ -198,6 +198,7 @@ impl Writes {
         numbered: Numbered,
         source: Source,
         tally: WriteTally,
+        replica: &Replica,
         ctx: &mut Context,
     ) -> OpId {
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
@@ -227,15 +228,15 @@ impl Writes {
             beside: None,
             replied: false,
         });
-        self.send_out(op, write, ctx);
+        self.send_out(op, write, replica, ctx);
         op
     }
 
-    /// Sends a write to the other nodes. A write that uses a spare actor must reach this node's own disk first.
-    /// Otherwise, a crash could leave the node with no record of a write that it had already sent. The node's next
-    /// write to the key would then either need another spare actor or wrongly claim to replace the lost write.
-    fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, ctx: &mut Context) {
-        if write.source == Source::Hints || !write.dot.actor.is_spare() || write.dot.actor.node != ctx.me() {
+    /// Sends a write to the other nodes, unless it may contain a write that the replica [withholds](Replica::withholds).
+    /// In that case, the write must reach this node's own disk first.
+    fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, replica: &Replica, ctx: &mut Context) {
+        let has_spare = || write.siblings.clock().of_life(replica.numbering.life().spare()).next().is_some();
+        if !(write.source == Source::Data && replica.withholds() && has_spare()) {
             return self.spread(op, write, ctx);
         }
         write.is_held_back = true;
@@ -320,7 +321,7 @@ impl Writes {
             write.tally = write.tally.moved(route.replicas(), demands);
             write.is_held_back = false;
             if write.source == Source::Data && placement.owns(ctx.me(), route.slot) {
-                self.send_out(op, write, ctx);
+                self.send_out(op, write, replica, ctx);
                 let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
                 replica.reply_when_durable(replica.store.appended(), ctx.me(), reply);
             } else {
@@ -495,7 +496,7 @@ impl Writes {
             ..*first
         });
         let (source, least) = (write.source, write.tally.counting().least);
-        self.send_out(again, write, ctx);
+        self.send_out(again, write, replica, ctx);
         self.remember_as_stand_in(again, replica, ctx);
         if source == Source::Data {
             let reply = Message::Stored { op: again, ack: Some(Ack::OnDisk), beside: None };
@@ -532,8 +533,7 @@ impl Writes {
             reply(op, &mut write, outcome, ctx);
         }
         if write.is_held_back {
-            // No replica has been asked yet, and a hint could be handed off before the write is on this node's disk.
-            return;
+            return; // No replica has been asked, so none has missed the write.
         }
         let missing = write.tally.missing().filter(|&node| node != ctx.me()).collect::<PerReplica<_>>();
         missing.iter().for_each(|&node| ctx.responses.writes.note_timeout(node, write.started, ctx.now.mono));

@@ -80,6 +80,7 @@ fn store(
     }
     let saved = replica.store.save(&request.key, print, &numbered.siblings, ctx.disk);
     let position = saved.map_err(|error| refuse(error, ctx))?;
+    replica.note_numbered(numbered.dot, position);
     if numbered.siblings.versions().len() > 1 {
         ctx.fact(Fact::SiblingCreated);
     }
@@ -151,7 +152,10 @@ pub fn number_again(
     siblings.expire_at(dot, until);
     check_bounds(&siblings, held, ctx)?;
     let position = match first.source {
-        Source::Data => replica.store.save(&first.key, before, &siblings, ctx.disk),
+        Source::Data => {
+            let saved = replica.store.save(&first.key, before, &siblings, ctx.disk);
+            saved.inspect(|&position| replica.note_numbered(dot, position))
+        }
         Source::Hints => Ok(replica.store.appended()),
     };
     let position = position.map_err(|error| refuse(error, ctx))?;
