@@ -94,6 +94,8 @@ pub struct Foreground {
     timed_out: bool,
     /// Whether this node has sent or received a transfer page in this round.
     has_transferred: bool,
+    /// Whether the previous round had enough requests to measure their latency.
+    has_clients: bool,
 }
 
 /// The factor by which latencies must exceed the quiet-period baseline before clients are considered to be affected.
@@ -120,11 +122,13 @@ impl Foreground {
         core::mem::take(&mut self.timed_out) | self.is_strained()
     }
 
-    /// Records that this node has sent or received a transfer page. Returns whether client requests are now much slower
-    /// than in quiet periods.
+    /// Records that this node has sent or received a transfer page. Returns whether the transfer should slow down:
+    /// either client requests are now much slower than in quiet periods, or this is the first page and the node has
+    /// clients. The effect on clients takes a while to measure, so a transfer beside them starts slowly.
     pub fn note_transfer(&mut self) -> bool {
-        (self.is_busy, self.has_transferred) = (true, true);
-        self.is_strained()
+        let is_first = !core::mem::replace(&mut self.is_busy, true);
+        self.has_transferred = true;
+        is_first && self.has_clients || self.is_strained()
     }
 
     fn is_strained(&self) -> bool {
@@ -138,7 +142,7 @@ impl Foreground {
 
     /// Starts a round. `is_busy` must be true if background work is in progress during the round.
     pub fn begin_round(&mut self, is_busy: bool) {
-        self.recent = Latencies::default();
+        self.has_clients = core::mem::take(&mut self.recent).seen >= ENOUGH;
         self.is_busy = is_busy | core::mem::take(&mut self.has_transferred);
     }
 }
@@ -167,6 +171,18 @@ mod tests {
         foreground.begin_round(false);
         (0..40).for_each(|_| note(&mut foreground, 9, 100));
         assert!(!foreground.is_strained(), "latencies that persist in quiet periods are the new normal");
+    }
+
+    #[test]
+    fn a_transfer_starts_slowly_only_on_a_node_that_has_clients() {
+        let mut foreground = Foreground::default();
+        (0..100).for_each(|_| foreground.note(Duration::from_millis(2)));
+        foreground.begin_round(false);
+        let mut idle = foreground.clone();
+        assert!(foreground.note_transfer());
+        assert!(!foreground.note_transfer(), "later pages depend on the measured latency");
+        idle.begin_round(false);
+        assert!(!idle.note_transfer());
     }
 
     #[test]

@@ -120,15 +120,12 @@ mod tests {
             bench.act(|replica, ctx| {
                 catch_up.proceed(PEER, Slot(last), true, replica, ctx);
                 catch_up.ask(replica, ctx);
-                if last == 9 {
-                    catch_up.throttle.adapt(ctx);
-                }
             });
             bench.sent().len()
         };
         assert_eq!(batches(&mut catch_up, 7), 0, "the invitation is for a different batch");
-        assert_eq!(batches(&mut catch_up, 9), 1);
-        // The delay is three times the batch's duration.
-        assert_eq!([8; 5].map(|last| batches(&mut catch_up, last)), [0, 0, 0, 1, 0]);
+        // The delay is seven times the batch's duration, and this batch has taken two turns.
+        let sent: Vec<usize> = (0..16).map(|_| batches(&mut catch_up, 9)).collect();
+        assert_eq!(sent, [[0; 14].as_slice(), &[1, 0]].concat());
     }
 }

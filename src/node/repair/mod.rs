@@ -95,7 +95,7 @@ impl Repair {
     /// Runs one repair round. Damaged tables are repaired before Merkle trees are compared, because unreadable data is
     /// worse than stale data. Returns the ranges whose damage has cleared since the last round.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
-        self.catch_up.throttle.adapt(ctx);
+        self.catch_up.throttle.adapt();
         // A node with a full disk cannot sync but may still have data that other replicas lack.
         self.is_lagging = replica.store.engine.durable() < self.logged && !replica.store.engine.is_full();
         self.logged = replica.store.appended();

@@ -34,7 +34,7 @@
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Instant;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -104,7 +104,7 @@ impl Rebuild {
             };
             RebuildTask { layouts, why, is_fresh, transfer, checked: None, received: None }
         });
-        job.transfer.throttle.adapt(ctx);
+        job.transfer.throttle.adapt();
         let absent: Vec<NodeId> = placement.partners(me).filter(|&node| !ctx.usable(node)).collect();
         if job.checked.as_ref() != Some(&absent) {
             // More slots may now be complete, because a replica that this node was waiting for may have failed.
@@ -126,18 +126,13 @@ impl Rebuild {
     }
 
     /// Stores a page received from a replica and requests the next one.
-    pub fn on_page(
-        &mut self,
-        from: NodeId,
-        mut page: TransferPage,
-        replica: &mut Replica,
-        ctx: &mut Context,
-    ) {
+    pub fn on_page(&mut self, from: NodeId, page: TransferPage, replica: &mut Replica, ctx: &mut Context) {
         let Some(job) = &mut self.task else { return ctx.fact(Fact::ContentIgnored) };
         let (covered, swept) = (page.content.covered(), page.swept);
-        // If flushes or compactions fall further behind, the engine will start rejecting client writes too.
-        page.is_strained |= replica.store.engine.delay() > Duration::ZERO;
-        let Some(entries) = job.transfer.take(from, page, ctx) else { return ctx.fact(Fact::ContentIgnored) };
+        let delay = replica.store.engine.delay();
+        let Some(entries) = job.transfer.take(from, page, delay, ctx) else {
+            return ctx.fact(Fact::ContentIgnored);
+        };
         let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
             && (!job.is_fresh || adopt_floor(swept, replica, ctx).is_ok())
             && entries.iter().all(|(key, siblings)| replica.merge(key, siblings, ctx).is_ok());

@@ -11,7 +11,8 @@
 //! match ([`Wanted`]). The comparison therefore usually moves almost no data, and the same is true of a transfer that
 //! restarts after a crash.
 //!
-//! The node keeps one request outstanding per source. If client requests slow down, the node pauses between pages.
+//! The node keeps one request outstanding per source. It pauses between pages if client requests slow down or its own
+//! disk cannot keep up.
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -36,8 +37,14 @@ use crate::ring::slots::SlotSet;
 
 /// The copy pass's share of the reported progress, as a percentage.
 const COPY_PERCENT: u64 = 95;
+/// The number of consecutive slots that the copy pass tries to fetch from the same source. A source can skip a long
+/// stretch of slots, but has to read through a short one.
+const STRETCH: u16 = 256;
 /// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
+/// The number of writes that a page counts as when the engine asks writers to wait. At the longest delay, all sources
+/// together send about 8 MB per second.
+const DELAYS_PER_PAGE: u64 = 32;
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -100,16 +107,17 @@ impl Transfer {
     pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
         let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
         let me = ctx.me();
-        for (turn, run) in placement.runs().filter(|run| placement.owns(me, Slot(run.start))).enumerate() {
+        for run in placement.runs().filter(|run| placement.owns(me, Slot(run.start))) {
             let first = Slot(run.start);
             let others = placement
                 .replicas(first)
                 .iter()
                 .copied()
                 .filter(|&node| node != me && !placement.history().disowns(node));
-            let able: PerReplica<NodeId> =
+            let mut able: PerReplica<NodeId> =
                 others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first)).collect();
-            let chosen = able.get(turn % able.len().max(1));
+            able.sort_unstable();
+            let chosen = able.get(usize::from(first.0 / STRETCH) % able.len().max(1));
             for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
                 chosen.into_iter().for_each(|&node| one.entry(node).or_default().slots.insert(slot));
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
@@ -163,14 +171,16 @@ impl Transfer {
     }
 
     /// Accepts a page and returns its entries, or `None` if the page does not answer the outstanding request to its
-    /// sender.
+    /// sender. `delay` is the time that the engine asks writers to wait so that flushes and compactions can keep up.
     pub fn take(
         &mut self,
         from: NodeId,
         mut page: TransferPage,
+        delay: Duration,
         ctx: &mut Context,
     ) -> Option<Vec<(Bytes, Arc<Siblings>)>> {
         let pass = self.copy.as_mut().unwrap_or(&mut self.comparison);
+        let backlog = delay.saturating_mul(DELAYS_PER_PAGE * pass.sources.len() as u64);
         let (source, now) = (pass.sources.get_mut(&from)?, ctx.now.mono);
         let entries = core::mem::take(&mut page.content.entries);
         if page.pass != pass.id || !pass.refetch.take(from, page.content) {
@@ -181,7 +191,10 @@ impl Transfer {
         self.advanced = now;
         source.took = now.since(source.asked);
         let is_light = bytes < ctx.config.limits.refetch_bytes / 16;
-        let pause = self.throttle.pause(source.took, page.is_strained, ctx);
+        let pause = self
+            .throttle
+            .pause(source.took, page.is_strained, ctx)
+            .max(backlog.min(ctx.config.gossip_every.divided(4)));
         source.due = if is_light { now } else { now + pause };
         if source.due > now {
             ctx.timers.set(source.due, Timer::Transfer);

@@ -14,6 +14,7 @@ use crate::base::bytes::Bytes;
 use crate::node::Node;
 use crate::node::fact::Fact;
 use crate::node::input::{Env, Input};
+use crate::node::message::Message;
 use crate::node::outbox::{Halt, Outbox};
 use crate::node::request::Rejection;
 use crate::real::host::backup;
@@ -28,6 +29,7 @@ use crate::real::host::report::Report;
 use crate::real::host::topology::Topology;
 use crate::real::host::usage::Gauges;
 use crate::real::peers::link::Links;
+use crate::repair::exchange::Exchange;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 use crate::storage::{Job, JobId, SyncRequest};
@@ -91,6 +93,13 @@ impl fmt::Display for Ended {
     }
 }
 
+/// Returns whether an event reads or stores a whole page of a transfer. Such an event ends its batch. The peer can then
+/// work on the next page while this node handles its other pages, and clients never wait for more than one page.
+fn is_bulk(event: &Event) -> bool {
+    let Event::Peer { message: Message::Exchange(exchange), .. } = event else { return false };
+    matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. })
+}
+
 impl Owner {
     /// Runs the node until it stops, then returns the reason.
     pub async fn run(mut self) -> Ended {
@@ -118,7 +127,7 @@ impl Owner {
             if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
         let (mut left, mut has_polled) = (BATCH, false);
         while let Some(event) = next {
-            left = left.saturating_sub(event.count());
+            left = left.saturating_sub(if is_bulk(&event) { BATCH } else { event.count() });
             let ended = self.handle(event);
             if ended.is_some() {
                 return ended;
