@@ -31,14 +31,15 @@ fn change(world: &mut World, index: usize, leaver: Option<usize>, orders: Orders
     let Some(by) = (0..world.hosts().len()).find(|&by| leaver != Some(by) && lists(by, by)) else {
         return world.repeat_order(index);
     };
-    if leaver.is_some_and(|node| !lists(by, node)) {
-        return;
-    }
-    // Another node may still hold an earlier order and apply it after this one, so the operator keeps checking N.
-    if world.is_calm() && orders.n.is_some() {
+    let is_needed = leaver.is_none_or(|node| lists(by, node));
+    // An order is lost if its recipient leaves or its cluster yields to another. Another node may also apply an earlier
+    // order after this one. Once all faults have ended, the operator therefore keeps checking the result.
+    if world.is_calm() {
         world.repeat_order(index);
     }
-    world.deliver_order(index, by, orders);
+    if is_needed {
+        world.deliver_order(index, by, orders);
+    }
 }
 
 /// Delivers an order that depends on the recipient's state. The operator does not retry.
