@@ -4,7 +4,7 @@
 ci:
     .ci/run
 
-# Run the tests. The first build is slower than with a plain `cargo test`, but builds after an edit are faster.
+# Run the tests. Compared with plain `cargo test`, the first build is slower, but rebuilds are faster.
 test *args:
     CARGO_INCREMENTAL=1 cargo test {{args}}
 
@@ -60,7 +60,7 @@ record-formats:
     tests/upgrade/record.py target/release/kvnode
 
 # `just mutants hint-counted-as-acknowledgement` tries only the named bug.
-# Apply each planted bug in tests/mutants to a copy of the source and show which scenario and seed catch it.
+# Apply each planted bug in tests/mutants to a copy of the source; show which scenario and seed catch the bug.
 mutants *names:
     tests/mutants/run {{names}}
 

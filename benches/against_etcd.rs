@@ -1,6 +1,6 @@
 //! Compares a three-node `kvnode` cluster with a three-node etcd cluster. Both sync every write, and the same
-//! closed-loop client drives each in turn: one request in flight per connection, 10,000 keys, 100-byte values. The
-//! benchmark then suspends one server at a time and measures how long the others take to accept writes again.
+//! closed-loop client drives each in turn, with one request in flight per connection, 10,000 keys and 100-byte values.
+//! The benchmark then suspends one server at a time and measures how long the others take to accept writes again.
 //!
 //!     cargo bench --features compare --bench against_etcd -- [ROUNDS] [SECONDS]
 //!
@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 enum Store {
     Etcd,
     Strong,
-    /// Strong keys, with a cluster-aware client that sends each request to the key's home.
+    /// Strong keys, with a cluster-aware client that sends each request to the key's home node.
     StrongAtHome,
     Plain,
 }
@@ -259,7 +259,7 @@ fn median(values: impl Iterator<Item = f64>) -> f64 {
     values[values.len() / 2]
 }
 
-/// Prints the median of each figure and of its per-round ratio to etcd's figure.
+/// For each metric, prints the median value and the median per-round ratio to etcd.
 fn print(results: &BTreeMap<Load, Vec<Figures>>) {
     println!("| connections | request | store | requests/s | p50 in µs | p99 in µs | CPU time in µs |");
     println!("|---|---|---|---|---|---|---|");

@@ -3,8 +3,8 @@
 
     benches/against_redis.py [ROUNDS]
 
-The environment variable KVNODE names the program (default: target/dist/kvnode). Several programs, separated by
-spaces, are all compared with Redis. The script needs Linux, `redis-server` and `redis-benchmark`.
+The environment variable KVNODE specifies the binary (default: target/dist/kvnode). To compare several binaries with
+Redis, separate their paths with spaces. The script needs Linux, `redis-server` and `redis-benchmark`.
 """
 import csv
 import glob

@@ -2,11 +2,11 @@
 """Measures restarts, transfers, repairs and clean shutdowns with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
-    benches/lifecycle.py join [KEYS]       the duration and the traffic of a join, and its effect on clients
-    benches/lifecycle.py repair [KEYS]     the time and the traffic until a replica has the writes that it missed
-    benches/lifecycle.py stop [STOPS]      the requests that fail while other nodes stop and start
+    benches/lifecycle.py join [KEYS]       the time and traffic needed for a join, and its effect on clients
+    benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
+    benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
 
-The environment variable KVNODE names the program (default: target/release/kvnode).
+The environment variable KVNODE specifies the binary (default: target/release/kvnode).
 The script needs `ss`, from iproute2.
 """
 import json

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Each operation in a history takes effect at some point between its invocation and its response. About half of the
-//! operations are writes, and every written value is unique. In a *bad* history, the last reads of one key return
-//! values that were overwritten long before. For histories with more than 10 clients per key, only our checker runs,
+//! operations are writes, and every written value is unique. In a *bad* history, the final reads of one key return
+//! values that were overwritten much earlier. For histories with more than 10 clients per key, only our checker runs,
 //! because `todc-utils` would take hours.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]

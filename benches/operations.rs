@@ -279,7 +279,7 @@ impl Operation {
     }
 
     /// Returns the minimum number of allocations that the operation needs across all nodes: one for each new piece of
-    /// data that must outlive the step that creates it. Fixed-size data can be stored in place, and multi-part data
+    /// data that must outlive the current step. Fixed-size data can be stored in place, and multi-part data
     /// needs only one allocation. The count excludes long-lived buffers and tables, which already exist, and the
     /// client's key and value.
     fn least_allocations(self, is_replica: bool) -> u64 {

@@ -13,7 +13,7 @@
 //! - `oracles [seeds]` measures the time spent on audits, on copies of the world in which all faults are lifted, and on
 //!   final checks. It also measures a run with a twin, which is a second world with the same seed.
 //! - `small [seeds]` measures the `partition` scenario at 1,000 actions per second. It also measures a tiny world (3
-//!   nodes, 1 key, 100 ms of requests), because searches depend on the speed of such worlds.
+//!   nodes, 1 key, 100 ms of requests), because search speed depends on how fast such worlds run.
 //! - `back` measures how long the debugger takes to rewind to random points in `partition`.
 //! - `clone` measures how long it takes to copy a world with five nodes and 10,000 keys.
 //! - `jobs [seeds]` compares performance with one thread and with two.
@@ -155,7 +155,7 @@ impl Loop {
     }
 
     /// Schedules a wake event for the next deadline, unless one is already scheduled for that time or earlier.
-    /// [`World`] does the same.
+    /// This mirrors [`World`].
     fn arm(&mut self, me: usize) {
         let node = &mut self.nodes[me];
         let others = node.pending.iter().enumerate().filter(|&(to, _)| to != me);

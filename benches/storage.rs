@@ -14,7 +14,7 @@
 //! only after all compactions have finished. Both engines use mimalloc, as `kvnode` does.
 //!
 //! While an engine is being filled, another thread measures how long the disk itself makes a writer wait. Every 10 ms,
-//! that thread overwrites one page of its own file and calls `fdatasync`. No durable write can be cheaper than that.
+//! that thread overwrites one page of its own file and calls `fdatasync`. This is the minimum cost of a durable write.
 
 #![allow(clippy::print_stdout, reason = "a benchmark prints its results")]
 
@@ -37,7 +37,7 @@ use tokio::runtime::{Builder, Runtime};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const CACHE: u64 = 64 << 20;
-/// The number of puts after which our engine's syncs and jobs are started, as in a busy node.
+/// Like a busy node, the benchmark starts our engine's syncs and jobs once per batch of this many puts.
 const BATCH: u64 = 256;
 const LONGEST_PUT: &str = "longest put, ms";
 const LONGEST_SYNC: &str = "longest bare fdatasync, ms";
@@ -173,8 +173,7 @@ impl Store for Ours {
     fn scan(&mut self, from: &[u8], limit: usize) -> usize {
         let (mut from, mut count) = (from.to_vec(), 0);
         while count < limit {
-            // Batches are capped at 256 entries, because that is roughly how many 1 KB values fit in a CPU core's
-            // cache.
+            // Batches are capped at 256 entries, roughly the number of 1 KB values that fit in a CPU core's cache.
             let batch = (limit - count).min(256);
             let found: Vec<(Bytes, Bytes)> =
                 self.engine.scan(&from, &[0xff; 17], batch, &mut self.disk).expect("it reads");
@@ -271,11 +270,11 @@ struct Bench {
     figures: Figures,
     longest_put: Duration,
     longest_sync: Duration,
-    /// The file for bare syncs.
+    /// The file used to measure the disk's raw sync latency.
     probe: PathBuf,
 }
 
-/// Runs `work` and returns the duration of the longest bare sync of the file at `path` in the meantime.
+/// Runs `work` while repeatedly syncing the file at `path`. Returns the duration of the longest sync.
 fn longest_sync_during(path: &Path, work: impl FnOnce()) -> Duration {
     let file = std::fs::File::create(path).expect("a new file");
     let sync = move || {
@@ -284,7 +283,7 @@ fn longest_sync_during(path: &Path, work: impl FnOnce()) -> Duration {
         file.sync_data().expect("a working disk");
         start.elapsed()
     };
-    // The first sync also has to allocate the page, so it does not count.
+    // The first sync also has to allocate the page, so it is not measured.
     sync();
     let (working, done) = mpsc::channel::<()>();
     let probe = std::thread::spawn(move || {
@@ -398,8 +397,8 @@ fn disk_bytes(path: &Path) -> u64 {
     let entries = std::fs::read_dir(path).expect("a directory").filter_map(Result::ok);
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_bytes(&entry.path()),
-        // The reserve file holds no data, so it is excluded. Usage is measured in blocks rather than bytes, because a
-        // journal's length includes unwritten space.
+        // The reserve file holds no data, so it is excluded. Usage is based on allocated blocks rather than file
+        // length, because a journal's length includes unwritten space.
         Ok(metadata) if !entry.file_name().to_string_lossy().starts_with("reserve") => {
             metadata.blocks() * 512
         }

@@ -4,8 +4,8 @@
 #     kubectl apply -f deploy/kubernetes.yaml
 #     kubectl exec kvnode-0 -- kvnode cluster status
 #
-# To add nodes, increase `replicas`. To remove the highest-numbered node, run `kvnode cluster remove`, wait for the
-# change to complete, and then decrease `replicas`.
+# To add nodes, increase `replicas`. To scale down, remove the highest-numbered node with `kvnode cluster remove`, wait
+# for the change to complete, and then decrease `replicas`.
 
 apiVersion: v1
 kind: Service
@@ -52,7 +52,7 @@ spec:
     metadata:
       labels: { app: kvnode }
     spec:
-      enableServiceLinks: false      # kvnode would mistake the injected variables for settings
+      enableServiceLinks: false      # otherwise, kvnode would mistake the injected variables for settings
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001 }
       topologySpreadConstraints:     # two replicas on the same machine would fail together

@@ -12,8 +12,8 @@
 //!   may not have taken effect. A commit log may also end in zeros that were never appended.
 //! - After a failed sync, the contents of the disk are undefined. The caller must not retry the sync or use the file
 //!   again.
-//! - After any other error, the file still contains all of its old data. A failed append may have written a prefix of
-//!   the new data.
+//! - After any other error, the file still contains all of its old data, but a failed append may have written a prefix
+//!   of the new data.
 
 use core::fmt;
 
@@ -34,8 +34,8 @@ pub enum FileKind {
     Wal,
     /// A sorted table.
     Table,
-    /// A temporary file that is renamed once it is complete. If a crash leaves one behind, it is removed the next time
-    /// the store is opened.
+    /// A temporary file that is renamed once it is complete. A temporary file left behind by a crash is removed the
+    /// next time the store is opened.
     Temp,
     /// Space reserved in case the disk fills up. The file number is always 0.
     Reserve,
@@ -82,7 +82,7 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// The temporary file used to replace a small file. It may be left behind after a crash.
+    /// The temporary file used to replace a small file. A crash may leave the temporary file behind.
     pub const REPLACEMENT: FileName = FileName { kind: FileKind::Temp, number: u64::MAX };
 
     pub const fn new(kind: FileKind, number: u64) -> FileName {
@@ -146,8 +146,8 @@ pub trait Disk {
     /// Returns the length of the file, in bytes.
     fn len(&mut self, file: FileName) -> Result<u64, DiskError>;
 
-    /// Appends `data`, creating the file if necessary, and returns the offset at which it was written. The data is not
-    /// durable until the file is synced.
+    /// Appends `data`, creating the file if necessary, and returns the offset at which the data was written. The data
+    /// is not durable until the file is synced.
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError>;
 
     /// Like [`Disk::append`], but appends `len` bytes of padding that are never read. The bytes are generated

@@ -153,7 +153,7 @@ impl Hasher for StableHasher {
 /// Fills `bytes` with incompressible pseudorandom data derived from `seed`.
 pub fn fill_with_noise(seed: u64, bytes: &mut [u8]) {
     // A cryptographic generator would account for half of the work in a short simulation, so this code uses a linear
-    // congruential generator with the PCG64 multiplier. That generator's low bits are weak, so they are mixed with its
+    // congruential generator with the PCG64 multiplier. The low bits of its state are weak, so they are mixed with the
     // high bits.
     let mut state = u128::from(mix(1, seed));
     let mut next = || {

@@ -108,7 +108,8 @@ macro_rules! encode_as_integers {
 
 pub(crate) use encode_as_integers;
 
-/// Bincode encodes an integer below `TWO_BYTES` as a single byte. Any other integer follows one of these markers.
+/// Bincode encodes an integer below `TWO_BYTES` as a single byte. Any other integer is prefixed with one of these
+/// markers.
 const TWO_BYTES: u8 = 251;
 const FOUR_BYTES: u8 = 252;
 const EIGHT_BYTES: u8 = 253;

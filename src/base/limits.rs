@@ -43,7 +43,8 @@ pub const EDITS_MAX: usize = 256;
 pub const STORED_MAX: usize = SIBLINGS_MERGED_BYTES_MAX + (256 << 10);
 /// The maximum length of a network frame, including its header, in bytes.
 pub const FRAME_MAX: usize = frame_max(VALUE_MAX);
-/// The maximum number of bytes that decoding one value may allocate, whatever lengths the encoding declares.
+/// The maximum number of bytes that the decoder may allocate for one value, regardless of the lengths declared in the
+/// input.
 pub const DECODE_LIMIT: usize = 2 * FRAME_MAX;
 /// The batch size, in bytes, at which a node pauses sending. The limit applies to in-flight hints and to the values
 /// sent to repair one leaf.

@@ -82,7 +82,7 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for Map<K, V> {
     }
 }
 
-/// This function is not generic, because each instance of a sort takes long to compile.
+/// This function is not generic, because each instantiation of the sort is slow to compile.
 fn print_sorted(entries: Vec<(&dyn fmt::Debug, &dyn fmt::Debug)>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut entries: Vec<_> = entries.into_iter().map(|entry| (format!("{:?}", entry.0), entry)).collect();
     entries.sort_by(|one, other| one.0.cmp(&other.0));

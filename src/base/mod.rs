@@ -1,4 +1,4 @@
-//! Layer 0: types shared by all other layers. It does not depend on any of them.
+//! Layer 0: types shared by all other layers. This layer depends on no other.
 
 pub mod bytes;
 pub mod checksum;

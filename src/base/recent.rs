@@ -1,4 +1,5 @@
-//! Remembers the last N entries: [`Recent`] by the order of insertion, and [`keep_last`] by the order of the keys.
+//! Bounded maps: [`Recent`] keeps the most recently inserted entries, and [`keep_last`] keeps those with the highest
+//! keys.
 
 use alloc::collections::BTreeMap;
 use core::borrow::Borrow;
@@ -37,7 +38,7 @@ impl<K: Eq + Hash, V> Recent<K, V> {
         self.young.remove(key).or(old)
     }
 
-    /// Inserts an entry. The cache keeps at least the `count` most recent entries and at most twice that many.
+    /// Inserts an entry. The map keeps at least the `count` most recent entries and at most twice that many.
     pub fn insert(&mut self, key: K, value: V, count: usize) {
         if self.young.len() >= count {
             self.old = core::mem::take(&mut self.young);

@@ -4,8 +4,8 @@
 //!
 //! The first letter of a token is its version. The rest is Base64 and holds the encoded [`Clock`] followed by a
 //! checksum (8 bytes, little-endian). The version is `t` if the key held a convergent type and `c` otherwise. The
-//! coordinator of the next write needs to know which: to overwrite a value of a convergent type, the coordinator must
-//! have seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is
+//! coordinator of the next write needs this distinction: to overwrite a value of a convergent type, the coordinator
+//! must have seen everything that the write replaces. The checksum is bound to the cluster and the key, so a token is
 //! rejected if it is corrupt or was issued for a different key or cluster. If such a token were accepted, the client's
 //! next write could silently discard writes that the client never saw.
 //!

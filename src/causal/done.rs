@@ -78,7 +78,7 @@ impl Done {
         &self.0
     }
 
-    /// Returns the dot and result of the register change made by this request.
+    /// Returns the dot and result of the register change made by request `id`.
     pub fn find_change(&self, id: RequestId) -> Option<(Dot, i64)> {
         self.0.iter().filter(|entry| entry.id == id).find_map(|entry| match entry.replaced {
             Replaced::Only { result } => Some((entry.dot, result)),
@@ -86,8 +86,8 @@ impl Done {
         })
     }
 
-    /// Returns the dot of this request's write. If several coordinators processed the request, returns the smallest
-    /// dot.
+    /// Returns the dot of the write made by request `id`. If several coordinators processed the request, returns the
+    /// smallest dot.
     pub fn find(&self, id: RequestId) -> Option<Dot> {
         self.0.iter().filter(|entry| entry.id == id).map(|entry| entry.dot).min()
     }
@@ -124,10 +124,10 @@ impl Done {
 
     /// Adds an entry for a request that this node has just coordinated. The new entry becomes the newest in the list.
     ///
-    /// The entry takes the write's stamp, bumped above every stamp in the list if necessary. Otherwise, a node with a
-    /// fast clock could leave entries stamped hours in the future, and every new entry would sort before those entries
-    /// and be evicted immediately. (A peer that forges a stamp near 2^64 can still cause this problem. From then on,
-    /// all new stamps for the affected key are equal, and entries are ordered by dot.)
+    /// The entry takes the write's stamp, bumped above every stamp in the list if necessary. Without this bump, a node
+    /// with a fast clock could leave entries stamped hours in the future, and every new entry would sort before those
+    /// entries and be evicted immediately. (A peer that forges a stamp near 2^64 can still cause this problem. From
+    /// then on, all new stamps for the affected key are equal, and entries are ordered by dot.)
     pub fn note(&mut self, entry: Entry) {
         let above = self.0.last().map_or(0, |last| last.stamp.0.saturating_add(1));
         self.add(Entry { stamp: entry.stamp.max(WallTime(above)), ..entry });
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(
             done.find(RequestId { client: 1, number: 1000 }),
             None,
-            "the oldest entry is evicted first"
+            "the oldest entry should be evicted first"
         );
     }
 

@@ -94,7 +94,7 @@ const SERIES_BEYOND_SWEEPS: u32 = 1 << 14;
 /// The highest series number that a sweep can reach.
 pub const SERIES_MAX: u32 = (1 << (64 - CHANCE_BITS - COUNT_BITS)) - 2 - SERIES_BEYOND_SWEEPS;
 
-/// Returns the base for this series. Every counter that a node assigns in the series is greater than the base.
+/// Returns the base counter for `series`. Every counter that a node assigns in the series is greater than the base.
 pub fn base_of_series(series: u32, chance: u64) -> u64 {
     base(series.min(SERIES_MAX), chance)
 }

@@ -1,6 +1,6 @@
-//! Key lifetimes. A key's lifetime is stored as part of its data, so that all replicas agree on it even if their clocks
-//! differ. Each value is stored with its expiry time. If a client changes the lifetime later, the new expiry time is
-//! stored as a separate part ([`PartContent::Expires`]), and the value itself is unchanged.
+//! Key lifetimes. A key's lifetime is stored as part of its data, so that all replicas agree on the lifetime even if
+//! their clocks differ. Each value is stored with its expiry time. If a client changes the lifetime later, the new
+//! expiry time is stored as a separate part ([`PartContent::Expires`]), and the value itself is unchanged.
 //!
 //! Replicas do not remove data as soon as it expires. A read coordinator filters out data that has expired according to
 //! its own clock, and an edit coordinator removes such data before applying the edit, as if a client had deleted it. If
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!((both.until(), &both), (None, &never));
         let dot = both.put(by(1, 40), None, Some("w".into()));
         both.expire_at(dot, Some(WallTime(60)));
-        assert_eq!(both.until(), Some(WallTime(60)), "a new value has its own lifetime");
+        assert_eq!(both.until(), Some(WallTime(60)), "a new value should have its own lifetime");
     }
 
     #[test]
@@ -167,7 +167,7 @@ mod tests {
         let dot = counter.put(by(1, 10), None, Some("5".into()));
         counter.expire_at(dot, Some(WallTime(50)));
         edit(&mut counter, by(2, 20), Update::Count(1));
-        assert_eq!(counter.until(), Some(WallTime(50)), "an increment does not change the lifetime");
+        assert_eq!(counter.until(), Some(WallTime(50)), "an increment should not change the lifetime");
         assert!(!counter.is_live(WallTime(50)));
         edit(&mut counter, by(2, 60), Update::Count(1));
         let count = Edit { field: None, update: Update::Count(0) };
@@ -179,7 +179,7 @@ mod tests {
         let mut set = Siblings::default();
         edit(&mut set, by(1, 10), Update::Expire(Some(WallTime(50))));
         edit(&mut set, by(1, 11), Update::Add("a".into()));
-        assert_eq!(set.until(), None, "a missing key cannot be given a lifetime");
+        assert_eq!(set.until(), None, "a missing key should not acquire a lifetime");
         edit(&mut set, by(1, 12), Update::Expire(Some(WallTime(50))));
         edit(&mut set, by(1, 13), Update::TakeOut("a".into()));
         edit(&mut set, by(1, 14), Update::Add("b".into()));

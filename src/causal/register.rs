@@ -21,8 +21,8 @@ pub fn revision(clock: &Clock) -> u64 {
 /// Returns a clock that covers all versions of a register up to the given revision.
 pub fn upto(revision: u64) -> Clock {
     let dot = Dot { actor: ACTOR, counter: revision };
-    // No version uses the lowest counter in a series. That counter is the revision of a key with no value, whose clock
-    // consists only of a floor.
+    // No version uses the lowest counter in a series. That counter is the revision of a key that has no value and whose
+    // clock consists only of a floor.
     if revision == last_before(dot.series()) || revision == u64::MAX {
         return Clock::of_floor(dot.series());
     }

@@ -6,7 +6,7 @@
 //! removed. All replicas compute the same dots. Until every replica has renumbered its data, a merge may yield both
 //! copies of a write, but renumbering the result collapses them into one.
 //!
-//! A register loses its floor but keeps its counters: they are revisions, which clients use as fencing tokens.
+//! A register loses its floor but keeps its counters, because they are revisions, which clients use as fencing tokens.
 
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;

@@ -2,8 +2,8 @@
 //!
 //! This is a dotted version vector set (Almeida, Baquero, Gonçalves, Preguiça, Fonte: "Scalable and Accurate Causality
 //! Tracking for Eventually Consistent Stores", 2014), with one clock per key and one dot per value. Each value keeps
-//! the dot of the write that created it. A write therefore discards exactly the values that its client had seen, and
-//! only truly concurrent writes create siblings. (In designs with one clock per value and one actor per server,
+//! the dot of the write that created it. A write therefore discards exactly the values that its client had seen,
+//! and only truly concurrent writes create siblings. (In designs with one clock per value and one actor per server,
 //! siblings proliferate if clients keep writing with stale contexts.)
 
 use alloc::boxed::Box;
@@ -237,8 +237,9 @@ impl<V: Value> SiblingsOf<V> {
 
     /// Returns the stored data that the coordinator of `write` needs but has not seen: the clock and the parts of
     /// convergent types. Plain values are omitted because the coordinator can replace them without seeing them. Returns
-    /// `None` if `write` covers everything stored here or has already been replaced here. An increment does not count as
-    /// replaced merely because its actor has incremented again: its result must still include the other actors' parts.
+    /// `None` if `write` covers everything stored here or has already been replaced here. An increment does not count
+    /// as replaced merely because its actor has incremented again: the result must still include the other actors'
+    /// parts.
     pub fn beside(&self, write: &Siblings) -> Option<Siblings> {
         if self.accepted.is_some() || write.accepted.is_some() {
             return None;

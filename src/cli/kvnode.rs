@@ -35,7 +35,7 @@ use crate::real::tools::top::{self, Show};
 /// The exit code for every failure other than invalid input.
 const FAILED: u8 = 1;
 
-/// A node of a Dynamo-style replicated key-value store for Redis clients.
+/// A node in a Dynamo-style replicated key-value store that serves Redis clients.
 #[derive(Debug, Parser)]
 #[command(name = "kvnode", version, arg_required_else_help = true)]
 struct Typed {
@@ -72,7 +72,7 @@ enum Command {
     Backup(Backup),
     /// Restore a backup into a node's data directory before starting the node.
     Restore(Restore),
-    /// Generate a random secret for all nodes in a cluster to share.
+    /// Generate a random shared secret for a cluster's nodes.
     Secret,
     /// Check or explain a node's configuration.
     #[command(subcommand)]
@@ -121,8 +121,8 @@ struct Top {
 
 #[derive(Debug, Args)]
 struct Backup {
-    /// The directory to create for the backup. If it is on the same file system as the node's data, the backup consists
-    /// mostly of hard links.
+    /// The backup directory to create. If it is on the same file system as the node's data, the backup consists mostly
+    /// of hard links.
     #[arg(value_name = "DIR")]
     target: PathBuf,
     /// The node's host and client port.

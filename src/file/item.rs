@@ -1,8 +1,8 @@
-//! [`Item`]: a parsed TOML value and its position, from which serde builds the types of scenarios and configurations.
+//! [`Item`]: a parsed TOML value and its position. Serde deserialises scenarios and configurations from items.
 //!
-//! The `toml` crate has a deserialiser of its own, but it makes the compiler generate the code for every struct four
-//! times: for tables, arrays, dates and positions. This one needs a single copy, because it presents a position as an
-//! ordinary table and reads structs only from tables.
+//! The `toml` crate's own deserialiser makes the compiler generate four copies of each struct's deserialisation code:
+//! one each for tables, arrays, dates and positions. This module's deserialiser needs only one copy, because it
+//! represents a position as an ordinary table and reads structs only from tables.
 
 use core::fmt;
 use core::ops::Range;
@@ -17,7 +17,7 @@ use serde::de::{self, Deserializer, Error, Expected, IntoDeserializer, Unexpecte
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// A value or a key, and its byte range in the file.
+/// A value or key, with its byte range in the file.
 pub(super) struct Item<'a> {
     span: Range<usize>,
     content: Content<'a>,
@@ -101,8 +101,8 @@ impl<'a> Item<'a> {
         Ok(Item { span, content })
     }
 
-    /// Returns the entries from which the struct `name` is built. A [`Spanned`] is a struct whose fields are the start,
-    /// the end and the value.
+    /// Returns the entries from which the struct `name` is built. A [`Spanned`] is a struct with three fields: the
+    /// start offset, the end offset and the value.
     fn entries(
         self,
         name: &'static str,
@@ -183,7 +183,7 @@ impl<'a> Deserializer<'a> for Item<'a> {
         visitor.visit_map(entries).map_err(|error| error.at(span))
     }
 
-    /// A variant is either a string or a table with a single key.
+    /// An enum variant is written as either a string or a table with a single key.
     fn deserialize_enum<V: Visitor<'a>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Mismatch> {
         let value = match self.content {
             Content::Text(text) => visitor.visit_enum(StrDeserializer::new(&text)),
@@ -196,7 +196,7 @@ impl<'a> Deserializer<'a> for Item<'a> {
             Content::Table(entries) => {
                 visitor.visit_enum(MapAccessDeserializer::new(Entries::new(entries.into_iter())))
             }
-            _ => Err(Mismatch::custom("wanted string or table")),
+            _ => Err(Mismatch::custom("this value has the wrong type, expected a string or a table")),
         };
         value.map_err(|error| error.at(self.span))
     }

@@ -50,7 +50,7 @@ impl Charges {
         room && self.by.insert(voice, Voice { last, heard: now }).is_none()
     }
 
-    /// Drops all accusations that this sign of life refutes. Returns whether any accusation was dropped.
+    /// Drops all accusations that `sign` refutes. Returns whether any accusation was dropped.
     pub fn refute(&mut self, sign: Sign) -> bool {
         let before = self.by.len();
         self.by.retain(|_, voice| voice.last >= sign);
@@ -98,8 +98,8 @@ impl Charges {
     }
 
     /// Returns the sign of life that this node's own accusation refers to: the second-highest one reported by the
-    /// observers, or the only one if there is a single observer. The highest could have been forged by a single
-    /// malicious peer, in which case no genuine sign of life could refute an accusation based on it.
+    /// observers, or the only one if there is a single observer. The highest is unsafe: a single malicious peer could
+    /// have forged it, and no genuine sign of life could then refute the accusation.
     pub fn last(&self) -> Option<Sign> {
         let mut signs: alloc::vec::Vec<Sign> = self.by.values().map(|voice| voice.last).collect();
         signs.sort_unstable();
@@ -121,7 +121,7 @@ mod tests {
         assert!(charges.convict(3));
         assert_eq!(charges.last(), Some((ONE, 7)));
         assert!(charges.refute((ONE, 8)));
-        assert!(!charges.convict(3), "the honest accusation was refuted, and the liar counts only once");
+        assert!(!charges.convict(3), "the lying peer alone should not convict the member");
     }
 
     #[test]

@@ -117,8 +117,8 @@ pub struct SweepProgress {
     pub numbered: u32,
     /// The newest series that all nodes had reached in `numbered` at a point when this node held no hints.
     pub delivered: u32,
-    /// The newest series that all nodes had reached in `delivered` before this node verified that its data matched that
-    /// of every other replica.
+    /// The newest series that all nodes had reached in `delivered` before this node verified its data against every
+    /// other replica.
     pub compared: u32,
     /// The newest series that all nodes have reached in `compared`, as recorded on this node's disk.
     pub known: u32,
@@ -183,8 +183,8 @@ impl Gossip {
 
 impl News {
     /// Returns the news as it applies to `generation`. If the news is from a different generation (for example, because
-    /// two incarnations share a counter value), the heartbeat is ignored, and the described member must republish its
-    /// layout status.
+    /// two incarnations have the same generation count), the heartbeat is ignored, and the described member must
+    /// republish its layout status.
     pub fn in_generation(&self, generation: Generation) -> News {
         if self.card.generation == generation {
             return self.clone();

@@ -55,7 +55,7 @@ mod tests {
             assert_eq!(health.stretch(Duration(10)), Duration(10 * (count as u64 + 2)));
         }
         (0..20).for_each(|_| health.note(symptoms[0]));
-        assert_eq!(health.stretch(Duration(10)), Duration(90), "the score is capped");
+        assert_eq!(health.stretch(Duration(10)), Duration(90), "the score should be capped");
         (0..8).for_each(|_| health.note(Symptoms::default()));
         assert_eq!(health, Health::default());
     }

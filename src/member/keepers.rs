@@ -1,4 +1,4 @@
-//! [`Keepers`]: the members that keep hints and the targets of those hints.
+//! [`Keepers`]: tracks which members keep hints for which nodes.
 //!
 //! A read must also contact the members that keep hints for the key's replicas, because the hints may contain
 //! acknowledged writes that these replicas lack. Every member therefore publishes the targets of its hints along with

@@ -55,7 +55,7 @@ impl LoadMeter {
     }
 }
 
-/// The cluster state that determines the desired cluster size.
+/// The inputs that determine the desired cluster size.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ClusterLoad {
     pub members: usize,
@@ -94,7 +94,7 @@ pub struct Trend {
 }
 
 impl Trend {
-    /// Returns the cluster size that is currently desired.
+    /// Returns the current target size of the cluster.
     pub fn follow(
         &mut self,
         load: ClusterLoad,

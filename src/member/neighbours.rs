@@ -1,6 +1,7 @@
 //! Determines which members watch each other. In a small cluster, every member watches all the others. In a large
-//! cluster, this would require too many messages, so each member is watched only by its nearest neighbours on a ring of
-//! hashed IDs. Every node computes the same ring. The watchers' observations spread to the other members as rumours.
+//! cluster, that approach would require too many messages, so each member is watched only by its nearest neighbours on
+//! a ring of hashed IDs. Every node computes the same ring. The watchers' observations spread to the other members as
+//! rumours.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -35,7 +36,7 @@ impl Ring {
 
     /// Returns the members that `me` watches, sorted by ID: its nearest neighbours in both directions on the ring.
     /// Neighbours that are `down` do not count towards [`WATCHED`], so a node watches another member in place of each
-    /// one that fails.
+    /// failed neighbour.
     pub fn neighbours(&self, me: NodeId, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let here = place(me);
         let after = self.0.range(here..).chain(self.0.range(..here));

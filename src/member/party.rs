@@ -99,8 +99,7 @@ fn members_separated_by_a_broken_link_are_not_declared_down() {
     assert!((0..3).all(|by| (0..3).all(|node| !party.down(by, node))));
 }
 
-/// Node 0 does not receive any heartbeats from node 2, either directly or through node 1. Node 1 does not suspect node
-/// 2.
+/// Node 0 receives no heartbeats from node 2, either directly or through node 1, and is the only accuser.
 #[test]
 fn in_a_cluster_of_three_one_observer_is_not_enough() {
     let mut party = Party::new(3);
@@ -164,7 +163,7 @@ fn a_liar_counts_as_only_one_observer() {
     assert!(relayed.accusations.is_empty(), "a node must not vouch for a lone second-hand accusation");
     let second = accusing(&mut party, 3, 2, 100);
     party.views[0].merge(NodeId(3), &second, now);
-    assert!(party.down(0, 2), "two observers are enough");
+    assert!(party.down(0, 2), "two observers should be enough");
 }
 
 #[test]
@@ -190,8 +189,8 @@ fn one_accusation_no_longer_suffices_after_a_third_member_joins() {
 }
 
 /// Gossip does not describe members that are down, because an old heartbeat could be mistaken for a new one. However, a
-/// node with a new disk must learn of its previous incarnation. Otherwise, its generation would stay too low, and its
-/// peers would reject it forever.
+/// node with a new disk must learn of its previous incarnation. Otherwise, the node's generation would stay too low,
+/// and its peers would reject it forever.
 #[test]
 fn a_member_marked_down_learns_of_its_previous_incarnation() {
     for count in [4, 60] {
@@ -231,8 +230,8 @@ fn two_paused_nodes_do_not_declare_healthy_members_down() {
 }
 
 /// Nodes 0 and 1 receive messages only from each other and start rounds at half the usual rate. The delay is too short
-/// to count as a pause. All other nodes appear silent to these two, but both wait longer than usual before making an
-/// accusation, because late rounds are a symptom of poor health.
+/// to count as a pause. All other nodes appear silent to nodes 0 and 1, but these two wait longer than usual before
+/// making an accusation, because late rounds are a symptom of poor health.
 #[test]
 fn slow_nodes_wait_longer_before_accusing() {
     let silent_for = |slow: bool| {
@@ -281,8 +280,8 @@ fn a_lower_generation_is_rejected_and_a_higher_one_replaces_the_member() {
 }
 
 /// Node 1's disk was replaced by a copy from before its latest restart, so two different incarnations have the same
-/// number. Every node eventually rejects both, whichever it hears of first. Node 1 learns that it must increase its
-/// generation.
+/// generation count. Every node eventually rejects both, whichever it hears of first. Node 1 learns that it must
+/// increase its generation.
 #[test]
 fn two_incarnations_with_the_same_generation_count_are_both_outdated() {
     let start = |count, chance| Card { generation: Generation { count, chance }, ..card(1, 0) };
@@ -339,7 +338,7 @@ fn gossip_messages_are_bounded_in_clusters_of_any_size() {
         assert!(gossip.is_valid() && gossip.others.len() <= NEWS_MAX);
         told.extend(gossip.others.iter().map(|news| news.card.node));
     }
-    assert_eq!(told.len(), 499, "gossip eventually describes every member");
+    assert_eq!(told.len(), 499, "gossip should eventually describe every member");
 }
 
 #[test]
@@ -414,7 +413,7 @@ impl Crowd {
         Crowd { party, told: 0, heard: alloc::vec![0; count as usize], longest: 0 }
     }
 
-    /// Sends one message and returns the members that it asks about.
+    /// Sends one message and returns the members whose descriptions it requests.
     fn tell(
         &mut self,
         from: usize,
@@ -513,7 +512,7 @@ fn descriptions_of_unknown_layout_members_are_requested_explicitly() {
         crowd.party.views[7] = fresh;
         let rounds = crowd.rounds_until(|_| true, |view| view.count() == 240);
         let wanted = crowd.tell(7, 8, Audience::Anybody, &|_| true);
-        assert_eq!(wanted.len() as u64, expected.saturating_sub(240), "only unknown members are queried");
+        assert_eq!(wanted.len() as u64, expected.saturating_sub(240), "only unknown IDs should be requested");
         rounds
     };
     let (by_chance, by_name, with_strangers) = (rounds(0), rounds(240), rounds(242));

@@ -24,7 +24,7 @@ pub struct Peer {
     /// The nodes for which the member keeps hints.
     pub keeps_for: Vec<NodeId>,
     pub standing: Standing,
-    /// The local time at which the heartbeat last advanced or this node started watching the member, whichever is
+    /// The local time when the heartbeat last advanced or when this node started watching the member, whichever is
     /// later.
     pub advanced: Instant,
     /// Whether this node has gone too long without a new heartbeat from the member. Only watched members can be

@@ -10,7 +10,7 @@ use crate::member::roster::PeerIndex;
 
 /// The number of times that a rumour is repeated for each doubling of the cluster size.
 const TOLD_PER_DOUBLING: u8 = 3;
-/// The sentinel repetition count for a member with no news.
+/// The sentinel count that marks a member with no active rumour.
 const NOTHING: u8 = u8::MAX;
 
 /// Tracks which members have news, and how many times this node has sent each rumour or received a duplicate of it.
@@ -57,13 +57,13 @@ impl Rumours {
         self.counts[index] = count;
     }
 
-    /// Returns whether there is a rumour about this member.
+    /// Returns whether there is a rumour about `member`.
     pub fn has(&self, member: PeerIndex) -> bool {
         self.counts.get(member.0 as usize).is_some_and(|&count| count != NOTHING)
     }
 
-    /// Returns up to `limit` members that the next message should describe. The newest rumours take precedence. The
-    /// selected rumours are counted as sent.
+    /// Returns up to `limit` members for the next message to describe. The newest rumours take precedence. The selected
+    /// rumours are counted as sent.
     pub fn take(&mut self, limit: usize, members: usize) -> Vec<PeerIndex> {
         if self.running == 0 {
             return Vec::new();
@@ -115,10 +115,10 @@ mod tests {
         rumours.start(PeerIndex(2));
         assert_eq!(rumours.take(1, 1000), [PeerIndex(2)]);
         let told = (0..1000).take_while(|_| !rumours.take(2, 1000).is_empty()).count();
-        assert_eq!(told, 29, "three repetitions for each of ten doublings, minus the one already sent");
+        assert_eq!(told, 29, "expected three repetitions for each of ten doublings, minus one already sent");
     }
 
-    /// If one message cannot hold all rumours of the same age, the rest are sent in the next one.
+    /// If one message cannot hold all rumours of the same age, the rest are sent in the next message.
     #[test]
     fn a_rumour_that_does_not_fit_is_sent_in_the_next_message() {
         let mut rumours = Rumours::default();
@@ -133,7 +133,7 @@ mod tests {
         let mut rumours = Rumours::default();
         rumours.introduce(PeerIndex(1), 1000);
         let told = (0..1000).take_while(|_| !rumours.take(2, 1000).is_empty()).count();
-        assert_eq!(told, 10, "one repetition for each of ten doublings");
+        assert_eq!(told, 10, "expected one repetition for each of ten doublings");
     }
 
     #[test]

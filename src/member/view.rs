@@ -52,7 +52,7 @@ pub enum Change {
     Down(NodeId),
     /// A message described a stale generation of the member.
     Refused(NodeId),
-    /// This node is withholding an accusation against the member because its own health is poor.
+    /// This node is in poor health, so it is withholding an accusation against the member.
     Withheld(NodeId),
     /// A sign of life refuted an accusation against the member before the member was declared down.
     Cleared(NodeId),
@@ -295,8 +295,8 @@ impl ClusterView {
     /// Searches `gossip` for another incarnation of this node: a later generation, a different generation with the same
     /// count, or a higher heartbeat in the same generation. Returns that incarnation's card and whether the incarnation
     /// appears to be still running. A terminated incarnation (one whose disk was lost or replaced by an old copy) is
-    /// superseded once this node has raised its generation a few times, no matter how many peers still remember the old
-    /// one. A node that has to keep raising its generation is competing with a running copy of itself.
+    /// superseded once this node has raised its generation a few times, no matter how many peers still remember that
+    /// incarnation. A node that has to keep raising its generation is competing with a running copy of itself.
     pub fn other_life<'a>(&self, gossip: &'a Gossip) -> Option<(&'a Card, bool)> {
         let (me, heartbeat) = (self.me.card.generation, self.me.heartbeat);
         let of_me = |news: &&News| news.card.node == self.me.card.node;
@@ -321,7 +321,7 @@ impl ClusterView {
     }
 
     /// Starts a round: increments this node's heartbeat and checks for watched members that have gone silent. The node
-    /// calls this at intervals of `every`. If a call comes far too late, the node was paused and cannot draw
+    /// calls this method at intervals of `every`. If a call comes far too late, the node was paused and cannot draw
     /// conclusions from other members' silence, so it resets their timeouts.
     pub fn beat(&mut self, now: Instant) -> Vec<Change> {
         let since = now.since(self.last_beat);
@@ -347,9 +347,9 @@ impl ClusterView {
         changes
     }
 
-    /// Returns how long a heartbeat may remain unchanged before the member is suspected. In a large cluster, heartbeats
-    /// take more hops, and there are more opportunities for false positives. Both effects grow logarithmically with
-    /// cluster size.
+    /// Returns how long a member's heartbeat may remain unchanged before the member is suspected. In a large cluster,
+    /// heartbeats take more hops, and there are more opportunities for false positives. Both effects grow
+    /// logarithmically with cluster size.
     fn patience(&self) -> Duration {
         let doublings = doublings(self.count()).max(NEAR_DOUBLINGS);
         self.suspect_after.saturating_mul(doublings.into()).divided(NEAR_DOUBLINGS.into())
@@ -459,7 +459,8 @@ impl ClusterView {
         gossip.others.len() >= gossip_news || gossip.accusations.len() >= gossip_accusations
     }
 
-    /// Builds a message that tells `node` about its own later incarnation. The message describes no other members.
+    /// Builds a message that tells `node` about a later incarnation of `node` itself. The message describes no other
+    /// members.
     pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
         Some(Gossip {
             others: [self.members.get(node)?.news()].into(),
@@ -474,8 +475,8 @@ impl ClusterView {
         {
             gossip.accusations.push(Accusation { accused: node, generation, heartbeat });
         }
-        // Members that are down are omitted, because a recipient that has not seen such a member's last heartbeat would
-        // mistake it for a sign of life.
+        // A member that is down is omitted, because any recipient that missed its last heartbeat would mistake that
+        // heartbeat for a sign of life.
         if !self.is_down(node) && gossip.others.len() < self.limits.gossip_news {
             gossip.others.push(member.news());
         }
@@ -587,7 +588,7 @@ impl ClusterView {
         self.ring.insert(news.card.node);
         self.unheard.remove(&news.card.node);
         self.rumours.introduce(index, self.count());
-        assert_eq!(self.members.len(), self.deck.len(), "the deck lists each member exactly once");
+        assert_eq!(self.members.len(), self.deck.len(), "the deck must list each member exactly once");
         let mut changes = Vec::from([Change::Joined(news.card.clone())]);
         if self.count() == ONE_CONVICTS + 1 {
             // Once a third member joins, one observer is no longer enough to declare a member down.

@@ -16,8 +16,8 @@ use crate::node::wire::Sender;
 
 /// The maximum size, in bytes, of a value remembered as part of an outcome.
 const VALUE_REMEMBERED_MAX: usize = 1 << 10;
-/// The number of generations to remember per peer. The highest one is not always the one that is running: a peer that
-/// has lost its disk continues from the generation known through gossip, which may have missed a short run.
+/// The number of generations to remember per peer. The running generation is not always the highest: a peer that has
+/// lost its disk resumes from the generation that gossip reports, and gossip may have missed a short-lived incarnation.
 const GENERATIONS_MAX: usize = 3;
 
 /// The writes most recently forwarded by each peer.
@@ -47,7 +47,7 @@ impl Arrivals {
     pub fn insert(&mut self, Sender { node, generation, .. }: Sender, op: OpId, max: usize) -> Arrival {
         let generations = self.0.entry(node).or_default();
         generations.entry(generation).or_default();
-        // An evicted generation is lower than all that remain, so it is evicted again whenever it returns.
+        // An evicted generation is lower than all that remain, so it is evicted again whenever it reappears.
         keep_last(generations, GENERATIONS_MAX);
         let Some(received) = generations.get_mut(&generation) else { return Arrival::Known };
         if Some(op) <= received.forgotten {
@@ -118,7 +118,7 @@ mod tests {
         assert!(!is_new(sender(1, 1), 10));
         assert!(is_new(sender(1, 1), 11), "a peer that has lost its disk may return with a lower generation");
         assert!(is_new(sender(1, 3), 3) && is_new(sender(1, 4), 3));
-        assert!(!is_new(sender(1, 1), 11) && !is_new(sender(1, 1), 12), "generation 1 has been forgotten");
+        assert!(!is_new(sender(1, 1), 11) && !is_new(sender(1, 1), 12), "generation 1 should be forgotten");
     }
 
     #[test]
@@ -126,7 +126,7 @@ mod tests {
         let mut arrivals = Arrivals::default();
         let outcome = Outcome::Rejected(Rejection::Stopping);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::New);
-        assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Known, "no outcome is known yet");
+        assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Known, "no outcome should be known");
         arrivals.answered(NodeId(1), OpId(9), &outcome);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Answered(outcome));
     }

@@ -27,7 +27,7 @@ pub struct Config {
     pub node: Option<NodeId>,
     /// The address at which peers reach this node.
     pub address: Address,
-    /// The address at which clients reach this node. The node only advertises this address to its peers and does not
+    /// The address at which clients reach this node. The node advertises this address to its peers but does not
     /// otherwise use it.
     pub clients: Option<Address>,
     /// This node's failure domains. A key's replicas are placed on distinct hosts and, as far as possible, in distinct
@@ -55,8 +55,8 @@ pub struct Config {
     pub strong: StrongPrefixes,
     /// The default consistency settings, which a request or its connection can override.
     pub consistency: Consistency,
-    /// The age at which a hint is dropped, unless an acknowledged write may depend on it. A replica that has been down
-    /// for longer than this catches up through Merkle repair, which is cheaper than delivering a large number of hints.
+    /// The age at which a hint is dropped, unless an acknowledged write may depend on it. A replica that stays down
+    /// longer catches up through Merkle repair, which is cheaper than delivering a large number of hints.
     pub hint_age_max: Duration,
     /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not advance
     /// the stamps of later writes.
@@ -183,7 +183,7 @@ impl Config {
         }
         let is_set =
             self.limits.set(name, value) || self.gossip.set(name, value) || self.storage.set(name, value);
-        assert!(is_set, "every limit is in one of the tables");
+        assert!(is_set, "every limit must be in one of the tables");
         Ok(())
     }
 }

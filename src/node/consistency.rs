@@ -61,7 +61,7 @@ macro_rules! knobs {
                 Options { $($name: self.$name.filter(|_| nearer.$name.is_none()),)+ }
             }
 
-            /// Returns a value for every knob, falling back to the node's default for any that are unset.
+            /// Returns a value for every knob, using the node's default for each unset knob.
             pub fn resolve(&self, node: &Consistency) -> Consistency {
                 Consistency { $($name: self.$name.unwrap_or(node.$name),)+ }
             }
@@ -230,7 +230,7 @@ mod tests {
             prop_assert_eq!(got.timeout, request.timeout.or(connection.timeout).unwrap_or(node.timeout));
             let sent = Options::from(got);
             prop_assert!(sent.is_resolved());
-            prop_assert_eq!(sent.resolve(&built_in), got, "other nodes' defaults have no effect");
+            prop_assert_eq!(sent.resolve(&built_in), got, "other nodes' defaults should have no effect");
             let inherited = connection.except(&request);
             prop_assert_eq!(request.or(&inherited), request.or(&connection));
             prop_assert!(!inherited.values().any(|(name, _)| request.sets(name)));
@@ -238,7 +238,7 @@ mod tests {
             for (name, value) in request.values() {
                 prop_assert_eq!(read.set(name, &value), Ok(()));
             }
-            prop_assert_eq!(read, request, "settings round-trip through their text form");
+            prop_assert_eq!(read, request, "settings should round-trip through their text form");
         }
 
         /// A consistency mode sets only R, W and `sloppy`. All other knobs keep their connection or node settings.

@@ -1,7 +1,7 @@
 //! [`Context`]: everything available to a node's mechanisms during one step.
 //!
-//! A mechanism has no access to the node or to any other mechanism except the replica, which stores its data. One
-//! mechanism invokes another by sending a message to the local node, which handles it like a message from a peer.
+//! A mechanism has no access to the node or to any other mechanism except the replica, which stores the node's data.
+//! One mechanism invokes another by sending a message to the local node, which handles it like a message from a peer.
 
 use alloc::collections::VecDeque;
 
@@ -82,7 +82,7 @@ pub struct Context<'a> {
     pub ops: &'a mut OpNumbers,
     /// The latencies of the requests that this node coordinates.
     pub clients: &'a mut Foreground,
-    /// The peers' response times and the peers that have stopped responding.
+    /// Tracks each peer's response time and whether the peer has stopped responding.
     pub responses: &'a mut Responses,
     /// The writes that other nodes have forwarded to this node.
     pub arrivals: &'a mut Arrivals,
@@ -157,7 +157,7 @@ impl Context<'_> {
         }
     }
 
-    /// Returns when to retry a node that has just gone silent. Requests skip the node until then, after which one
+    /// Returns when to retry a node that has just gone silent. Until that time, requests skip the node; then one
     /// request is sent as a probe.
     fn retry_silent(&self) -> Instant {
         self.now.mono + self.config.suspect_after

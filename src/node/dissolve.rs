@@ -1,7 +1,7 @@
 //! Prepares this node's data for hand-over when its cluster yields to another cluster with the same name.
 //!
 //! - The two clusters have numbered their series independently, so one cluster's floor would cover the other's writes.
-//!   The node [renumbers](crate::causal::renumber) its writes and discards its floors.
+//!   The node therefore [renumbers](crate::causal::renumber) its writes and discards its floors.
 //! - The clusters may have different strong prefixes, and a key's stored form depends on whether it is strong. A strong
 //!   key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must not
 //!   appear under a strong key. The node drops such *misfits*, as well as any key whose clock would overflow if it had
@@ -22,7 +22,7 @@ use crate::ring::strong::StrongPrefixes;
 use crate::storage::Engine;
 
 /// Prepares all keys and hints for a cluster with the given strong prefixes, then syncs the result. After an error, the
-/// node can continue in its own cluster and try again.
+/// node can remain in its own cluster and try again.
 pub fn prepare(
     strong: &StrongPrefixes,
     hints: &mut Hints,

@@ -3,9 +3,9 @@
 //!
 //! A node has reason to doubt its identity if its disk was last used at a different address, or if its peers know of a
 //! later incarnation at another address. Usually, the node has simply moved. To confirm this, the node sends gossip to
-//! the other address before doing anything else. If a process with the same identity replies, the node halts;
-//! otherwise, it proceeds after a few rounds. The established process therefore keeps running, and the cluster never
-//! sees the newcomer.
+//! the other address before doing anything else. The node halts if a process with the same identity replies, and
+//! otherwise proceeds after a few rounds. This way, the established process keeps running, and the cluster never sees
+//! the newcomer.
 
 use alloc::boxed::Box;
 
@@ -53,7 +53,7 @@ impl DuplicateCheck {
         check
     }
 
-    /// Returns whether the check is in progress. Until it completes, the node must not take part in its cluster.
+    /// Returns whether the check is in progress. Until the check completes, the node must not take part in its cluster.
     pub fn is_asking(&self) -> bool {
         self.asking.is_some()
     }
@@ -124,7 +124,7 @@ mod tests {
         Card { address: card(9).address, ..card(1) }
     }
 
-    /// Returns the check of a node whose disk was last used at another address.
+    /// Returns the duplicate check for a node whose disk was last used at another address.
     fn after_a_move(bench: &mut Bench) -> DuplicateCheck {
         acquaintances::save(&moved(), &mut bench.replica.store, &mut bench.disk);
         DuplicateCheck::open(&card(1), &mut bench.replica.store, &mut bench.disk)
@@ -146,7 +146,7 @@ mod tests {
         let probes = bench.out.sends.iter().filter(|send| send.to == Target::Address(moved().address));
         assert_eq!(probes.count(), usize::from(ROUNDS));
         check.doubt(&moved(), &card(1));
-        assert!(!check.is_asking(), "a vacant address is not probed again");
+        assert!(!check.is_asking(), "a vacant address must not be probed again");
         assert!(!DuplicateCheck::open(&card(1), &mut bench.replica.store, &mut bench.disk).is_asking());
     }
 

@@ -55,7 +55,7 @@ impl ExpiredKeys {
         self.open.contains_key(&op)
     }
 
-    /// Returns the delete request that follows the read `op` if that read succeeded and found no live value.
+    /// Returns a request to delete the key if the read `op` succeeded and found no live value.
     pub fn on_read(&mut self, op: OpId, outcome: Option<Outcome>, ctx: &mut Context) -> Option<Request> {
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
@@ -107,7 +107,7 @@ mod tests {
     use crate::node::request::{Found, Sources};
     use crate::node::testing::{Bench, written};
 
-    /// Stores a value that expires now, on the only replica of a one-node cluster.
+    /// Creates a single-node cluster and stores a value that expires immediately.
     fn expiring() -> (Bench, Found) {
         let (mut bench, mut siblings) = (Bench::new(1), written("value"));
         let (dot, until) = (siblings.versions()[0].dot, Some(bench.now.wall));
@@ -127,7 +127,7 @@ mod tests {
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
-        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the read is still open");
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the read must stay open");
     }
 
     #[test]

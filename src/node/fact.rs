@@ -50,8 +50,8 @@ facts! {
     /// This node's cluster yielded to another cluster with the same name, and the node dropped a key or hint that the
     /// other cluster could not have merged.
     MisfitDropped = "misfit_dropped",
-    /// This node's cluster yielded to another cluster with the same name, and the node gave the writes in a key or hint
-    /// new dots that none of that cluster's sweeps cover.
+    /// This node's cluster yielded to another cluster with the same name, and the node renumbered the writes in a key
+    /// or hint so that none of the other cluster's sweeps would cover them.
     KeyRenumbered = "key_renumbered",
     /// A node with a stale layout sent a request to the wrong replicas and received the newest layout instead of a
     /// reply.
@@ -80,12 +80,12 @@ facts! {
     StampRefused = "stamp_refused",
     /// A plain write was repeated under a new dot because some nodes had versions that the first dot did not cover.
     WrittenAgain = "written_again",
-    /// A node queried the other replicas before writing a key because it might have lost some of its own writes.
+    /// A node might have lost some of its own writes, so it queried the other replicas before writing to a key.
     OwnWritesAsked = "own_writes_asked",
     /// A node might have lost some of its own writes and could not query every other replica for them, so its new write
     /// used a spare actor.
     SpareActorUsed = "spare_actor_used",
-    /// A request skipped a node that had not responded in time, so another node could take its place.
+    /// A request skipped a node that had not responded in time, allowing another node to take its place.
     PassedOver = "passed_over",
     /// A read retrieved data from a hint.
     HintRead = "hint_read",
@@ -110,7 +110,7 @@ facts! {
     MemberDown = "member_down",
     /// A member that had been down came back up.
     MemberUp = "member_up",
-    /// A node stopped receiving a member's heartbeats but withheld the accusation because its own health was poor.
+    /// A node stopped receiving a member's heartbeats but withheld an accusation because its own health was poor.
     AccusationWithheld = "accusation_withheld",
     /// A node with a new disk or an old copy of its disk raised its generation above that of its previous incarnation.
     GenerationRaised = "generation_raised",
@@ -160,8 +160,8 @@ facts! {
     DamageRefused = "damage_refused",
     /// A flush or compaction failed because the disk was full. The retry delay grows with each failure.
     JobsPaused = "jobs_paused",
-    /// After truncating the torn tail of its log during recovery, a node started comparing its data with every other
-    /// node's.
+    /// After truncating the torn tail of its log during recovery, a node started comparing its data with that of every
+    /// other node.
     TailExchanged = "tail_exchanged",
     /// A node found a damaged table and started refetching the damaged ranges from the other replicas.
     DamageFound = "damage_found",
@@ -172,7 +172,7 @@ facts! {
     /// Two replicas were damaged in the same range, so a node rewrote its damaged table with data from the other
     /// replicas. Writes held only by the two damaged replicas were lost.
     DamageShared = "damage_shared",
-    /// A node started rewriting a damaged table and switched to new actors because it might have lost its own writes.
+    /// A node started rewriting a damaged table and switched to new actors in case it had lost some of its own writes.
     RewriteStarted = "rewrite_started",
     /// A damaged table was rewritten, and its keys became readable again.
     DamageRepaired = "damage_repaired",
@@ -266,7 +266,7 @@ facts! {
     RefetchContinued = "refetch_continued",
     /// A node ignored a page of refetched data that it was no longer waiting for.
     ContentIgnored = "content_ignored",
-    /// A replica's own copy was damaged, so it could not send data that another replica had lost.
+    /// A replica could not send data that another replica had lost, because its own copy was damaged.
     SourceDamaged = "source_damaged",
     /// A replica had not yet rebuilt its own disk, so it could not send data that another replica had lost.
     SourceIncomplete = "source_incomplete",
@@ -278,7 +278,7 @@ facts! {
     RepairRestarted = "repair_restarted",
     /// The Merkle trees of repaired slots could not be recomputed in a single round.
     RecountContinued = "recount_continued",
-    /// A node refused to read a key because it had lost its disk and had not yet rebuilt the key's slot.
+    /// A node that had lost its disk refused to read a key whose slot it had not yet rebuilt.
     SlotRefused = "slot_refused",
     /// A node refused to coordinate a write because it was still rebuilding a lost disk.
     RebuildingRefused = "rebuilding_refused",

@@ -27,7 +27,7 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{KeyRange, Position, ReadError};
 
-/// The hints on this node's disk and the hand-offs in progress.
+/// The hints stored on this node's disk, along with the hand-offs in progress.
 #[derive(Clone, Debug, Hash)]
 pub struct Hints {
     index: HintIndex,
@@ -172,7 +172,7 @@ impl Hints {
         self.save(target, key, siblings, since, replica, ctx)
     }
 
-    /// Returns whether the hints take up less space than their limit allows, or no space at all.
+    /// Returns whether the total size of the hints is zero or below the limit.
     pub fn has_room(&self, ctx: &Context) -> bool {
         self.index.bytes() < ctx.config.limits.hints_bytes_max.max(1)
     }
@@ -215,8 +215,8 @@ impl Hints {
         Ok(())
     }
 
-    /// Drops expired hints and hands off the remaining hints that a replica can currently accept. The number of hints
-    /// in flight is limited by a window, which shrinks while background work is slowing down client requests.
+    /// Drops expired hints and hands off any others that a replica can currently accept. The number of hints in flight
+    /// is limited by a window, which shrinks while background work is slowing down client requests.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let limit = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.hint_age_max.0));
         for _ in 0..ctx.config.limits.hints_dropped {
@@ -234,8 +234,8 @@ impl Hints {
         ctx.clients.begin_round(self.index.is_moving());
     }
 
-    /// Drops the oldest hint if it was stored before `limit`, reporting `why` as the reason. Returns false if there is
-    /// no such hint or it cannot currently be deleted. A hint that a coordinator may rely on is never dropped.
+    /// Drops the oldest hint if it was stored before `limit`, reporting `why` as the reason. Returns false if no hint
+    /// is that old or if the deletion fails. A hint that a coordinator may rely on is never dropped.
     fn drop_oldest(&mut self, limit: WallTime, why: Fact, replica: &mut Replica, ctx: &mut Context) -> bool {
         let oldest = self.index.older_than(limit);
         let is_dropped = oldest.is_some_and(|(target, key)| self.forget(target, &key, replica, ctx));
@@ -487,7 +487,7 @@ mod tests {
         assert!(hints.is_empty());
     }
 
-    /// A coordinator may have acknowledged a write on the strength of a hint that it requested. An unrequested hint
+    /// A coordinator may have acknowledged a write on the strength of a requested hint, whereas an unrequested hint
     /// merely saves repair work.
     #[test]
     fn a_requested_hint_displaces_only_unrequested_hints() {

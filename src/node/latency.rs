@@ -1,13 +1,13 @@
-//! Latencies as measured by this node: a small histogram in which old samples decay, and a check for whether background
-//! work is slowing down clients.
+//! Latency measurement: a small histogram in which old samples decay, and a check that detects when background work
+//! slows down clients.
 
 use crate::base::time::Duration;
 
 /// The number of histogram buckets per doubling of latency. A bucket's upper bound is at most 25% above its lower
 /// bound.
 const FINE: u32 = 4;
-/// The exponent of the first bucket's lower bound, which is 2^10 ns. The first bucket also counts all shorter
-/// latencies. The last bucket ends at 2^36 ns (69 s) and also counts all longer latencies.
+/// The exponent of the first bucket's lower bound (2^10 ns). The first bucket also counts all shorter latencies. The
+/// last bucket ends at 2^36 ns (69 s) and also counts all longer latencies.
 const FIRST: u32 = 10;
 const CLASSES: usize = ((36 - FIRST) * FINE) as usize;
 /// The sample count at which all bucket counts are halved so that older samples carry less weight.
@@ -124,7 +124,7 @@ impl Foreground {
 
     /// Records that this node has sent or received a transfer page. Returns whether the transfer should slow down:
     /// either client requests are now much slower than in quiet periods, or this is the first page and the node has
-    /// clients. The effect on clients takes a while to measure, so a transfer beside them starts slowly.
+    /// clients. The effect on clients takes a while to measure, so a transfer starts slowly if clients are active.
     pub fn note_transfer(&mut self) -> bool {
         let is_first = !core::mem::replace(&mut self.is_busy, true);
         self.has_transferred = true;
@@ -170,7 +170,7 @@ mod tests {
         assert!(foreground.is_strained(), "busy rounds must not count as quiet");
         foreground.begin_round(false);
         (0..40).for_each(|_| note(&mut foreground, 9, 100));
-        assert!(!foreground.is_strained(), "latencies that persist in quiet periods are the new normal");
+        assert!(!foreground.is_strained(), "sustained quiet-period latencies must become the baseline");
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod tests {
         foreground.begin_round(false);
         let mut idle = foreground.clone();
         assert!(foreground.note_transfer());
-        assert!(!foreground.note_transfer(), "later pages depend on the measured latency");
+        assert!(!foreground.note_transfer(), "only measured strain should slow down later pages");
         idle.begin_round(false);
         assert!(!idle.note_transfer());
     }

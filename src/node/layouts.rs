@@ -60,8 +60,8 @@ pub fn adopt(
     Ok(())
 }
 
-/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts when the
-/// conditions are met. Returns whether there is news for the other nodes.
+/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as either
+/// is possible. Returns whether there is news for the other nodes.
 pub fn look_after(
     shared: &mut Shared,
     cluster: &mut Cluster,

@@ -19,7 +19,8 @@ use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
 use crate::storage::{self, Position};
 
-/// Handles a frame that carries this node's own identity. The sender is an earlier run, or a second process.
+/// Handles a frame that carries this node's own identity. The sender is either an earlier run of this node or a second
+/// process.
 pub fn on_own_frame(
     from: Sender,
     message: &Message,
@@ -82,8 +83,8 @@ pub fn on_gossip(
     Ok(())
 }
 
-/// Begins a new life with a generation above `known`, because this node's disk may be missing writes that it has
-/// acknowledged. `newest` is the newest write series reported in the message being handled.
+/// Begins a new life with a generation above `known`, because this node's disk may be missing acknowledged writes.
+/// `newest` is the newest write series reported in the message being handled.
 pub fn begin_after_loss(
     known: Generation,
     newest: u32,
@@ -95,7 +96,8 @@ pub fn begin_after_loss(
     let (life, series) = (at.replica.numbering.draw_life(), cluster.newest_series().max(newest));
     identity::raise(&mut shared.identity, known, life, series, env.disk)?;
     at.replica.numbering.renew(&shared.identity);
-    // In-flight operations may still send writes from the earlier series, so the sweep has to wait for them.
+    // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations
+    // to finish.
     at.repair.sweep.begin_series(shared.ops.peek(), env.now.mono);
     cluster.reborn(&shared.identity);
     at.repair.rebuild.restart();

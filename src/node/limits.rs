@@ -15,10 +15,10 @@ chosen_limits! {
     Limits:
     /// Operations that a node coordinates concurrently. Additional requests are rejected.
     ops_max: usize = 16_384, 1 to 1 << 20;
-    /// Requests from each peer, and from the node itself, that may wait for the disk. Additional requests are rejected.
+    /// Requests that may wait for the disk, per sender (including the node itself). Additional requests are rejected.
     backlog_max: u32 = 4_096, 1 to 1 << 20;
     /// Bytes of hints that a node keeps for others. At this limit, the node drops the oldest hints that no write relies
-    /// on. If none are left, it rejects new hints.
+    /// on. If no such hints remain, it rejects new ones.
     hints_bytes_max: usize = 256 << 20, 0 to u32::MAX;
     /// Forwarded writes that a node remembers per peer in order to detect duplicate frames.
     forwards_remembered: usize = 1_024, 1 to 1 << 16;
@@ -28,10 +28,10 @@ chosen_limits! {
     hints_dropped: usize = 1_024, 1 to 1 << 20;
     /// Hints per target that a round may skip because no replica can currently accept them.
     hints_skipped: usize = 64, 1 to 1 << 20;
-    /// Nodes that a request contacts because they keep hints for the key's replicas.
+    /// Additional nodes contacted per request because they keep hints for the key's replicas.
     keepers_asked: usize = 8, 1 to 64;
     /// If a key's values total at most this many bytes, a replica sends all siblings even if only a fingerprint was
-    /// requested. This saves a round trip if the replicas differ and costs little if they agree.
+    /// requested. Sending them saves a round trip if the replicas differ and costs little if they agree.
     whole_bytes: usize = 128, 0 to 1 << 20;
     /// Slots whose leaves are compared per batch of Merkle repair.
     exchange_slots: usize = COMPARED_SLOTS_MAX, 8 to COMPARED_SLOTS_MAX;

@@ -29,7 +29,7 @@ pub struct ListRange {
     pub max: u16,
 }
 
-/// The keys in a range, including deleted keys, that one node stores as data or as hints.
+/// The keys that one node stores in a range, either as data or as hints. Deleted keys are included.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct KeyPage {
     pub entries: Vec<KeyEntry>,

@@ -82,7 +82,7 @@ impl<'a> Look<'a> {
         self.at.hints.len() as u64
     }
 
-    /// Returns whether this node may still have writes to hand over because its cluster yielded to another.
+    /// Returns whether this node may still have writes to hand over after its cluster has yielded to another cluster.
     pub fn hands_over(self) -> bool {
         self.cluster.surplus().is_none_or(|surplus| surplus == Surplus::Unknown)
     }

@@ -1,4 +1,4 @@
-//! The mechanisms that use a [`Context`], and the routing of messages to them.
+//! Groups the mechanisms that use a [`Context`] and routes messages to them.
 
 use alloc::boxed::Box;
 
@@ -152,7 +152,7 @@ impl Mechanisms {
             | Timer::Gossip
             | Timer::Layout
             | Timer::Surplus => {
-                debug_assert!(false, "the router handles the timers that need the cluster's state");
+                debug_assert!(false, "the router must handle timers that need the cluster's state");
             }
         }
     }
@@ -178,8 +178,8 @@ impl Mechanisms {
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
         let Mechanisms { replica, coordinator, hints, repair, .. } = self;
-        // The space limit applies only between batches. A batch that failed halfway would start over in the next round,
-        // so a slot that exceeded the limit could never be handed over.
+        // The space limit applies only between batches. Otherwise, a batch could fail halfway and start over in every
+        // round, so a slot larger than the limit would never be handed over.
         if surplus == Surplus::Unknown && !hints.has_room(ctx) {
             return false;
         }
@@ -198,7 +198,7 @@ impl Mechanisms {
         dissolve::prepare(strong, &mut self.hints, &mut self.replica, ctx)
     }
 
-    /// Adapts the mechanisms to a change in the layouts in force.
+    /// Adapts the mechanisms when the layouts in force change.
     pub fn relocate(&mut self, before: &Placement, ctx: &mut Context) {
         let Mechanisms { replica, coordinator, repair, .. } = self;
         replica.completeness.relocate(before, &mut replica.store, ctx);
@@ -267,7 +267,7 @@ mod tests {
     use crate::node::wire::VERSION;
     use crate::ring::layout::{Layout, LayoutId};
 
-    /// If it received a reply, a reader with an outdated layout might count former replicas towards its quorum.
+    /// If a reader with an outdated layout received a reply, it might count former replicas towards its quorum.
     #[test]
     fn a_node_with_an_older_layout_receives_the_new_layout_instead_of_a_reply() {
         let mut bench = Bench::new(4);
@@ -298,7 +298,7 @@ mod tests {
         };
         assert_eq!(reply(&moved, older.id()), Message::Layouts(Box::new(history.clone())));
         assert!(matches!(reply(&kept, older.id()), Message::Fetched { .. }));
-        // A node in another cluster with the same name may follow different rules for this key.
+        // A node from a different cluster of the same name may follow different rules for this key.
         let other = LayoutId { founding: 5, ..history.id() };
         assert_eq!(reply(&kept, other), Message::Layouts(Box::new(history)));
     }

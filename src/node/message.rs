@@ -36,8 +36,8 @@ pub enum Message {
     /// "You are a replica of this key: coordinate this write for me." The message is valid only for the recipient's
     /// generation `life`, because a later generation cannot tell which writes have already been coordinated. `hops` is
     /// the number of times the write has been forwarded; the count is capped so that nodes with different layouts
-    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted, which is
-    /// the zone that `local-quorum` refers to.
+    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted;
+    /// `local-quorum` refers to this zone.
     Forward {
         op: OpId,
         life: Generation,
@@ -122,8 +122,8 @@ pub enum Held {
     Siblings(Arc<Siblings>),
     /// The fingerprint of the siblings (`replica::fingerprint`); `None` if the key was never written.
     Digest(Option<u128>),
-    /// A refusal: the node's copy is damaged or incomplete, or too many replies are waiting for the disk. This does not
-    /// mean "not found".
+    /// The node refuses to answer because its copy is damaged or incomplete, or because too many replies are waiting
+    /// for the disk. A refusal does not mean "not found".
     Refused,
     /// The hints for the key, from a node that is not a replica. An empty set of hints does not mean "not found".
     Hints(Arc<Siblings>),
@@ -134,12 +134,12 @@ const _: () = assert!(size_of::<Message>() <= 64, "messages are moved by value, 
 impl Message {
     /// Returns a message that is part of a Merkle comparison or refetch.
     pub fn exchange(exchange: Exchange) -> Message {
-        debug_assert!(exchange.is_valid(), "peers reject invalid exchanges");
+        debug_assert!(exchange.is_valid(), "an exchange must be valid, or the peer will reject it");
         Message::Exchange(Box::new(exchange))
     }
 
-    /// Returns the version that introduced this kind of message, or `None` if all supported versions understand it. A
-    /// node running an earlier version closes the connection on receiving the message.
+    /// Returns the protocol version that introduced this kind of message, or `None` if all supported versions
+    /// understand the message. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
         match self {
             Message::Forward { request, .. } => request.command.since(),

@@ -13,8 +13,8 @@
 //! - [`duplicate`]: the check for a second process with this node's identity
 //!
 //! Three procedures span several mechanisms. After a layout change, [`layouts`] adapts them to the new layout. If the
-//! disk has lost writes, [`life`] begins a new life for the node. If the cluster yields to another one, [`dissolve`]
-//! prepares the node's data.
+//! disk has lost writes, [`life`] begins a new life for the node. If the node's cluster yields to another cluster,
+//! [`dissolve`] prepares the node's data.
 
 pub mod arrivals;
 pub mod cluster;

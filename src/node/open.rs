@@ -63,7 +63,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {
-        // The node gossips immediately so that the other members can confirm that its disk is not an old copy.
+        // The node gossips immediately to confirm with the other members that its disk is not an old copy.
         Timer::WITH_GOSSIP.into_iter().for_each(|timer| timers.replace(env.now.mono, timer));
     }
     if at.replica.store.is_counting() {

@@ -1,5 +1,6 @@
 //! [`Outlook`]: a plain-data snapshot of what a node believes about the cluster and what it is waiting for. An outlook
-//! shows operators why a node is not making progress. Outlooks also appear in reports on clusters that fail to recover.
+//! shows operators why a node is not making progress. Outlooks also appear in the report when a cluster fails to
+//! recover.
 
 use alloc::string::ToString;
 use alloc::vec::Vec;

@@ -19,8 +19,8 @@ use crate::node::latency::Latencies;
 const MEDIANS: u64 = 8;
 pub const PATIENCE_MIN: Duration = Duration::from_millis(5);
 pub const PATIENCE_MAX: Duration = Duration::from_millis(100);
-/// The age beyond which a response no longer reflects the state of its sender's queue. It equals the default timeout,
-/// so a node counts as lagging for as long as its queueing delay exceeds the timeout.
+/// The age beyond which a response no longer reflects the state of its sender's queue. This age equals the default
+/// timeout, so a node counts as lagging for as long as its queueing delay exceeds the timeout.
 const MEMORY: Duration = Duration::from_secs(2);
 /// The time after which a [`Straggler`] is presumed lost.
 const STRAGGLER_MAX: Duration = Duration::from_secs(10);
@@ -115,15 +115,15 @@ impl Pace {
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
-    /// Returns whether `node` lags by much more than its network distance would explain. The result is usually the same
-    /// from any zone.
+    /// Returns whether `node` lags by much more than its network distance would explain. Nodes in different zones
+    /// usually get the same result.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
     }
 
-    /// Returns whether a request that started at `started` is probably still queued at `node`, that is, whether the
-    /// node has since responded to another request that had to wait at least half as long.
+    /// Returns whether a request that started at `started` is probably still queued at `node`. The request counts as
+    /// queued if the node has since responded to another request that had to wait at least half as long.
     pub fn is_queued(&self, node: NodeId, started: Instant, now: Instant) -> bool {
         self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
             wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
@@ -197,11 +197,11 @@ mod tests {
         let mut pace = usually(2);
         pace.note(SLOW, at(0), at(300));
         assert!(pace.is_queued(SLOW, at(290), at(310)));
-        assert!(!pace.is_queued(SLOW, at(301), at(320)), "the node has not responded again");
-        assert!(!pace.is_queued(SLOW, at(290), at(890)), "the request has waited too long");
+        assert!(!pace.is_queued(SLOW, at(301), at(320)), "an earlier response must not count");
+        assert!(!pace.is_queued(SLOW, at(290), at(890)), "an overdue request must not count");
         pace.note(SLOW, at(310), at(312));
-        assert!(!pace.is_queued(SLOW, at(290), at(320)), "a later request overtook this one");
+        assert!(!pace.is_queued(SLOW, at(290), at(320)), "an overtaken request must not count");
         pace.note_timeout(SLOW, at(0), at(2000));
-        assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "the node may not be receiving frames");
+        assert!(!pace.is_queued(SLOW, at(1990), at(2010)), "a timeout must not imply queueing");
     }
 }

@@ -27,7 +27,7 @@ pub struct Request {
     pub command: Command,
     pub options: Options,
     /// A client-supplied identifier for a write. As long as this identifier is stored with the key, a retried write is
-    /// not applied again, whichever node coordinates it ([`Done`](crate::causal::done::Done)).
+    /// not applied again, no matter which node coordinates it ([`Done`](crate::causal::done::Done)).
     pub id: Option<RequestId>,
 }
 
@@ -61,15 +61,16 @@ pub enum Command {
     Alter(Alteration),
 }
 
-/// A register change that needs no prior read. It takes no longer than a put, and contention never forces the client to
-/// retry it.
+/// A register change that needs no prior read. The change takes no longer than a put, and contention never forces the
+/// client to retry it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Alteration {
     /// Replaces the value, or deletes it if `value` is `None`. If the register had a value, the outcome is
     /// [`Outcome::Swapped`].
     ///
-    /// `if_exists` is a condition. If it is `Some(true)` and there is no value, the request is rejected with
-    /// [`Rejection::Changed`]. If it is `Some(false)` and there is a value, the request merely reads that value.
+    /// `if_exists` makes the swap conditional. If it is `Some(true)` and the register has no value, the request is
+    /// rejected with [`Rejection::Changed`]. If it is `Some(false)` and the register has a value, the request merely
+    /// reads that value.
     Swap { value: Option<Bytes>, expiry: Expiry, if_exists: Option<bool> },
     /// Appends to the value. The result is the new length.
     Append(Bytes),
@@ -124,7 +125,7 @@ pub enum Outcome {
     /// A page of a key listing.
     Listed(Box<Listed>),
     /// The write met its quorum. `acks` is the number of replicas that have the write, either directly or through a
-    /// stand-in, and `hints` is how many of those have it only through a stand-in. `durable` is the number of replicas
+    /// stand-in, and `hints` is the number that have it only through a stand-in. `durable` is the number of replicas
     /// that have the write on disk. For edits, `result` is the value computed by the coordinator
     /// ([`Edited`](crate::causal::types::edit::Edited)). For a delete, `result` is 1 if the key existed. `rounds` is 2
     /// if the coordinator repeated the write to replace versions that the first round missed.
@@ -141,7 +142,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns a copy of the outcome that reports a swap as a plain write without the old value, as a retry would.
+    /// Returns a copy of the outcome. A swap becomes a plain write without the old value, as it would on a retry.
     pub fn without_old_value(&self) -> Outcome {
         let &Outcome::Swapped { dot, acks, .. } = self else { return self.clone() };
         let context = context::seal_revision(&register::upto(dot.counter));
@@ -157,10 +158,10 @@ impl Outcome {
 /// How many replicas contributed to a read result, and how many nodes failed to send their hints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Sources {
-    /// The number of replicas that contributed to the result and have the whole result on disk. If this is less than R,
-    /// stand-ins made up the difference, and the result may be missing writes held only by the absent replicas.
+    /// The number of replicas that contributed to the result and have the whole result on disk. If this number is less
+    /// than R, stand-ins made up the difference, and the result may be missing writes held only by the absent replicas.
     pub replicas: u8,
-    /// The number of nodes that keep hints for the key's replicas but did not send them in time.
+    /// The number of nodes that keep hints for the key's replicas but did not send those hints in time.
     pub unheard: u8,
 }
 
@@ -282,7 +283,7 @@ impl fmt::Display for Rejection {
             Rejection::Unavailable { knob, usable, needed } => {
                 write!(f, "{knob} needs {needed}, but {usable} can be reached")
             }
-            // A strong key's replicas may have replied but promised another proposer.
+            // A strong key's replicas may have replied after making a promise to another proposer.
             Rejection::Timeout { answers, needed, .. } if answers >= needed => {
                 f.write_str("enough replicas replied, but they did not agree in time")
             }

@@ -1,8 +1,8 @@
 //! [`Responses`]: how quickly the other nodes respond to this node, and which of them have stopped responding.
 //!
 //! It takes several seconds for two observers to agree that a node is down, and a request cannot wait that long. What
-//! matters for a request is whether the node responds to the coordinator, not whether it responds to other nodes
-//! (Dynamo, section 4.8.3). A coordinator therefore uses these rules to bypass a node that does not respond in time:
+//! matters for a request is whether a node responds to the coordinator, not whether it responds to other nodes (Dynamo,
+//! section 4.8.3). A coordinator therefore uses the following rules to bypass a node that does not respond in time:
 //!
 //! - The timeout is based on the median of recent response times. With a fixed timeout, every node in a busy cluster
 //!   would appear late, and the extra load on stand-ins would make the cluster even busier.
@@ -34,7 +34,7 @@ const TOKENS_MAX: u32 = 20;
 pub enum Absence {
     /// The node has not responded to any request since the given time.
     Silent { since: Instant },
-    /// The node has responded to another request in the meantime, but not to this one.
+    /// The node has responded to another request in the meantime, but not to the overdue one.
     Late,
 }
 
@@ -56,7 +56,8 @@ struct Silence {
     since: Instant,
     /// The time until which requests bypass the node.
     retry: Instant,
-    /// Whether the generation has announced its shutdown, in which case its last responses do not end the silence.
+    /// Whether this generation of the node has announced its shutdown, in which case its last responses do not end the
+    /// silence.
     is_stopping: bool,
 }
 
@@ -73,9 +74,9 @@ impl Default for Responses {
 }
 
 impl Responses {
-    /// Records that generation `life` of `node` has responded to a request of any kind. This does not end the silence
-    /// of an earlier generation: this node keeps addressing requests to the old generation until it learns of the
-    /// restart.
+    /// Records that generation `life` of `node` has responded to a request of any kind. The response does not end the
+    /// silence of an earlier generation, because this node keeps addressing requests to the old generation until it
+    /// learns of the restart.
     pub fn heard(&mut self, node: NodeId, life: Generation, now: Instant) {
         self.last.insert(node, now);
         if self.silent.get(&node).is_some_and(|silence| silence.life == Some(life) && !silence.is_stopping) {
@@ -108,8 +109,8 @@ impl Responses {
         self.reads.is_swamped(node, now) || self.writes.is_swamped(node, now)
     }
 
-    /// Classifies generation `life` of `node`, which was sent a request at `asked`, as silent or merely late. Later
-    /// requests bypass a silent node until `retry`.
+    /// Classifies generation `life` of `node` as silent or merely late. `asked` is when the overdue request was sent.
+    /// Later requests bypass a silent node until `retry`.
     pub fn absent(
         &mut self,
         node: NodeId,
@@ -232,7 +233,7 @@ mod tests {
         assert_eq!(responses.write_patience(100), PATIENCE_MIN);
         (0..10_000).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_secs(1)));
         assert_eq!(responses.write_patience(100), PATIENCE_MAX);
-        assert_eq!(responses.read_patience(), PATIENCE_MAX, "reads have their own samples");
+        assert_eq!(responses.read_patience(), PATIENCE_MAX, "write samples should not affect reads");
         assert_eq!(responses.write_patience(1 << 20), PATIENCE_MAX.saturating_mul(9));
     }
 

@@ -148,7 +148,7 @@ impl Node {
                 let is_stale = matches!(message, Message::Forward { life: meant, .. } if meant != life);
                 self.act(env, |at, ctx| at.on_message(sender, message, ctx));
                 if is_stale {
-                    // Without this message, the sender might keep addressing this node's previous generation.
+                    // Without this gossip, the sender might keep addressing this node's previous generation.
                     self.cluster.gossip_to(from, Audience::Asker(from, &[]), &mut self.shared.rng, env.out);
                 }
             }
@@ -183,7 +183,7 @@ impl Node {
     }
 
     /// Finishes a step: sends the replies whose data is now durable, and requests the next syncs and jobs. Checks the
-    /// engine both before and afterwards, because a write can fail without any sync or job reporting the failure.
+    /// engine both before and after this work, because a write can fail without any sync or job reporting the failure.
     fn settle(&mut self, env: &mut Env) -> Result<(), DiskError> {
         self.at.replica.check()?;
         let durable = self.at.replica.note_durable();

@@ -57,8 +57,9 @@ impl Word {
 pub enum Durability {
     /// Acknowledgements count once the write is on disk.
     AsAcknowledged,
-    /// Acknowledgements count once the write is in memory. In addition, this many replicas must have the write on disk.
-    /// With 0, an acknowledged write is lost if all the nodes holding it crash simultaneously.
+    /// Acknowledgements count once the write is in memory. In addition, the given number of replicas must have the
+    /// write on disk. If the number is 0, an acknowledged write is lost if all the nodes holding it crash
+    /// simultaneously.
     Replicas(Level),
 }
 

@@ -6,8 +6,8 @@ use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
 
-/// The work that is due at a deadline. Each timer belongs to one mechanism. Timers with the same deadline fire in this
-/// order.
+/// The work that is due at a deadline. Each timer belongs to one mechanism. Timers with the same deadline fire in
+/// declaration order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
     /// Probe the address of a possible duplicate of this node.
@@ -32,7 +32,7 @@ pub enum Timer {
     Handoff,
     /// Delete expired keys.
     Expiry,
-    /// Check a table for damage, including data that no client reads.
+    /// Check a table for damage, even in data that no client reads.
     Scrub,
     /// Retry flushes and compactions.
     Jobs,
@@ -51,7 +51,7 @@ pub enum Timer {
 }
 
 impl Timer {
-    /// The timers that fire together in each gossip round, so that the gossip reports the results of the others.
+    /// The timers that fire together in each gossip round, so that the gossip reports the other timers' results.
     pub const WITH_GOSSIP: [Timer; 6] =
         [Timer::Duplicate, Timer::Heartbeat, Timer::Sweep, Timer::Proposal, Timer::Rebuild, Timer::Gossip];
 

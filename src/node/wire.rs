@@ -18,11 +18,11 @@
 //! ```
 //!
 //! The recipient checks the length before allocating memory for the frame and verifies the checksum before decoding the
-//! message. Finally, [`Message::is_valid`] checks the message's contents before the node receives it.
+//! message. Finally, [`Message::is_valid`] checks the message's contents before the message reaches the node.
 //!
 //! Nodes running adjacent versions are compatible ([upgrades](crate::manual::upgrades)). No negotiation is needed: a
-//! node learns a peer's version from every frame and sends a new kind of message only in reply to a peer whose version
-//! supports that kind.
+//! node learns a peer's version from every frame and sends a new kind of message only when replying to a peer that
+//! supports it.
 
 use core::fmt;
 
@@ -112,7 +112,7 @@ pub fn encode(cluster: ClusterId, sender: Sender, message: &Message, buffer: &mu
     sum
 }
 
-/// Returns the length of the frame that begins with `head`; `None` if `head` is too short to contain the length.
+/// Returns the length of the frame that begins with `head`, or `None` if `head` is too short to contain the length.
 pub fn frame_length(head: &[u8]) -> Result<Option<usize>, WireError> {
     let Some((length, rest)) = head.split_first_chunk::<4>() else { return Ok(None) };
     if rest.len() >= 2 && rest[..2] != MAGIC {

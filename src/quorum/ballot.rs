@@ -4,11 +4,11 @@
 //! A proposer first asks every voter to promise to ignore lower ballots. Each voter also reports the value it has
 //! already accepted, if any. Once it has promises from a majority, the proposer asks the voters to accept the
 //! highest-ballot value reported, or its own value if none was reported. A value is decided once a majority has
-//! accepted it under the same ballot, because the proposer of every later ballot will learn of that value.
+//! accepted it under the same ballot: the proposer of every later ballot will learn of that value.
 //!
 //! A voter that has lost its disk no longer knows what it promised or accepted, so a majority must consist of voters
 //! that remember all their votes. Any two such majorities share a voter that remembered its votes both times. Replies
-//! from all voters also suffice: the decision is then safe even if a minority have lost their disks.
+//! from all voters also suffice: the decision is then safe even if a minority of them have lost their disks.
 
 use alloc::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ pub enum Answer<T> {
     Accepted {
         remembers: bool,
     },
-    /// The voter has promised to ignore all ballots below this one.
+    /// The voter has promised to ignore all ballots below the given one.
     Refused(Ballot),
 }
 
@@ -108,7 +108,7 @@ impl<T: Clone> Proposal<T> {
         Proposal { ballot, voters, value, highest, is_promised: false, replied, remembering: 0 }
     }
 
-    /// Handles a voter's reply to this ballot.
+    /// Handles a voter's reply to this proposal.
     pub fn take(&mut self, voter: NodeId, reply: Answer<T>) -> Next<T> {
         let remembers = match reply {
             Answer::Refused(ballot) => return Next::Outbid(ballot),
@@ -167,7 +167,7 @@ mod tests {
                 }
             }
         };
-        assert_eq!(propose(2, 7, &[0]), Next::Wait, "one of three is not a majority");
+        assert_eq!(propose(2, 7, &[0]), Next::Wait, "one vote out of three should not be a majority");
         assert_eq!(propose(3, 8, &[0, 1]), Next::Decided(8));
         assert_eq!(propose(4, 9, &[1, 2]), Next::Decided(8));
         assert!(matches!(propose(1, 9, &[1, 2]), Next::Outbid(ballot) if ballot.round == 4));

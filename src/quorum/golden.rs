@@ -1,5 +1,5 @@
-//! Tables of expected decisions: each line lists a sequence of events and the decision after each one. The replicas (a,
-//! b, c and so on) alternate between zones 1 and 2. The stand-ins are x, y and z, and q is a node that was never
+//! Tables of expected decisions: each line lists a sequence of events and the decision after each event. The replicas
+//! (a, b, c and so on) alternate between zones 1 and 2. The stand-ins are x, y and z, and q is a node that was never
 //! contacted. The coordinator is in zone 1.
 
 use alloc::vec::Vec;
@@ -55,7 +55,7 @@ n=5 w=each-quorum  | ack a=wait, ack c=wait, ack e=wait, ack b=wait, ack d=met |
 n=5 w=each-quorum  | fail a=wait, fail b=impossible               | acks=0 missing=abcde
 ";
 
-/// `keep x c` queries x, which keeps hints for c. `seat x c` asks x to stand in for c.
+/// `keep x c` queries x for the hints that it keeps for c. `seat x c` asks x to stand in for c.
 const READS: &str = "
 n=1 r=1 | answer a=met                                            | complete
 n=1 r=1 | fail a=impossible, answer a=met                         | complete

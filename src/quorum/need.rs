@@ -2,10 +2,10 @@
 //! responded.
 //!
 //! Every knob's condition has the same form: *a certain number of replica groups must each have enough responses*. For
-//! a plain number, all replicas form one group. For `local-quorum`, the replicas in the local zone do. For
-//! `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses arrive. An
-//! unmet condition is therefore still satisfiable if and only if the received and pending responses together would meet
-//! it.
+//! a plain number, all replicas form one group. For `local-quorum`, the group consists of the replicas in the local
+//! zone. For `each-quorum` and zone counts, each zone is a group. Once met, a condition stays met as more responses
+//! arrive. An unmet condition is therefore still satisfiable if and only if the received and pending responses together
+//! would meet it.
 //!
 //! During a layout change, a key has several replica sets, each of which must meet the condition.
 
@@ -54,7 +54,7 @@ impl fmt::Display for Knob {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replicas {
     nodes: PerReplica<NodeId>,
-    /// The replicas grouped by zone, omitting zones that have none.
+    /// The replicas, grouped by zone. Zones without a replica are omitted.
     zones: PerReplica<Mask>,
     local: Mask,
     /// The replica sets, newest first, each of which needs a quorum. There is only one set unless the layout is
@@ -86,7 +86,7 @@ impl Replicas {
         replicas
     }
 
-    /// Divides the replicas into sets that each need a quorum, newest first.
+    /// Assigns the replicas to `sets`, which are ordered newest first. Each set needs a quorum.
     pub fn in_sets(mut self, sets: &[Mask]) -> Replicas {
         assert!(
             !sets.is_empty() && sets.iter().all(|set| set & !self.all() == 0),
@@ -224,8 +224,8 @@ impl Need {
 }
 
 impl Threshold {
-    /// Returns a condition that requires responses from any `count` of the nodes in `mask`. The count is not capped at
-    /// the number of these nodes, so a level that requires more can never be met.
+    /// Returns a condition that requires responses from any `count` of the nodes in `mask`. If `count` exceeds the
+    /// number of these nodes, the condition can never be met.
     fn nodes(mask: Mask, count: u8) -> Threshold {
         Threshold { groups: [Group { members: mask, enough: count }].into_iter().collect(), needed: 1 }
     }

@@ -1,5 +1,5 @@
-//! The tally for a single read. It determines when the coordinator has enough responses to reply to the client, and
-//! when all responses are in and read repair can start.
+//! The tally for a single read. It determines when the coordinator has enough responses to reply to the client and when
+//! it can start read repair.
 //!
 //! A read with a **sloppy** quorum also queries *keepers*: nodes that are not replicas of the key but may keep hints
 //! for some of its replicas. Keepers' responses affect the count in two ways:
@@ -151,7 +151,7 @@ impl ReadTally {
     }
 
     /// Returns the replicas that need a stand-in: those that are not expected to respond in time and have no stand-in
-    /// yet. Returns none if the other replicas suffice.
+    /// yet. The result is empty if the other replicas suffice.
     pub fn vacant(&self) -> impl Iterator<Item = NodeId> {
         let standing = self.keepers.iter().filter(|keeper| keeper.state != KeeperState::Gone);
         let taken = standing.fold(0, |mask, keeper| mask | keeper.seat);
@@ -179,8 +179,8 @@ impl ReadTally {
         self.short(possible, &[KeeperState::Asked, KeeperState::Answered]).is_some()
     }
 
-    /// Returns whether the responses so far can prove that the key does not exist. This requires responses either from
-    /// enough replicas or from all reachable replicas. Responses from keepers alone prove nothing.
+    /// Returns whether the responses so far can prove that the key does not exist. Such a proof requires responses
+    /// either from enough replicas or from all reachable replicas. Responses from keepers alone prove nothing.
     pub fn can_deny(&self) -> bool {
         let is_enough = self.demands.iter().all(|demand| demand.need.met(self.answered));
         let has_begun = self.demands.iter().all(|demand| demand.need.has_begun(self.answered));
@@ -192,7 +192,7 @@ impl ReadTally {
         self.pending() == 0 && self.waits_for_keepers().next().is_none()
     }
 
-    /// Returns whether every node has responded, failed or fallen silent, in which case read repair can start.
+    /// Returns whether read repair can start because every node has responded, failed or fallen silent.
     pub fn settled(&self) -> bool {
         self.pending() & !self.silent == 0 && self.waits_for_keepers().next().is_none()
     }

@@ -13,11 +13,11 @@
 //! several changes in a row therefore performs the first step only once.
 //!
 //! A read asks for the accepted states ([`RegisterAsk::Look`]). If a majority has accepted a state under the same
-//! ballot, the read returns that state. (If a newer state had been chosen before the read began, one of these replicas
-//! would have reported it.)
+//! ballot, the read returns that state. (If a newer state had been chosen before the read began, a replica in that
+//! majority would have reported it.)
 //!
-//! **Copied states.** Through repair or a transfer, a replica may receive a state with a higher ballot than the one it
-//! holds. The replica adopts the new state and reports it to proposers, because the state may have been chosen.
+//! **Copied states.** Through repair or a transfer, a replica may receive a state whose ballot is higher than that of
+//! its current state. The received state may have been chosen, so the replica adopts it and reports it to proposers.
 //! However, the replica did not vote for that state, so the copy does not count towards a read's majority.
 //!
 //! During a layout change, a majority of each replica set is required.
@@ -61,7 +61,7 @@ pub enum RegisterAnswer {
         is_vote: bool,
     },
     Accepted,
-    /// The replica has promised to ignore all ballots below this one.
+    /// The replica has promised to ignore all ballots below the given one.
     Refused(RegisterBallot),
     /// The replica cannot currently vote.
     Unable,
@@ -94,7 +94,7 @@ impl Promise {
             RegisterAsk::Accept(state) => {
                 let Some(ballot) = state.ballot() else { return RegisterAnswer::Unable };
                 let is_known = own == Some(ballot);
-                // The key was deleted and its tombstone removed after the state was proposed.
+                // After the state was proposed, the key was deleted and its tombstone was removed.
                 let is_swept = own.is_none() && held.knows(state);
                 if is_known && is_vote {
                     return RegisterAnswer::Accepted;
@@ -177,8 +177,8 @@ impl Poll {
         })
     }
 
-    /// Returns `state` with the highest floor that any replica reported. Once a deleted register has been removed, this
-    /// floor is the only evidence that the register ever existed.
+    /// Returns `state` with its floor raised to the highest that any replica reported. Once a deleted register has been
+    /// removed, this floor is the only evidence that the register ever existed.
     fn with_highest_floor(&self, state: &Arc<Siblings>) -> Arc<Siblings> {
         let floor = self.held.iter().map(|(_, state, _)| state.clock().floor()).max().unwrap_or(0);
         let mut state = state.clone();

@@ -47,7 +47,7 @@ impl Level {
     /// Returns the minimum number of responses needed with `n` replicas. For zone-dependent levels, the result is 1,
     /// which is only a lower bound. [`Replicas::need`](super::need::Replicas::need) returns the exact condition.
     pub fn needed(self, n: u8) -> Result<u8, Impossible> {
-        assert!((1..=N_MAX).contains(&n), "a valid layout has 1..=N_MAX replicas");
+        assert!((1..=N_MAX).contains(&n), "a layout must have 1..=N_MAX replicas");
         match self {
             Level::One | Level::LocalQuorum | Level::EachQuorum => Ok(1),
             Level::Quorum => Ok(n / 2 + 1),
@@ -91,7 +91,7 @@ impl fmt::Display for Impossible {
 /// The accepted spellings of a level.
 pub const LEVELS: &str = "one, quorum, all, local-quorum, each-quorum or a number from 0 to 7";
 
-const _: () = assert!(N_MAX == 7, "LEVELS contains this number");
+const _: () = assert!(N_MAX == 7, "LEVELS must be updated when N_MAX changes");
 
 /// A string that is not a valid level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

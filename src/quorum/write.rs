@@ -1,7 +1,7 @@
 //! The tally for a single write: which nodes have the write and which replicas still need it.
 //!
-//! With a **sloppy** quorum, the tally counts seats, one per replica. A stand-in with a hint on disk fills the seat of
-//! the replica it stands in for.
+//! With a **sloppy** quorum, a stand-in with a hint on disk counts in place of the replica it stands in for. A replica
+//! and its stand-in together count only once.
 
 use alloc::vec::Vec;
 
@@ -29,7 +29,7 @@ pub struct Counting {
     pub sloppy: bool,
 }
 
-/// The disks that must hold a write so that, after a crash, the coordinator knows that the write's dot is in use.
+/// The disks that must hold a write to ensure that the coordinator does not reuse the write's dot after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
     /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator queries
@@ -250,7 +250,8 @@ impl WriteTally {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & mask != 0)
     }
 
-    /// Returns the replicas whose stand-ins are in one of the given states, or none if stand-ins do not count.
+    /// Returns the replicas whose stand-ins are in one of the given states. The mask is empty if stand-ins do not
+    /// count.
     fn seats(&self, states: &[HintState]) -> Mask {
         let standing = self.stand_ins.iter().filter(|asked| states.contains(&asked.state));
         if self.counting.sloppy { standing.fold(0, |mask, asked| mask | asked.seat) } else { 0 }

@@ -363,7 +363,7 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
-    // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
+    // If the disk is full when the node restarts, the reserve must have room for a flush of everything that the node
     // had in memory.
     node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))
@@ -380,7 +380,7 @@ fn timing(node: &mut Config, file: &Timing) -> Result<(), Problem> {
     set(&mut node.clock_skew_max, &file.clock_skew_max, span)
 }
 
-/// Returns the position of the setting known to the core as `field`, if the file contains that setting.
+/// Returns the position of a setting, if the file contains it. `field` is the core's name for the setting.
 fn place(file: &File, field: &str) -> Option<Range<usize>> {
     if let Some((_, field)) = file.replication.iter().find(|(key, _)| key.get_ref() == field) {
         return Some(field.span());
@@ -468,7 +468,7 @@ mod tests {
         assert_eq!(config.node.suspect_after, Duration::from_secs(5));
         assert_eq!(config.redis, Settings::default());
         let defaults = Config::new(config.node.cluster, config.node.address.clone());
-        assert_eq!(config.node.consistency, defaults.consistency, "the example shows the defaults");
+        assert_eq!(config.node.consistency, defaults.consistency, "the example should show the defaults");
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub fn compare(theirs: Page, mine: Listing) -> Difference {
     let mine = Page { span, listing: mine };
     assert!(mine.is_well_formed(), "the local listing must be well-formed");
     let Page { span, listing: mine } = mine;
-    // The comparison stops at the end of the shorter listing, because that side's later keys are unknown.
+    // The comparison stops where the first incomplete listing ends, because the keys after that point are unknown.
     let through = match (theirs.through(), mine.through()) {
         (Some(one), Some(two)) => Some(one.min(two).clone()),
         (one, two) => one.or(two).cloned(),

@@ -13,10 +13,10 @@
 //!   Leaves of further slots      ----->
 //! ```
 //!
-//! The only state kept between messages is the list of slots still to be compared, and each round rebuilds it. A
-//! restart, a lost message or a duplicate therefore costs at most one round. Writes that arrive during a round can look
-//! like differences. Repairing such a spurious difference is harmless: one node sends a value, and the other node's
-//! merge is a no-op.
+//! The only state kept between messages is the list of slots still to be compared, and each round rebuilds that list. A
+//! restart or a lost or duplicated message therefore costs at most one round. Writes that arrive during a round can
+//! look like differences. Repairing such a spurious difference is harmless: one node sends a value, and the other
+//! node's merge is a no-op.
 //!
 //! Every message is bounded in size; whatever does not fit is deferred to the next round.
 
@@ -40,8 +40,8 @@ pub const COMPARED_SLOTS_MAX: usize = 64;
 /// A message between two replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Exchange {
-    /// The hashes of all groups that contain slots replicated by both nodes, and the layout version that the hashes
-    /// apply to.
+    /// The hashes of all groups that contain slots replicated by both nodes. `layout` is the layout version to which
+    /// the hashes apply.
     Groups { layout: u64, hashes: Vec<(u8, u64)> },
     /// The Merkle roots of all shared slots in the groups that differ.
     Slots(Vec<(Slot, u64)>),
@@ -67,8 +67,8 @@ pub enum Exchange {
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
     /// One page of the response to `Transfer`.
     Transferred { layout: u64, page: TransferPage },
-    /// Requests the leaves of more slots. This message follows the keys sent in response to the `Leaves` message whose
-    /// final slot is `last`. `is_strained` asks the recipient to back off first.
+    /// Requests the leaves of more slots. A node sends this message after the keys that answer a `Leaves` message, and
+    /// `last` is the final slot in that `Leaves` message. `is_strained` asks the recipient to back off first.
     Compared { last: Slot, is_strained: bool },
 }
 
@@ -93,17 +93,17 @@ pub enum Action {
     Compare(Page),
     /// Send the siblings stored under these keys to the peer.
     Send { slot: Slot, keys: Vec<Bytes> },
-    /// Send the peer all data in this key range that belongs to slots owned by both nodes.
+    /// Send the peer all data in this key range, but only for slots that both nodes replicate.
     Gather(Part),
     /// Collect the peer's data for a key range that is damaged on this node.
     Take(Content),
     /// Record that the peer's data in these groups matches this node's.
     Agree { series: u32, groups: u128 },
-    /// Send the peer a page of the slots that it is missing.
+    /// Send the peer a page of data from the slots that it is missing.
     Supply { pass: OpId, part: Part, wanted: Wanted },
     /// Store a page of a transfer.
     Receive(TransferPage),
-    /// Save the peer's roots for [`next_leaves`]. These slots differ but did not fit in the message.
+    /// Save the peer's roots of the differing slots that did not fit in the message. [`next_leaves`] uses them later.
     Postpone(Vec<(Slot, u64)>),
     /// Compare more of the postponed slots.
     Proceed { last: Slot, is_strained: bool },
@@ -219,7 +219,7 @@ fn roots_of_differing(
     (!roots.is_empty()).then_some(Exchange::Slots(roots))
 }
 
-/// Returns the entries in the peer's `roots` that differ from the local roots, starting at a random position.
+/// Returns the peer's `roots` that differ from the local roots. The list is rotated by a random offset.
 fn differing_slots(
     forest: &Forest,
     shared: &dyn Fn(Slot) -> bool,

@@ -1,4 +1,4 @@
-//! An index of the hints stored on this node ([`HintIndex`]), which also tracks the hand-offs in progress. The hints
+//! [`HintIndex`]: an index of the hints stored on this node. It also tracks the hand-offs in progress. The hints
 //! themselves live in the storage engine, and the index is rebuilt from them at startup.
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -13,13 +13,13 @@ use crate::base::time::WallTime;
 use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 
-/// The initial limit on the number of hints in flight across all targets. The limit avoids overloading a node that has
-/// just come back online.
+/// The initial limit on the number of hints in flight across all targets. The limit protects a node that has just come
+/// back online from overload.
 pub const WINDOW: usize = 16;
-/// The upper bound on the window size (the limit on hints in flight).
+/// The maximum window size. The window limits the number of hints in flight.
 pub const WINDOW_MAX: usize = 64;
 
-/// The `since` time of a hint that is never dropped, because it may be the only copy of an acknowledged write.
+/// The `since` value for a hint that must never be dropped because it may be the only copy of an acknowledged write.
 pub const LASTING: WallTime = WallTime(u64::MAX);
 
 /// An index of all hints by target and key.
@@ -42,7 +42,7 @@ pub struct HintIndex {
 pub struct TargetHints {
     pub target: NodeId,
     pub hints: usize,
-    /// The number of these hints that are in flight.
+    /// The number of hints in flight to this target.
     pub in_flight: usize,
     /// The first hinted key, in sort order.
     pub first: Bytes,
@@ -84,7 +84,7 @@ struct Hint {
     since: WallTime,
     /// A version number that changes whenever a write is added to the hint.
     version: u64,
-    /// The version currently being handed off, if any. A newer version waits until this hand-off completes, so that a
+    /// The version currently being handed off, if any. A newer version waits until the hand-off completes, so that a
     /// hot key counts only once towards the window.
     sent: Option<u64>,
 }
@@ -131,7 +131,7 @@ impl HintIndex {
             self.targets.remove(&target);
         }
         let was_there = self.by_age.remove(&(hint.since, target, key.clone()));
-        assert!(was_there, "every hint is in the age index");
+        assert!(was_there, "every hint should be in the age index");
         if !self.keeps(key) {
             self.places.remove(&(slot_of(key), key.clone()));
         }
@@ -152,7 +152,7 @@ impl HintIndex {
         self.window = self.window.clamp(1, max.clamp(1, WINDOW_MAX));
     }
 
-    /// Returns the nodes with pending hints.
+    /// Returns the targets of all pending hints.
     pub fn targets(&self) -> Vec<NodeId> {
         self.targets.keys().copied().collect()
     }
@@ -233,7 +233,7 @@ impl HintIndex {
         Some((key, version))
     }
 
-    /// Records that the target has durably stored this version of the hint. Returns true if the hint can now be
+    /// Records that the target has durably stored the given version of the hint. Returns true if the hint can now be
     /// deleted, and false if a write has been added to the hint in the meantime.
     pub fn delivered(&mut self, target: NodeId, key: &Bytes, version: u64) -> bool {
         self.failed(target, key, version);
@@ -241,7 +241,7 @@ impl HintIndex {
         hint.is_some_and(|hint| hint.version == version)
     }
 
-    /// Records that the hand-off of this version has failed. The hint is resent when the cursor next reaches it.
+    /// Records that the hand-off of `version` has failed. The hint is resent when the cursor next reaches it.
     pub fn failed(&mut self, target: NodeId, key: &Bytes, version: u64) {
         let Some(queue) = self.targets.get_mut(&target) else { return };
         if let Some(hint) = queue.hints.get_mut(key).filter(|hint| hint.sent == Some(version)) {
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(core::iter::from_fn(|| hints.next_for(TARGET)).count(), 3);
         let mut hints = HintIndex::default();
         hints.insert(TARGET, key(0), 2 * BATCH_BYTES, WallTime(0));
-        assert!(hints.next_for(TARGET).is_some(), "one hint can always be sent");
+        assert!(hints.next_for(TARGET).is_some(), "even an oversized hint should be sent");
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub struct Forest {
 struct TreeGroup {
     /// A bitmap of the slots that have trees.
     slots: u128,
-    /// The leaves of these slots, in slot order.
+    /// The leaves of each tree, in slot order.
     trees: Vec<[u64; LEAVES]>,
 }
 
@@ -106,7 +106,8 @@ impl Forest {
         let hash = |digest: Option<u128>| digest.map_or(0, |digest| entry_hash(key, digest));
         let (leaf, change) = (usize::from(leaf_of(key)), hash(new).wrapping_sub(hash(old)));
         let group = &mut Arc::make_mut(&mut self.groups)[usize::from(slot.0 / SLOTS_PER_GROUP)];
-        // A tree spans several cache lines, but a change touches only one unless it may create or empty the tree.
+        // A tree spans several cache lines. An update touches only one of them, unless the update might create or empty
+        // the tree.
         if let Ok(index) = group.find(slot)
             && let sum @ 1.. = group.trees[index][leaf].wrapping_add(change)
         {
@@ -121,7 +122,7 @@ impl Forest {
     fn set(&mut self, slot: Slot, leaves: [u64; LEAVES]) {
         let groups = Arc::make_mut(&mut self.groups);
         let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
-        // Empty slots are removed, so that the state depends only on the stored data.
+        // The trees of empty slots are removed, so that the forest depends only on the stored data.
         match (group.find(slot), leaves == [0; LEAVES]) {
             (Ok(index), false) => group.trees[index] = leaves,
             (Ok(index), true) => {
@@ -136,7 +137,7 @@ impl Forest {
         }
     }
 
-    /// Clears the trees for these slots, so that the caller can rebuild them.
+    /// Clears the trees for `slots` so that the caller can rebuild them.
     pub fn forget(&mut self, slots: Range<u16>) {
         let groups = slots.start / SLOTS_PER_GROUP..slots.end.div_ceil(SLOTS_PER_GROUP);
         let stored = self.trees_in(groups).map(|(slot, _)| slot).filter(|slot| slots.contains(&slot.0));
@@ -179,9 +180,10 @@ impl Forest {
         self.tree(slot).map_or(0, root_of)
     }
 
-    /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for all its slots.
+    /// Returns the [hash](Forest::group_hash) of a group, or `None` if `shared` returns false for every slot in the
+    /// group.
     pub fn group(&self, group: u8, shared: &dyn Fn(Slot) -> bool) -> Option<u64> {
-        // Neighbouring slots usually have the same replicas, so the search uses a large stride.
+        // Neighbouring slots usually have the same replicas, so a large stride finds a shared slot sooner.
         let first = u16::from(group) * SLOTS_PER_GROUP;
         let mut slots = (0..SLOTS_PER_GROUP).map(|step| Slot(first + step * STRIDE % SLOTS_PER_GROUP));
         slots.any(shared).then(|| self.group_hash(group, shared))
@@ -279,7 +281,7 @@ mod tests {
     }
 
     proptest! {
-        /// The trees depend only on the stored entries, not on the writes that led to them.
+        /// The trees depend only on the stored entries, not on the writes that produced those entries.
         #[test]
         fn the_trees_do_not_depend_on_the_order_of_writes(
             writes in proptest::collection::vec((0u8..8, 0u16..3, 0u128..4), 0..60),

@@ -110,17 +110,17 @@ mod tests {
         };
         assert!(well_formed(None, &[&k[0], &k[1]], true) && well_formed(Some(&k[0]), &[&k[1]], false));
         assert!(well_formed(Some(&k[2]), &[], true));
-        assert!(!well_formed(None, &[], false), "the page would be requested forever");
-        assert!(!well_formed(None, &[&k[1], &k[0]], true), "not sorted");
-        assert!(!well_formed(None, &[&k[0], &k[0]], true), "a duplicate key");
-        assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "the key precedes the span");
-        assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "the key is in a different slot");
-        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "an oversized key");
+        assert!(!well_formed(None, &[], false), "an empty non-final page should be rejected");
+        assert!(!well_formed(None, &[&k[1], &k[0]], true), "unsorted keys should be rejected");
+        assert!(!well_formed(None, &[&k[0], &k[0]], true), "a duplicate key should be rejected");
+        assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "a key before the span should be rejected");
+        assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "the key's slot should be checked");
+        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "the bound must be rejected");
         let long = [b"{tag}".as_slice(), &[b'x'; KEY_MAX]].concat();
         let leaf = leaf_of(&long);
         let listing = listing(&[(&Bytes::from(long), 1)], true);
         let span = Span { leaf, ..span(None) };
-        assert!(!Page { span, listing }.is_well_formed(), "an oversized key");
+        assert!(!Page { span, listing }.is_well_formed(), "an oversized key should be rejected");
     }
 
     #[test]

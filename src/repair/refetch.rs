@@ -1,4 +1,4 @@
-//! The refetch protocol: a replica that has lost data requests it from all other replicas.
+//! The refetch protocol: a replica recovers lost data by requesting it from all other replicas.
 //!
 //! ```text
 //! damaged                                    every other replica
@@ -8,12 +8,12 @@
 //!
 //! The damaged replica may have been one of the W replicas that acknowledged a write, and any of the others may hold
 //! the only remaining copy. The damaged keys therefore stay unknown until *all* other replicas have sent all their data
-//! in the requested part; until then, no read reports "not found" for them. A replica with damage in the same part
-//! sends what it can read and lists the parts it cannot read. Two such replicas must not deadlock waiting for each
-//! other, so a complete response from a third replica is sufficient. Data stored only on the two damaged replicas is
-//! lost in any case. If all other replicas are damaged at the same position, the requester keeps waiting as long as one
-//! of them reports a read error there, because such errors can be transient. If every replica reads the position
-//! successfully but finds a checksum mismatch, the data is lost.
+//! in the requested part; until then, no read reports "not found" for them. A replica that also has damage in the
+//! requested part sends what it can read and lists the ranges it cannot read. Two damaged replicas must not deadlock
+//! waiting for each other, so a complete response from a third replica is sufficient. Data stored only on the two
+//! damaged replicas is lost in any case. If all other replicas are damaged at the same position, the requester keeps
+//! waiting as long as one of them reports a read error there, because such errors can be transient. If every replica
+//! reads the position successfully but finds a checksum mismatch, the data is lost.
 //!
 //! Unlike the Merkle exchange, a refetch transfers full sibling sets rather than digests, because the requester has no
 //! data of its own to compare against. A response is accepted only if it matches the current request, so a lost or
@@ -105,7 +105,7 @@ impl Content {
     }
 
     /// Caps the number of damaged parts at `max`, which must be at least 1. Adjacent parts are merged. If there are
-    /// still too many, the page is truncated before the first excess part, which goes on the next page.
+    /// still too many, the page is truncated, and the next page starts with the first excess part.
     pub fn limit_unknown(&mut self, max: usize) {
         if self.unknown.len() <= max {
             return;
@@ -159,7 +159,7 @@ pub struct Refetch {
     /// The replicas that have not finished sending.
     open: BTreeMap<NodeId, Told>,
     found: BTreeMap<Bytes, Siblings>,
-    /// The parts that other replicas could not read because of damage that may be transient, each paired with the
+    /// The parts that other replicas could not read because of possibly transient damage. Each part is paired with the
     /// replica that reported it.
     unknown: Vec<(NodeId, Part)>,
     /// Whether any replica has reported damage of its own.
@@ -222,7 +222,7 @@ impl Refetch {
         Some(Part { from: told.from.clone(), to: part.to.clone() })
     }
 
-    /// Processes a response. Returns false if it does not match the outstanding request to `node`.
+    /// Processes a response. Returns false if the response does not match the outstanding request to `node`.
     pub fn take(&mut self, node: NodeId, content: Content) -> bool {
         if self.question(node).as_ref() != Some(&content.part) {
             return false;
@@ -263,8 +263,8 @@ impl Refetch {
     }
 
     /// Returns whether the requested parts of `slot` are accounted for: for every position, at least one of the
-    /// `replicas` has sent its data or reported it as permanently lost. Two replicas may be damaged in the same slot,
-    /// as long as the damage is at different positions.
+    /// `replicas` has either sent the data or reported it as permanently lost. Two replicas may be damaged in the same
+    /// slot, as long as the damage is at different positions.
     pub fn is_known(&self, slot: Slot, replicas: &[NodeId]) -> bool {
         let next = Slot(slot.0 + 1);
         let whole = Part { from: (slot, Bytes::default()), to: (next, Bytes::default()) };
@@ -278,7 +278,7 @@ impl Refetch {
     }
 
     /// Returns the slots for which a replica may still supply more data. The iterator is lazy, because a waiting repair
-    /// asks in every step and usually needs only the first of thousands of slots.
+    /// calls this method on every step and usually needs only the first of thousands of slots.
     pub fn unknown_slots(&self) -> impl Iterator<Item = Slot> {
         let mut seen = BTreeSet::new();
         self.unknown.iter().flat_map(|(_, part)| part.slots()).filter(move |&slot| seen.insert(slot))
@@ -353,7 +353,7 @@ mod tests {
                 next: Some(place(5)),
             };
             assert!(refetch.take(node, first.clone()));
-            assert!(!refetch.take(node, first), "a duplicate message");
+            assert!(!refetch.take(node, first), "a duplicate message should be rejected");
             assert!(refetch.take(
                 node,
                 Content {
@@ -455,7 +455,8 @@ mod tests {
         }
     }
 
-    /// Regression: a replica with more damaged parts than fit on a page sent nothing, so the repair never completed.
+    /// Regression: a replica sent nothing if its damaged parts did not all fit on one page, so the repair never
+    /// completed.
     #[test]
     fn a_page_with_too_many_damaged_parts_is_truncated() {
         let (foo, bar) = (Bytes::from("foo"), Bytes::from("bar"));

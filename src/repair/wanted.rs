@@ -45,7 +45,7 @@ impl Wanted {
         slots
     }
 
-    /// Returns whether a correct peer could have sent this request for a page that starts in slot `from`.
+    /// Returns whether a correct peer could have sent this request. The requested page starts in slot `from`.
     pub fn is_well_formed(&self, from: Slot) -> bool {
         self.roots.len() <= ROOTS_MAX && from < self.end && self.end.0 <= SLOTS
     }

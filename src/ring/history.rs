@@ -12,8 +12,8 @@ use crate::ring::layout::{Layout, LayoutId, Member};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 6;
-/// The maximum number of layouts in force when none has been forced. The lower limit leaves room for a forced layout
-/// and for the subsequent loss of another node.
+/// The maximum number of layouts in force when none has been forced. This limit is lower than [`LIVE_MAX`] to leave
+/// room for a forced layout and for the subsequent loss of another node.
 const UNFORCED_MAX: usize = LIVE_MAX - 2;
 /// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
@@ -92,13 +92,13 @@ impl History {
         if self.is_forced() { LIVE_MAX } else { UNFORCED_MAX }.saturating_sub(self.0.len())
     }
 
-    /// Returns whether the data that a replica holds under an older layout must be ignored. A node that was forcibly
-    /// removed may have kept running with the majority, so its clocks can claim to cover writes that it has never seen.
+    /// Returns whether to ignore the data that `node` holds under an older layout. A node that was forcibly removed may
+    /// have kept running with the majority, so its clocks can claim to cover writes that it has never seen.
     pub fn disowns(&self, node: NodeId) -> bool {
         self.is_forced() && self.newest().is_lost(node)
     }
 
-    /// Returns whether a forced layout has skipped this version.
+    /// Returns whether a forced layout has skipped `version`.
     fn skips(&self, version: u32) -> bool {
         let (newest, oldest) = self.versions();
         (oldest..newest).contains(&version) && self.0.iter().all(|layout| layout.version != version)
@@ -123,12 +123,12 @@ impl History {
     }
 
     /// Returns whether this node's cluster must yield to the cluster of `other`, which has the same name but was
-    /// founded separately. Two such clusters can arise if the first seed node loses its disk and founds a new one. A
-    /// cluster whose only member has always been its founder yields to any other; otherwise, the younger cluster
+    /// founded separately. Two such clusters can arise if the first seed node loses its disk and founds a new cluster.
+    /// A cluster that has never had any member but its founder yields to any other; otherwise, the younger cluster
     /// yields.
     ///
-    /// If the same node founded both clusters and was the only member of each, the older one yields, because it ceased
-    /// to exist when that node lost its disk.
+    /// If the same node founded both clusters and was the only member of each, the older cluster yields, because it
+    /// ceased to exist when that node lost its disk.
     pub fn yields_to(&self, other: &History) -> bool {
         let (ours, theirs) = (self.newest().founding, other.newest().founding);
         match (self.lone_founder(), other.lone_founder()) {

@@ -21,7 +21,7 @@ pub struct Member {
     pub site: Site,
     /// The node's share of the data, relative to the other members. The minimum is 1.
     pub capacity: u16,
-    /// The birth number (a random identifier) of the node's disk at the time it joined.
+    /// The birth number (a random identifier) of the node's disk when the node joined.
     pub birth: u64,
     /// The ID from which the member's ring positions are derived: its own ID or, if it replaced another member, that
     /// member's seat. A replacement thus inherits exactly the slots of its predecessor.
@@ -58,8 +58,7 @@ impl LayoutId {
         LayoutId { version: self.version.saturating_add(1), ..self }
     }
 
-    /// Packs the founding and the version into a single number for messages whose recipients only need to compare
-    /// layout IDs.
+    /// Packs the founding and the version into a single number for messages whose recipients only compare layout IDs.
     pub fn number(self) -> u64 {
         u64::from(self.founding) << 32 | u64::from(self.version)
     }

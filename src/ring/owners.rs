@@ -2,9 +2,9 @@
 //! same layout.
 //!
 //! The replicas of a slot are the first N distinct nodes clockwise from the slot's position, except that nodes in zones
-//! without a replica take precedence (as in Cassandra's NetworkTopologyStrategy). With at least N zones, the loss of a
-//! zone therefore costs each slot at most one replica. A joining node takes over at most one replica per slot, and no
-//! other node gains any.
+//! without a replica take precedence (as in Cassandra's NetworkTopologyStrategy). With at least N zones, this rule
+//! ensures that the loss of a zone costs each slot at most one replica. A joining node takes over at most one replica
+//! per slot, and no other node gains any.
 //!
 //! Nodes on the same host are never replicas of the same slot. If there are fewer than N hosts, a slot has fewer than N
 //! replicas.
@@ -70,7 +70,7 @@ impl Owners {
                 continue;
             }
             let chosen = choose(walk(&ring, from), (&zones, &hosts), zone_count, width);
-            assert_eq!(chosen.len(), width, "every member has a token, so the walk finds enough members");
+            assert_eq!(chosen.len(), width, "the walk should find enough members");
             replicas.extend(chosen.iter().map(|&member| layout.members()[member as usize].node));
             arcs.resize(end.into(), firsts.len() as u16);
             firsts.push(first);
@@ -161,7 +161,7 @@ fn choose(
             sharing.push(member);
         }
     }
-    assert_eq!(chosen.len(), zones_wanted, "every zone has a member, and every member has a token");
+    assert_eq!(chosen.len(), zones_wanted, "the walk should find a member in each required zone");
     chosen.extend(sharing.into_iter().take(width - zones_wanted));
     chosen
 }

@@ -33,7 +33,7 @@ struct Table {
     /// The owners under each layout in force, oldest first.
     owners: Vec<Arc<Owners>>,
     /// All slots in ascending order, grouped into runs. Neighbouring slots often have the same replicas, so most work
-    /// is done per run.
+    /// is done per run rather than per slot.
     runs: Vec<SlotRun>,
     /// The index of each slot's run. Empty unless the layout is changing.
     run_of: Vec<u16>,
@@ -75,7 +75,8 @@ impl Placement {
     }
 
     /// Computes the placement for a valid history, reusing the owners already computed for `known`. Returns `None` if a
-    /// slot has too many replicas across all layouts combined. The members never agree on such a layout.
+    /// slot has too many replicas across all layouts combined. The members never adopt a layout that would exceed this
+    /// limit.
     pub fn during(history: &History, known: Option<&Placement>) -> Option<Placement> {
         let find = |layout: &Layout| known?.0.owners.iter().find(|owners| owners.layout() == layout).cloned();
         let owners = history.layouts().iter();
@@ -437,7 +438,7 @@ mod tests {
         }
     }
 
-    /// If this placement changed, an upgrade would move data in every cluster.
+    /// If the computed placement ever changed, an upgrade would move data in every cluster.
     #[test]
     fn placement_never_changes() {
         let placement = Placement::of(&layout(3, (1..=7).map(|node| member(node, node % 3, 1)).collect()));
@@ -487,7 +488,11 @@ mod tests {
             slots().find(|&slot| placement.gains(NodeId(4), slot)).expect("the new node must gain slots");
         assert_eq!(placement.replicas(moved).len(), 4);
         let sets = placement.sets(moved).expect("two sets");
-        assert_eq!((sets[0], sets[1].count_ones(), sets.len()), (0b0111, 3, 2), "the newest set comes first");
+        assert_eq!(
+            (sets[0], sets[1].count_ones(), sets.len()),
+            (0b0111, 3, 2),
+            "the newest set should come first"
+        );
         assert!(placement.fetches(NodeId(4), moved) && !placement.fetches(NodeId(1), moved));
         assert!(placement.fetchers().eq([NodeId(4)]));
         let same = slots().find(|&slot| placement.sets(slot).is_none()).expect("some slots must not move");
@@ -500,12 +505,12 @@ mod tests {
         );
         let settled = Placement::during(&placement.history().settled(), Some(&placement))
             .expect("too many replicas per slot");
-        assert!(settled.is_outdated(old, same), "the old layout has been retired");
+        assert!(settled.is_outdated(old, same), "a node on a retired layout should be outdated");
         assert!(settled.sets(moved).is_none() && settled.fetchers().next().is_none());
     }
 
     /// A write may have been acknowledged by only two of three replicas. If one of the two leaves, only the other has
-    /// the write. If the second leaves too, the write is lost unless the third replica has fetched it.
+    /// the write. If that replica leaves too, the write is lost unless the third replica has fetched it.
     #[test]
     fn the_remaining_replicas_fetch_a_slot_that_loses_a_replica() {
         let placement = during(&[&[1, 2, 3], &[1, 2]]);

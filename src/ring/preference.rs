@@ -30,7 +30,7 @@ pub fn order(
 }
 
 /// Returns the next usable node clockwise that can stand in for a replica of `slot`. The node must not share a host
-/// with a replica of the slot or with any `taken` node, because two copies on one host would count twice.
+/// with a replica of the slot or with any `taken` node, because that host would otherwise count twice.
 pub fn next_stand_in(
     placement: &Placement,
     slot: Slot,
@@ -50,7 +50,7 @@ pub fn stand_ins(
     usable: impl Fn(NodeId) -> bool,
     unusable: &[NodeId],
 ) -> PerReplica<(NodeId, NodeId)> {
-    assert!(unusable.iter().all(|&node| placement.owns(node, slot)), "only replicas need a stand-in");
+    assert!(unusable.iter().all(|&node| placement.owns(node, slot)), "only replicas may have stand-ins");
     let mut pairs = PerReplica::new();
     for &replica in unusable {
         let taken = pairs.iter().map(|&(node, _)| node);

@@ -98,7 +98,10 @@ mod tests {
         let normal = prefixes(&["a:", "b"]);
         assert_eq!(prefixes(&["b:c", "strong:x", "b", "a:", "a:", "a:b"]), normal);
         assert!(normal.is_valid());
-        assert!(!StrongPrefixes(["b".into(), "a:".into()].into()).is_valid(), "the list is not sorted");
+        assert!(
+            !StrongPrefixes(["b".into(), "a:".into()].into()).is_valid(),
+            "an unsorted list should be invalid"
+        );
         assert!(!prefixes(&[""]).is_valid(), "an empty prefix would make every key a register");
         let many = |count: usize| {
             StrongPrefixes::new((0..count).map(|number| Name::from(alloc::format!("{number:02}"))))

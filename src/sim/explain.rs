@@ -7,7 +7,7 @@
 //! - [`trial`] reruns a failing simulation with an event omitted or delayed, and [`needed`] uses such trials to find
 //!   the events on which the failure depends.
 //! - [`chances`] finds the steps in which the nodes of a stuck cluster did nothing.
-//! - [`outage`] acts out the power failure that a failed audit assumes.
+//! - [`outage`] simulates the power failure assumed by a failed audit.
 //! - [`diagram`] renders the recorded interactions between clients and nodes as text, and [`drawing`] renders them as
 //!   SVG.
 //! - [`narrative`] summarises the most important events in prose.

@@ -5,8 +5,8 @@
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
 //!   fault may happen.
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
-//! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that this storage contains what each
-//!   acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
+//! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that stable storage contains what
+//!   each acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
@@ -209,8 +209,8 @@ impl Judge {
                     self.ghost.replaced += 1;
                 }
                 Observation::RewriteStarted { host } => {
-                    // If read errors caused the repair, it is the rewrite that destroys the table's hints, so the
-                    // promises are audited now, as they are before any other destruction.
+                    // If read errors triggered the repair, the rewrite itself destroys the table's hints. The judge
+                    // therefore audits the promises now, as it does before any other data loss.
                     self.audit.audit(hosts, now);
                     self.ghost.note_renewal(*host);
                 }
@@ -256,7 +256,7 @@ impl Judge {
         }
         let now = world.now();
         self.vote_ledger.answered(host, question, answer, now);
-        // A node running on an old copy of its disk may learn of the loss between voting and replying.
+        // A node running on an old copy of its disk may discover its data loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
         if node.is_some_and(Core::has_unlisted_disk) {
             let text = format!("n{} voted at {now}, but a layout lists a different disk for it", host + 1);
@@ -273,7 +273,8 @@ impl Judge {
         }
         self.ghost.note_acknowledged(index, dot, durable, world.history());
         // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
-        // promise is reduced by the number of such disks. A paused node relays acknowledgements even after the timeout.
+        // promise is reduced by the number of such disks. A write can stay in flight beyond the timeout, because a
+        // paused node relays acknowledgements late.
         let in_flight = world.scenario().nodes[0].consistency.timeout.max(now.since(operation.start));
         let harmed = self.ghost.harmed_within(now, in_flight).collect::<BTreeSet<usize>>().len();
         let promise = Promise::of(world, index, dot, copies, replicas);
@@ -291,8 +292,9 @@ impl Judge {
         }
     }
 
-    /// Returns whether the chain check can identify the proposal behind an acknowledged write. A single replica makes
-    /// its own proposals without using the network, and a retry may report a change that another node proposed.
+    /// Returns whether the chain check can identify the proposal behind an acknowledged write. It cannot if the key has
+    /// only one replica, whose proposals never cross the network, or if the write is a retry, which may report a change
+    /// that another node proposed.
     fn has_seen_proposal(&self, world: &World, index: usize) -> bool {
         let (earlier, write) = (&world.history()[..index], &world.history()[index]);
         let previous = || earlier.iter().rfind(|other| other.client == write.client);

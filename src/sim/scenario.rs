@@ -1,8 +1,8 @@
 //! [`Scenario`]: the specification of a run.
 //!
-//! A scenario file is read in two steps. The parser produces the types in `file`, and `meaning` then applies defaults
-//! and checks that the parts are consistent. Every error message points to a location in the file and states what is
-//! allowed there.
+//! A scenario file is read in two steps. First, the parser deserialises it into the types in the `file` module. Then
+//! the `meaning` module applies defaults and checks that the settings are consistent. Every error message points to a
+//! location in the file and states what is allowed there.
 
 pub mod adversary;
 mod checked;
@@ -96,7 +96,7 @@ pub struct Scenario {
     pub network: NetworkPlan,
     pub disk: DiskPlan,
     pub timing: Timing,
-    /// The CPU time per step on every host, or `None` if it is chosen randomly for each host.
+    /// The CPU time per step on every host, or `None` to choose a random value for each host.
     pub step: Option<Duration>,
     pub clocks: ClockPlan,
     /// One plan per client group.
@@ -172,8 +172,8 @@ impl Scenario {
         if self.changes_layout() { 2 * n } else { n }
     }
 
-    /// Returns the minimum number of replicas per key. The cluster may shrink temporarily because some nodes may leave
-    /// before others join.
+    /// Returns the minimum number of replicas per key. The result allows for a temporarily smaller cluster, because
+    /// some nodes may leave before others join.
     pub fn fewest_replicas(&self) -> u8 {
         if self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. })) {
             return 1;
@@ -234,7 +234,7 @@ impl Scenario {
 }
 
 /// The minimum quorum sizes for a request, as calculated by the simulator. For a zone-based consistency level, the size
-/// depends on the key ([`Places`](crate::sim::judge::promise::Places)), so 1 is assumed here.
+/// depends on the key ([`Places`](crate::sim::judge::promise::Places)), so this type assumes a size of 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked {
     /// The number of nodes that must acknowledge a write.
@@ -268,9 +268,9 @@ impl Asked {
     }
 }
 
-/// Returns the smallest number of replicas that a level may require. (For a zone-based level, the actual number depends
-/// on the layout.) This function deliberately duplicates the nodes' own calculation: a judge must not rely on the code
-/// under test.
+/// Returns the smallest number of replicas that a consistency level may require. (For a zone-based level, the actual
+/// number depends on the layout.) This function deliberately duplicates the nodes' own calculation: a judge must not
+/// rely on the code under test.
 fn fewest(level: Level, n: u8) -> u8 {
     match level {
         Level::One | Level::LocalQuorum | Level::EachQuorum => 1,

@@ -3,9 +3,9 @@
 //! - A [`failure`] identifies what is wrong with a run. The shrinker accepts a smaller run only if it reproduces the
 //!   same failure.
 //! - [`listing`] converts a run into a [`plan`]: a scenario without random clients or faults. A plan lists every
-//!   operation and every fault so that each can be removed individually.
+//!   operation and every fault so that the shrinker can remove each one individually.
 //! - [`rewrite`] simplifies a plan as a whole, for example by shortening pauses or removing nodes.
-//! - [`focus`] proposes plans that keep only a few operations, and [`variants`] proposes random ones.
+//! - [`focus`] proposes plans that keep only a few operations, and [`variants`] proposes random plans.
 //! - An [`attempt`] runs a smaller plan, and the [`shrinker`] keeps trying until no smaller plan reproduces the
 //!   failure.
 //!

@@ -4,9 +4,9 @@
 //! clone behaves exactly like the original. Nothing in a world reads a real clock, and all random numbers derive from
 //! the seed.
 //!
-//! This file defines the state, and the [`handlers`] mutate it. The world drives its nodes through [`face`], never reads
-//! their state, and does not depend on the judge. Any information that would be lost before the judge could read it is
-//! recorded as an [`Observation`].
+//! This file defines the state, and the [`handlers`] mutate it. The world drives its nodes through [`face`] and never
+//! reads their state. It does not depend on the judge. Any information that would be lost before the judge could read
+//! it is recorded as an [`Observation`].
 
 pub mod clock;
 pub mod coverage;
@@ -113,7 +113,7 @@ pub struct World {
     scratch: Scratch,
 }
 
-/// The data needed to recover a world's history from a later history of the same run: the earlier length and the
+/// The data needed to rewind a history to an earlier point in the run: the history's length at that point and the
 /// operations that were still open, each with its index.
 #[derive(Clone, Debug)]
 pub struct Bookmark {
@@ -211,8 +211,8 @@ impl World {
     /// Processes the next event. Returns `None` if there are no more events.
     ///
     /// This method applies a fault even if it destroys data. A
-    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault is allowed. It
-    /// also checks the nodes' invariants and gives the operator's orders.
+    /// [`Simulation`](crate::sim::drive::simulation::Simulation) first asks a judge whether the fault is allowed. The
+    /// simulation also checks the nodes' invariants and issues the operator's orders.
     pub fn step(&mut self) -> Option<Step> {
         let (at, event) = self.queue.pop()?;
         assert!(at >= self.now, "time must not run backwards");
@@ -266,7 +266,7 @@ impl World {
             Change::Omit => None,
             Change::Delay(by) => Some(at + by),
         };
-        // A host records when it expects each of these events. A stale record would prevent it from rescheduling one.
+        // A host records when its `Wake` and `Ready` events are due. A stale record would prevent rescheduling.
         let awaited = match event {
             Event::Wake { node, .. } => Some(&mut self.hosts[node as usize].wake_at),
             Event::Ready { node, .. } => Some(&mut self.hosts[node as usize].turn),

@@ -5,7 +5,7 @@
 //! New blocks enter a short queue, which may take up a tenth of the cache. A block that has been hit at least twice by
 //! the time it reaches the front of this queue moves to the main queue. Other blocks are evicted when they reach the
 //! front, but the cache remembers their IDs for a while. A block that is reread during that time goes directly to the
-//! main queue. Each hit earns a block one more pass through the main queue. As a result, scanned blocks pass only
+//! main queue. Each hit earns a block one more pass through the main queue. Under this policy, scanned blocks pass only
 //! through the short queue and displace nothing from the main queue, whereas a new working set reaches the main queue
 //! after two or three reads.
 //!
@@ -16,14 +16,14 @@
 //! - 94% for random reads from a working set of 12,000 blocks that changes every 400,000 reads.
 //! - 50% if these random reads are interleaved with a scan. No cache can do better on this workload.
 //!
-//! An earlier CLOCK-based cache achieved 82%, 8% and 28% in these three cases. It inserted each new block directly in
-//! front of the clock hand, where it was next in line for eviction.
+//! An earlier CLOCK-based cache achieved 82%, 8% and 28% in these three cases. That cache inserted each new block
+//! directly in front of the clock hand, where the block was next in line for eviction.
 //!
 //! **There is only one shard.** Many caches are sharded to reduce lock contention. This cache needs no lock: it belongs
 //! to the engine, which has a single owner, and jobs bypass it. Sharding would cost an extra hash per lookup, and some
 //! shards would fill up while others still had space. The project uses neither `quick_cache` nor `moka`, because both
-//! are designed for concurrent access. Simulations also clone and hash every node's cache, and the hash must include
-//! the eviction order, which neither crate exposes.
+//! are designed for concurrent access. In addition, simulations clone and hash every node's cache, and the hash must
+//! include the eviction order, which neither crate exposes.
 //!
 //! Every search starts with the table's footer and filter, so the cache stores both separately from the blocks and
 //! finds them with a single lookup by table number. Like blocks, filters count towards the cache size. Filters take up
@@ -86,7 +86,8 @@ pub struct Cache {
     filter_bytes: u64,
     new: VecDeque<BlockId>,
     main: VecDeque<BlockId>,
-    /// The IDs of evicted blocks. When a new ID makes them outnumber the cached blocks, the oldest IDs are dropped.
+    /// The IDs of evicted blocks. Whenever an ID is added, the oldest IDs are dropped until there are no more IDs than
+    /// cached blocks.
     gone: VecDeque<BlockId>,
     /// The number of IDs that have been dropped from `gone`.
     forgotten: u64,
@@ -223,7 +224,7 @@ impl Cache {
             let Some(id) = self.gone.pop_front() else { return };
             self.forgotten += 1;
             // The block may have been cached again, and even evicted again, since this ID was queued. If so, its
-            // current location must be preserved.
+            // current entry in `spots` must be preserved.
             if self.spots.get(&id) == Some(&Spot::Gone(number)) {
                 self.spots.remove(&id);
             }
@@ -319,8 +320,8 @@ mod tests {
     fn a_block_in_use_outlives_unused_blocks() {
         let mut cache = Cache::new(10_000);
         read(&mut cache, 9999);
-        // The loop repeatedly reads more blocks than fit in the cache. Each is reread soon after being evicted and
-        // therefore enters the main queue.
+        // The loop repeatedly reads more blocks than fit in the cache. Each block is reread soon after being evicted
+        // and therefore enters the main queue.
         for n in 0..3000 {
             read(&mut cache, n % 150);
             assert!(read(&mut cache, 9999), "a block in use was evicted in round {n}");

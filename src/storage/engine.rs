@@ -32,14 +32,14 @@ use crate::storage::wal::{Position, Wal};
 /// The longest delay that [`Engine::delay`] returns.
 pub const DELAY_MAX: Duration = Duration::from_millis(1);
 /// Writes are delayed once this many bytes are waiting to be written to the log. The engine writes them all at once,
-/// and its caller has to wait for that.
+/// and blocks its caller while it does so.
 const GROUP_BYTES: u64 = 8 << 20;
 
-/// The ID of a sync requested by the engine. Unique until the store is reopened.
+/// The ID of a sync requested by the engine. IDs are unique until the store is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SyncTicket(pub u64);
 
-/// The ID of a job handed to the driver. Unique until the store is reopened.
+/// The ID of a job handed to the driver. IDs are unique until the store is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct JobId(pub u64);
 
@@ -135,8 +135,8 @@ pub struct Engine {
     unfiltered: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
     damaged: BTreeSet<BlockId>,
-    /// The damaged tables, each with the keys whose state is unknown because of the damage. `None` if the damage or the
-    /// set of tables has changed since this list was last computed.
+    /// The damaged tables, each with the keys whose state is unknown because of the damage. The field is `None` if the
+    /// damage or the set of tables has changed since this list was last computed.
     suspects: Option<Vec<Suspect>>,
     /// Damaged blocks that have not yet been recorded in the manifest.
     unrecorded: Vec<BlockId>,
@@ -217,7 +217,7 @@ impl Engine {
         self.wal.durable()
     }
 
-    /// Checks the invariants, which hold unless the engine is poisoned.
+    /// Checks the invariants, which must hold unless the engine is poisoned.
     pub fn invariants(&self) -> Result<(), Broken> {
         self.wal.invariants()?;
         self.cache.invariants()?;
@@ -308,8 +308,8 @@ impl Engine {
         found.inspect_err(|error| self.note_damage([*error], disk))
     }
 
-    /// Like [`Engine::scan`], but skips keys that are unknown because of damage. Fails only if a block is malformed
-    /// despite having a valid checksum.
+    /// Like [`Engine::scan`], but skips keys whose state is unknown because of damage. Fails only if a block is
+    /// malformed despite having a valid checksum.
     pub fn scan_around(
         &mut self,
         from: &[u8],
@@ -320,8 +320,8 @@ impl Engine {
         self.scan_past(from, to, limit, true, disk)
     }
 
-    /// Like [`Engine::scan_around`], but includes the newest readable entry for each unknown key. The damage may hide a
-    /// newer entry, so this function is only for callers that can tolerate stale values.
+    /// Like [`Engine::scan_around`], but includes the newest readable entry for each key whose state is unknown. The
+    /// damage may hide a newer entry, so this function is only for callers that can tolerate stale values.
     pub fn scan_beside(
         &mut self,
         from: &[u8],
@@ -451,7 +451,7 @@ impl Engine {
         let stall = trigger.saturating_mul(u64::from(LEVEL0_STALL));
         let tables = share(self.levels.level(0).len() as u64, trigger.saturating_mul(2), stall);
         // Level 0 grows in a few coarse steps. If the delay grew in proportion, the very first step would all but stop
-        // writes, so it grows with the cube instead.
+        // writes, so the delay grows cubically instead.
         let tables = tables.pow(3).div_ceil(DELAY_MAX.as_nanos().pow(2));
         let full = self.config.memtable_bytes;
         let memory = share(self.wal.len(), full, full.saturating_mul(2));
@@ -538,7 +538,7 @@ impl Engine {
             EngineStatus::Poisoned(poisoned) => return Err(poisoned),
         }
         if !self.reserve.takes_writes() {
-            // The end frame takes priority over the partially restored reserve.
+            // Release the partially restored reserve to make room for the end frame.
             reserve::release(disk);
         }
         self.wal.end(disk).map_err(|(operation, why)| self.poison(operation, why))?;

@@ -20,11 +20,10 @@
 //!
 //! The `synced` field distinguishes a torn tail from damage. After a crash, the unsynced end of a file can contain
 //! anything, so recovery truncates the file at an invalid frame unless a later frame shows that the invalid one had
-//! been synced. In that case, truncating the file would silently lose durable data. (The idea comes from Pebble's
-//! `walSync` chunk. RocksDB and fjall cannot distinguish the two cases.) There is one kind of damage that recovery
-//! cannot distinguish from a torn tail. If a log was not closed, no later frame records its last sync, so a flipped bit
-//! in the data covered by that sync looks like a torn write. The affected frame and everything after it are discarded
-//! and counted in [`super::Recovery::torn_bytes`].
+//! been synced. Truncating the file at a synced frame would silently lose durable data. (The idea comes from Pebble's
+//! `walSync` chunk. RocksDB and fjall cannot tell a torn tail from damage.) One case remains ambiguous. If a log was
+//! not closed, no later frame records its last sync, so a flipped bit in the data covered by that sync looks like a
+//! torn write. The affected frame and everything after it are discarded and counted in [`super::Recovery::torn_bytes`].
 
 use alloc::vec::Vec;
 
@@ -129,7 +128,7 @@ impl Appender {
         self.write(&encode(self.file, self.len, head, payload), disk)
     }
 
-    /// Like [`Appender::append`], but builds the frame in place. `bytes` is the input for [`seal`].
+    /// Like [`Appender::append`], but builds the frame in place. `bytes` must have the layout that [`seal`] expects.
     pub fn append_built(
         &mut self,
         head: Head,
@@ -157,8 +156,8 @@ impl Appender {
         Ok(())
     }
 
-    /// Removes a partial frame. Otherwise, recovery would mistake it for the end of the file and ignore everything
-    /// after it.
+    /// Removes a partial frame. If the frame remained, recovery would mistake it for the end of the file and ignore
+    /// everything after it.
     fn undo(&self, disk: &mut dyn Disk) -> DiskError {
         let undone = match self.len {
             0 => disk.remove(self.file).or_else(|error| match error {

@@ -88,8 +88,8 @@ pub fn inspect(verify: bool, disk: &mut dyn Disk) -> Result<Inspection, DiskErro
     Ok(found)
 }
 
-/// Returns whether a file consists of valid frames, optionally followed by zeros. Recovery stops at the first damage,
-/// so it may not have read the file.
+/// Returns whether a file consists of valid frames, optionally followed by zeros. Recovery stops as soon as it finds
+/// damage, so it may not have read this file.
 fn is_intact(file: FileName, disk: &mut dyn Disk) -> Result<bool, DiskError> {
     let (mut reader, mut offset) = (Reader::open(file, disk)?, 0);
     while let FrameRead::Frame(frame) = reader.look(offset)? {

@@ -2,8 +2,8 @@
 
 use core::cmp::Ordering;
 
-/// Returns the first 8 bytes of the key, big-endian, padded with zeros. If two prefixes differ, they determine the
-/// order of the keys.
+/// Returns the first 8 bytes of the key as a big-endian integer, padding a shorter key with zeros. If two prefixes
+/// differ, they determine the order of the keys.
 #[inline]
 pub fn prefix(key: &[u8]) -> u64 {
     match key.first_chunk() {

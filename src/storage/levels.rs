@@ -60,7 +60,7 @@ impl Levels {
         self.levels.iter().flat_map(|tables| tables.iter())
     }
 
-    /// Returns the sorted runs, newest first: each table in level 0, and each deeper level that has tables.
+    /// Returns the sorted runs, newest first: one for each table in level 0 and one for each non-empty deeper level.
     pub fn runs(&self) -> impl Iterator<Item = Arc<[Arc<TableMeta>]>> {
         let level0 = self.level(0).iter().map(|table| Arc::from([table.clone()]));
         level0.chain(self.levels.iter().skip(1).filter(|tables| !tables.is_empty()).cloned())

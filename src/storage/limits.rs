@@ -9,8 +9,8 @@ pub const KEY_MAX: usize = limits::KEY_MAX + 256;
 /// always sent and stored in one piece.
 pub const VALUE_MAX: usize = limits::FRAME_MAX;
 
-/// The upper bound on file numbers, positions and edit numbers. It ensures that incrementing them cannot overflow. A
-/// store that contains a larger number is damaged.
+/// The upper bound on file numbers, positions and edit numbers. The bound ensures that they cannot overflow when
+/// incremented. A store that contains a larger number is damaged.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
 const _: () = {

@@ -1,10 +1,10 @@
 //! The manifest: a log of [`ManifestEdit`]s stored in frames. The edits define the set of live tables and logs. The
 //! file `current` identifies the newest manifest.
 //!
-//! Each time the store is opened, the engine writes a new manifest, which starts with a snapshot of the live tables,
-//! and publishes it atomically by replacing the file `current`. The snapshot also reflects the last edits in the old
-//! manifest. After a restart, the process may have read these edits from the page cache even though they never reached
-//! the disk, so nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
+//! Each time the store is opened, the engine writes a new manifest and publishes it atomically by replacing the file
+//! `current`. The new manifest starts with a snapshot of the live tables. The snapshot also reflects the last edits in
+//! the old manifest. After a restart, the process may have read these edits from the page cache even though they never
+//! reached the disk, so nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
 //!
 //! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
 //! than as a torn tail. If a later edit looks torn, either its sync never succeeded or it was the very last edit and
@@ -125,8 +125,8 @@ pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
 #[derive(Clone, Debug)]
 pub struct Contents {
     pub levels: Levels,
-    /// The last edit, without its tables. The edit lists all known damage in live tables, including damage recorded by
-    /// earlier edits.
+    /// The last edit, without its tables. Its `damaged` field lists all known damage in live tables, including damage
+    /// recorded by earlier edits.
     pub rest: ManifestEdit,
     /// Whether the file ends with an invalid frame.
     pub is_torn: bool,

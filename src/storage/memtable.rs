@@ -5,12 +5,12 @@
 //! the record itself. The references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower bound for
 //! each leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts
 //! references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the array, which is
-//! about a hundredth the size of the leaves. A skip list would offer no advantage: it allows concurrent writers, but a
-//! memtable has a single owner.
+//! about a hundredth the size of the leaves. A skip list would allow concurrent writers, but that is no advantage,
+//! because a memtable has a single owner.
 //!
 //! A tree search touches many cache lines, so point lookups use a hash index instead (`index.rs`). An overwrite never
-//! touches the tree. If the new record fits, it takes the place of the old one. Otherwise, the overwrite updates only
-//! the index, so a cursor must consult the index for each key in the tree.
+//! touches the tree. If the new record fits, it takes the place of the old one. Otherwise, the new record is appended
+//! and only the index is updated to point to it. A cursor must therefore consult the index for each key in the tree.
 
 mod arena;
 mod index;
@@ -31,7 +31,7 @@ const LEAF: usize = 128;
 /// The number of records that a cursor preloads at a time.
 const PRELOADED: usize = 8;
 
-/// The position of a record, with the [`prefix`] of its key.
+/// The position of a record and the [`prefix`] of its key.
 #[derive(Clone, Copy, Debug, Hash)]
 struct RecordRef {
     prefix: u64,
@@ -204,7 +204,7 @@ impl MemtableCursor {
         }
     }
 
-    /// Moves from the end of a leaf to the start of the next and looks up the record there.
+    /// Moves to the next leaf if the current one is exhausted, then looks up the record at the cursor.
     fn settle(&mut self) {
         if self.table.leaves.get(self.leaf).is_some_and(|slots| self.at >= slots.len()) {
             (self.leaf, self.at) = (self.leaf + 1, 0);

@@ -6,11 +6,11 @@
 //!    and points `current` at that manifest. The store is now open, and recovery removes unreferenced files.
 //!
 //! Step 3 ensures that a restarted process never serves a write that could still be lost. If a sync failed before the
-//! restart, the kernel may return the unsynced bytes from the page cache and consider them clean even though they are
-//! not on disk. Syncing the old log again would then succeed without writing them (Rebello et al. 2020). Recovery
-//! therefore *copies* the surviving writes to a new file and syncs that file. The new file is a table, which would have
-//! to be written sooner or later anyway. The cost is one small table per restart, which compaction later merges with
-//! others.
+//! restart, the kernel may return the unsynced bytes from the page cache and consider those bytes clean even though
+//! they are not on disk. Syncing the old log again would then succeed without writing them (Rebello et al. 2020).
+//! Recovery therefore *copies* the surviving writes to a new file and syncs that file. The new file is a table, because
+//! the writes would eventually have to be flushed to one anyway. The cost is one small table per restart, which
+//! compaction later merges with other tables.
 //!
 //! If a crash interrupts recovery before `current` has been replaced, the old `current` and all the files it references
 //! are unchanged, but there may be new, unreferenced files. Their numbers are never reused, because each new number is
@@ -57,7 +57,7 @@ pub struct Recovery {
     pub logs: u64,
     /// Whether an edit at the end of the manifest was ignored because there was no evidence that it had been synced.
     pub is_manifest_torn: bool,
-    /// Whether the disk was full and the store had to be opened using the reserved space.
+    /// Whether recovery had to use the reserved space because the disk was full.
     pub used_reserve: bool,
 }
 
@@ -68,7 +68,7 @@ impl Recovery {
     }
 }
 
-/// The parts of a newly opened store, used to build the engine.
+/// The parts of a newly opened store, from which the engine is built.
 pub struct Opened {
     pub levels: Levels,
     pub wal: Wal,
@@ -84,7 +84,7 @@ pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let before = disk.list()?;
     match attempt(config, disk) {
         Err(OpenError::Disk(DiskError::Full)) if reserve::release(disk) => {
-            // Files created by the first attempt are just wasting space, and any files that it removed were not needed.
+            // The files that the first attempt created only waste space. Any files that it removed were not needed.
             for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
                 disk.remove(file)?;
             }
@@ -167,7 +167,7 @@ fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     Ok(Survey { contents, replay, live, has_all_tables })
 }
 
-/// The levels of a store and the result that recovery would return if the store were opened.
+/// A store's levels, together with the result that recovery would return if the store were opened.
 pub struct Examined {
     pub levels: Levels,
     pub recovery: Recovery,
@@ -278,7 +278,7 @@ impl Replay {
         Replay { memtable: Memtable::new(0), position, ends: Vec::new(), found: Recovery::default() }
     }
 
-    /// Replays the logs of `manifest` starting at file number `floor`, and returns their names.
+    /// Replays the logs that belong to `manifest`, from file number `floor` onwards, and returns their names.
     fn run(
         &mut self,
         manifest: u64,
@@ -326,9 +326,9 @@ impl Replay {
                 return corrupt(offset, "a start frame is misplaced");
             }
             if head.first != self.position.next().0 {
-                // This log starts too late: the previous log was truncated exactly at a frame boundary, so its end is
-                // missing. The `synced` positions show whether the missing data was durable. A gap within a log is
-                // always damage.
+                // This log starts too late: the previous log was truncated exactly at a frame boundary, so its last
+                // frames are missing. The `synced` positions show whether the missing data was durable. A gap within a
+                // log is always damage.
                 let hole = head.kind == FrameKind::Start && head.first > self.position.next().0;
                 return if hole {
                     Ok(LogEnd::Torn(0))
@@ -357,7 +357,7 @@ impl Replay {
         }
     }
 
-    /// Discards the rest of `log` from `offset` on, and all later logs. Fails if a frame in the discarded part shows
+    /// Discards `log` from `offset` onwards, as well as all later logs. Fails if a frame in the discarded part shows
     /// that a missing write was synced. After a clean shutdown, no write can be missing, so nothing is counted as torn.
     fn cut(
         &mut self,

@@ -10,7 +10,7 @@
 //! after space had become available.)
 //!
 //! A compaction that needs more space than is available fails again each time the reserve is restored. The node
-//! therefore retries with exponential backoff ([`super::Engine::pause_jobs`]).
+//! therefore retries the compaction with exponential backoff ([`super::Engine::pause_jobs`]).
 
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 
@@ -66,7 +66,7 @@ impl Reserve {
         // Some file systems report a full disk only when a file is synced.
         match disk.sync(SyncTarget::File(FILE)) {
             Err(DiskError::Full) => reserve.ran_out(disk),
-            Err(DiskError::NotFound) => assert_eq!(target, 0, "the file was just written"),
+            Err(DiskError::NotFound) => assert_eq!(target, 0, "only an empty reserve may have no file"),
             // The directory entry must be durable too, because the space is needed most after a restart.
             result => result.and_then(|()| disk.sync(SyncTarget::Directory))?,
         }
@@ -86,7 +86,7 @@ impl Reserve {
     }
 
     /// Handles a full disk by deleting the reserve. If the reserve has already been deleted, there is nothing left to
-    /// free, so no job that writes files may start until the reserve is fully restored.
+    /// free, so jobs that write files cannot start until the reserve is fully restored.
     pub fn ran_out(&mut self, disk: &mut dyn Disk) {
         self.state = match self.state {
             State::Whole => State::Released,

@@ -29,7 +29,7 @@ impl LogTail {
         self.last
     }
 
-    /// Returns whether the reader has missed writes because a log was removed before it had been fully read.
+    /// Returns whether the reader has missed writes because a log was removed before being fully read.
     pub fn has_gap(&self) -> bool {
         self.has_gap
     }

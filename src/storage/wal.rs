@@ -128,7 +128,7 @@ pub struct Wal {
 
 impl Wal {
     /// Starts the first log of a store that is being opened. All writes up to `recovered` are durable in other files.
-    /// The caller must sync the directory to persist the names of the log and any other new files. The start frame
+    /// The caller must sync the directory to persist the entries for the log and any other new files. The start frame
     /// becomes durable together with the first write.
     pub fn create(
         number: u64,
@@ -392,7 +392,7 @@ mod tests {
         assert_eq!(
             wal.poll_sync(),
             Some(SyncTarget::Directory),
-            "log 3's directory entry is not durable yet"
+            "log 3's directory entry should still need a sync"
         );
         wal.synced();
         assert_eq!(wal.poll_sync(), Some(SyncTarget::File(file(3))));

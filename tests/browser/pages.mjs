@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const { CHROMIUM, KVSIM, KVNODE, KV_PORT } = process.env;
-// Every wait returns as soon as its condition is true, so a generous timeout does not slow down passing tests.
+// Every wait ends as soon as its condition is true, so a generous timeout does not slow down passing tests.
 const PATIENCE = 90_000;
 const beside = (name) => new URL(name, import.meta.url);
 
@@ -50,7 +50,7 @@ async function eventually(check) {
   }
 }
 
-// Runs a `kvsim` command on a known failure and calls `check` with the page and the JSON object.
+// Runs a `kvsim` command on a scenario that is known to fail, and calls `check` with the page and the JSON object.
 async function visitFailure(command, code, check) {
   const url = beside(`${command}.html`);
   rmSync(url, { force: true });

@@ -31,8 +31,8 @@ def check(name, run, want=None, slow=3.0):
 
 
 def listed(name, run, want, slow=6.0):
-    """Runs a step that lists keys. It can take a second for a listing to include keys that only stand-ins have, so
-    the step is repeated until its answer is right, for up to three seconds.
+    """Runs a step that lists keys. Keys held only by stand-ins can take a second to appear in a listing, so the step is
+    retried for up to three seconds until it returns the expected result.
     """
     end = time.monotonic() + 3
     is_right = want if callable(want) else lambda got: got == want

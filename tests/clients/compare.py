@@ -5,9 +5,9 @@
 
 Every command must behave as described in the command table (`KV.HELP`). If the table says a command works as in
 Redis, both servers must give the same replies to all lines that use it. If the table says that the command
-differs, at least one of these lines must get different replies. The manual page src/manual/redis_differences.md lists
-the lines with different replies. `--write` writes this page; without `--write`, the page is only checked. The script
-requires Python 3, `redis-server` and a built `kvnode`.
+differs, the replies to at least one of those lines must differ. The manual page src/manual/redis_differences.md lists
+the lines with different replies. With `--write`, the script regenerates that page; otherwise, it only checks the page.
+The script requires Python 3, `redis-server` and a built `kvnode`.
 """
 import collections
 import difflib
@@ -153,7 +153,7 @@ def decode(word, prefix):
 
 
 def normal(reply, remark):
-    """Extracts the part of a reply that is compared."""
+    """Extracts the part of a reply to compare."""
     if isinstance(reply, Error):
         return reply
     match remark:
@@ -287,7 +287,7 @@ def page(servers, count, different):
 
 `tests/clients/compare.py` sends {count} command lines to Redis {version} and to a node, and writes this page. The lines
 below get different replies. All other lines get the same replies, including errors. [Redis commands][redis] says which
-commands differ even though a single client cannot see it, and which commands are refused.
+commands differ in ways that a single client cannot observe, and which commands are refused.
 
 [redis]: redis.md
 """

@@ -1,5 +1,5 @@
-// Checks rate-limiter-flexible and BullMQ. The former works only with keys that start with `strong:`. BullMQ does not
-// work at all, because it relies on multi-key scripts.
+// Checks rate-limiter-flexible and BullMQ. The rate limiter works only with keys that start with `strong:`. BullMQ does
+// not work at all, because it relies on multi-key scripts.
 import { Redis } from "ioredis";
 import { Queue } from "bullmq";
 import { RateLimiterRedis } from "rate-limiter-flexible";

@@ -1,7 +1,7 @@
-"""redis-py's RedisCluster client, used as in its documentation.
+"""redis-py's RedisCluster client, used as documented.
 
-If KV_KILL_PID is set, the check kills the process with this ID, which is one of the nodes.
-The client must then recover by itself.
+If KV_KILL_PID is set, the check kills the node with that process ID.
+The client must then recover automatically.
 """
 import os
 import signal

@@ -10,8 +10,7 @@ cart = f"cart:{RUN}"
 
 
 def write(client, value, context=""):
-    """Replaces the values that the context covers, and returns the context of the new value. An empty context covers no
-    value.
+    """Replaces the values covered by the context and returns the new value's context. An empty context covers nothing.
     """
     return client.execute_command("KV.PUT", cart, value, "CONTEXT", context, "CONSISTENCY", "quorum")[0]
 
@@ -38,8 +37,8 @@ check("the merged value replaces both", lambda: read(phone)[1], ["bread,eggs,mil
 
 
 def session():
-    """Writes through one node and reads through the next. Both wait for only one replica (`W one`, `R one`), but the
-    context makes each read wait until it finds the client's own write.
+    """Writes through one node and reads through the next. Both operations wait for only one replica (`W one`, `R one`),
+    but the context makes each read wait until it sees the client's own write.
     """
     context, seen = read(phone)[0], []
     for number in range(50):

@@ -1,5 +1,5 @@
-"""Locks, conditions and scripts on keys that start with `strong:`. The libraries are configured as in their
-documentation, except for the prefix.
+"""Locks, conditional writes and scripts on keys that start with `strong:`. The libraries are configured as documented,
+except for the prefix.
 """
 import threading
 import time

@@ -23,7 +23,7 @@ fn appends_are_read_back_at_once(mut maker: impl Maker) {
     assert_eq!(disk.len(LOG), Ok(11));
     assert_eq!(content(&mut disk, LOG), b"hello world");
     let mut buffer = [0; 4];
-    assert_eq!(disk.read_at(LOG, 9, &mut buffer), Ok(2), "short reads occur only at the end of the file");
+    assert_eq!(disk.read_at(LOG, 9, &mut buffer), Ok(2), "a read at the end of the file should be short");
     assert_eq!(&buffer[..2], b"ld");
     assert_eq!(disk.read_at(LOG, 11, &mut buffer), Ok(0));
     assert_eq!(disk.read_at(LOG, 99, &mut buffer), Ok(0));
@@ -62,7 +62,7 @@ fn files_can_be_published_and_removed(mut maker: impl Maker) {
     assert_eq!(disk.list(), Ok(vec![CURRENT]));
     assert_eq!(content(&mut disk, CURRENT), b"new");
     assert_eq!(disk.append(CURRENT, b"er"), Ok(3), "the file must keep its length under its new name");
-    assert_eq!(disk.append(TEMP, b"x"), Ok(0), "the old name can be reused");
+    assert_eq!(disk.append(TEMP, b"x"), Ok(0), "the old name should be reusable");
     assert_eq!(disk.remove(TEMP), Ok(()));
     assert_eq!(disk.list(), Ok(vec![CURRENT]));
     assert_eq!(disk.append(TEMP, b"yz"), Ok(0), "a removed file must not keep its contents");
@@ -127,8 +127,8 @@ fn clones_of_a_real_disk_share_files_and_support_many_open_files() {
     assert_eq!(disk.len(FileName::new(FileKind::Table, 700)), Ok(2));
 }
 
-/// Returns a copy of the disk as it would be after a crash. `seed` determines which sectors and directory entries a
-/// torn crash loses.
+/// Returns a copy of the disk as it would be after a crash. With `Unsynced::Torn`, `seed` determines which sectors and
+/// directory entries are lost.
 fn crash(disk: &SimDisk, unsynced: Unsynced, seed: u64) -> SimDisk {
     let mut disk = disk.clone();
     disk.crash(unsynced, &mut Stream::new(seed, "test.crash", 0));
@@ -140,7 +140,7 @@ fn a_crash_loses_unsynced_data_and_directory_entries() {
     let mut disk = SimDisk::new();
     disk.append(LOG, b"synced").expect("the disk works");
     disk.sync(SyncTarget::File(LOG)).expect("the disk works");
-    assert_eq!(crash(&disk, Unsynced::Lost, 0).list(), Ok(vec![]), "the directory entry was not synced");
+    assert_eq!(crash(&disk, Unsynced::Lost, 0).list(), Ok(vec![]), "the unsynced entry should be lost");
     disk.sync(SyncTarget::Directory).expect("the disk works");
     disk.append(LOG, b" unsynced").expect("the disk works");
     disk.append(TEMP, b"x").expect("the disk works");
@@ -223,7 +223,7 @@ fn after_a_failed_sync_later_syncs_report_success_but_write_nothing() {
     disk.append(LOG, b"one").expect("the disk works");
     disk.sync(SyncTarget::Directory).expect("the disk works");
     disk.fail_next_sync(SyncTarget::File(LOG));
-    assert_eq!(disk.sync(SyncTarget::Directory), Ok(()), "other targets are unaffected");
+    assert_eq!(disk.sync(SyncTarget::Directory), Ok(()), "other targets should be unaffected");
     assert_eq!(disk.sync(SyncTarget::File(LOG)), Err(DiskError::Io));
     assert_eq!(disk.sync(SyncTarget::File(LOG)), Ok(()));
     assert_eq!(content(&mut disk, LOG), b"one");

@@ -9,7 +9,7 @@ use kvsim::storage::OpenError;
 use crate::driver::{Store, small};
 use crate::history::History;
 
-/// Runs the workload until the disk fails. Returns false if it never does.
+/// Runs the workload until the disk fails. Returns false if the disk never fails.
 fn run(store: &mut Store<SimDisk>, history: &mut History) -> bool {
     for n in 0..190u32 {
         let key = format!("key-{:02}", n.wrapping_mul(7919) % 30);
@@ -77,7 +77,7 @@ fn pitfall_7_losing_unsynced_directory_entries_loses_no_synced_data() {
 }
 
 /// The power fails during a write, so any combination of the written sectors may be on disk. The torn write was never
-/// acknowledged, and recovery truncates it. Everything synced before that write remains intact.
+/// acknowledged, and recovery discards it. Everything synced before that write remains intact.
 #[test]
 fn pitfall_1_a_torn_tail_is_truncated_and_synced_data_survives() {
     crash_everywhere(Unsynced::Torn);

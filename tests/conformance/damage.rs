@@ -87,7 +87,7 @@ fn transient_read_errors_are_not_treated_as_permanent_damage() {
         for offset in [len / 3, len - 3] {
             store.disk.fail_reads(table, offset, None);
             let lost = history.check_damaged(&mut store);
-            assert_eq!(store.engine.look_again(&mut store.disk), 0, "the block is still unreadable");
+            assert_eq!(store.engine.look_again(&mut store.disk), 0, "the block should still be unreadable");
             assert_eq!(lost > 0, store.engine.is_damaged());
             store.disk.fail_reads(table, offset, Some(0));
             passed += store.engine.look_again(&mut store.disk);
@@ -154,7 +154,8 @@ fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
     assert!(lost > 20, "{lost}");
 }
 
-/// Without scrubs, damage to a rarely read key could go unnoticed until all other copies had been lost as well.
+/// Without scrubs, damage to a rarely read key could go unnoticed until all other copies of the key had been lost as
+/// well.
 #[test]
 fn a_scrub_finds_damage_in_data_that_is_never_read() {
     let (mut store, _) = filled();
@@ -189,7 +190,7 @@ fn a_table_with_a_damaged_filter_is_rewritten_from_local_data() {
     history.check(&mut store);
 }
 
-/// Returns a store with two tables. The newer one deletes all the keys in the older one, and is known to be damaged.
+/// Returns a store with two tables. The newer table deletes all the keys in the older one and has known damage.
 fn with_damaged_deletes() -> (Store<SimDisk>, History) {
     let mut history = History::default();
     let mut disk = SimDisk::new();
@@ -210,9 +211,9 @@ fn with_damaged_deletes() -> (Store<SimDisk>, History) {
     (store, history)
 }
 
-/// An older table still contains some deleted keys, and the block that records their deletion is damaged. The other
-/// replicas have no entries to send for these keys. If a repair wrote only the entries received from the replicas, the
-/// deleted keys would reappear.
+/// An older table still contains values for some deleted keys, and the block that records the deletions is damaged. The
+/// other replicas have no entries to send for these keys. If a repair wrote only the entries received from the
+/// replicas, the deleted keys would reappear.
 #[test]
 fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
     let (mut store, history) = with_damaged_deletes();
@@ -220,7 +221,7 @@ fn pitfall_14_a_repair_does_not_resurrect_deleted_keys() {
     history.check(&mut store);
 }
 
-/// Otherwise, the node would retry the same repair forever.
+/// If the older table were not repaired first, the node would retry the same repair forever.
 #[test]
 fn damage_that_a_repair_finds_in_an_older_table_is_repaired_first() {
     let (mut store, history) = with_damaged_deletes();

@@ -166,9 +166,9 @@ fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() 
     }
 }
 
-/// fsync fails, the process exits, and the next process reads the writes from the page cache, where the kernel has
-/// marked them clean. Before the new process serves these writes, it copies them to a new file and syncs that file. It
-/// never syncs the old log again.
+/// fsync fails and the process exits. The next process reads the unsynced writes from the page cache, whose pages the
+/// kernel has marked clean. Before the new process serves these writes, it copies them to a new file and syncs that
+/// file. It never syncs the old log again.
 #[test]
 fn pitfall_4_after_a_failed_sync_recovery_copies_the_tail_before_serving_it() {
     let mut real = Real::new();
@@ -206,7 +206,7 @@ fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_automaticall
         assert!(works, "a full disk must not poison the engine ({after})");
         refused += usize::from(history.writes.len() < 60);
         history.check(&mut store);
-        // Space is available again. The engine detects this while rejecting the next few writes.
+        // Space is available again. The engine detects the free space while rejecting the next few writes.
         let before = history.writes.len();
         for n in 0..10 {
             assert!(history.put(&mut store, &format!("resumed-{n}"), Some("value".to_string())));
@@ -248,8 +248,8 @@ fn pitfall_6_a_sync_on_a_full_disk_poisons_the_engine_only_if_data_may_be_lost()
     assert!(went_on > 2 && stopped > 5, "{went_on} {stopped}");
 }
 
-/// The engine retries a failed read once. After a second error, the block's keys are unknown, and the engine remembers
-/// the damage across restarts. All other keys remain readable.
+/// The engine retries a failed block read once. If the retry also fails, the values of the block's keys are unknown,
+/// and the engine remembers the damage across restarts. All other keys remain readable.
 #[test]
 fn pitfall_13_an_unreadable_block_of_a_real_file_affects_only_its_own_keys() {
     let (mut reread, mut unknown) = (0, 0);
@@ -349,8 +349,8 @@ fn run(command: &[&str]) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(text) }
 }
 
-/// `RealDisk` closes removed files on a separate thread, and a file's space is not freed until it is closed. If a write
-/// fails because the disk is full, `RealDisk` waits for that thread and retries.
+/// `RealDisk` closes removed files on a separate thread, and a file's space is not freed until the file is closed. If a
+/// write fails because the disk is full, `RealDisk` waits for that thread and retries.
 #[test]
 fn space_from_a_removed_file_is_available_immediately() {
     let mut real = Real::new();
@@ -366,7 +366,7 @@ fn space_from_a_removed_file_is_available_immediately() {
     }
     let file = FileName::new(FileKind::Table, 20);
     disk.append(file, &large).expect("there is space");
-    assert_eq!(disk.append(file, &large), Err(DiskError::Full), "there is no more space to reclaim");
+    assert_eq!(disk.append(file, &large), Err(DiskError::Full), "there should be no space left to reclaim");
     drop(disk);
     drop(tmpfs);
 }

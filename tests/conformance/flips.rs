@@ -18,8 +18,8 @@ enum Left {
     Reopened,
 }
 
-/// Returns the disk and the history of a store with tables in two levels, edits in its manifest and two live logs.
-/// Everything is synced.
+/// Returns the disk and the history of a fully synced store that has two levels of tables, two live logs and a manifest
+/// with edits.
 fn filled(left: Left) -> (SimDisk, History) {
     let mut store = Store::must_open(small(), SimDisk::new());
     let mut history = History::default();
@@ -238,7 +238,7 @@ fn a_missing_file_is_detected() {
                     assert!(history.check_damaged(&mut store) > 0);
                     continue;
                 }
-                // A missing newest log is undetectable, because no other file references it.
+                // The loss of the newest log is undetectable because no other file references that log.
                 assert_eq!(file.kind, FileKind::Wal);
                 assert!(store.engine.appended().0 > 150);
                 let mut history = history.clone();

@@ -1,5 +1,6 @@
 //! Disk-full tests. The disk can fill up at any byte of a log, table or manifest write, or during recovery. The engine
-//! then rejects writes but keeps serving reads. It is not poisoned and accepts writes again once space is available.
+//! then rejects writes but keeps serving reads. It is not poisoned, and it accepts writes again once space is
+//! available.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
@@ -11,7 +12,7 @@ use crate::history::History;
 
 fn write(store: &mut Store<SimDisk>, history: &mut History, range: std::ops::Range<u32>) {
     try_write(store, history, range);
-    assert_eq!(history.durable, history.writes.len(), "writes accepted earlier can still be synced");
+    assert_eq!(history.durable, history.writes.len(), "every accepted write should become durable");
 }
 
 fn try_write(store: &mut Store<SimDisk>, history: &mut History, range: std::ops::Range<u32>) {
@@ -19,7 +20,7 @@ fn try_write(store: &mut Store<SimDisk>, history: &mut History, range: std::ops:
         let key = format!("key-{:02}", n.wrapping_mul(7919) % 30);
         let value = (n % 5 != 4).then(|| format!("value-{n}"));
         assert!(history.put(store, &key, value), "a full disk must not poison the engine");
-        store.pump().expect("a background job must not poison the engine either");
+        store.pump().expect("a background job must not poison the engine");
     }
     history.observe(store);
 }
@@ -126,8 +127,8 @@ fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
-/// A group of writes that did not fit on the disk is not in any file yet, so no log sync may cover it. Otherwise, the
-/// writes would be acknowledged without being on disk.
+/// If a group of writes does not fit on the disk, it is not in any file yet, so no log sync may cover it. Otherwise,
+/// the writes would be acknowledged without being on disk.
 #[test]
 fn a_sync_does_not_cover_a_write_group_that_is_waiting_for_space() {
     let config = kvsim::storage::Config { reserve_bytes: 0, ..small() };
@@ -174,8 +175,8 @@ fn a_store_without_a_reserve_also_rejects_writes_and_resumes() {
     let capacity = store.disk.used() + 2500;
     store.disk.set_capacity(Some(capacity));
     try_write(&mut store, &mut history, 0..60);
-    assert!(history.writes.len() < 60, "the disk was not full");
-    assert_eq!(history.durable, history.writes.len() - 1, "one write is waiting for space");
+    assert!(history.writes.len() < 60, "the disk never filled up");
+    assert_eq!(history.durable, history.writes.len() - 1, "exactly one write should be waiting for space");
     assert_eq!(store.files(FileKind::Reserve), 0);
     history.check(&mut store);
     let mut crashed = store.disk.clone();

@@ -1,5 +1,5 @@
-//! A store's write history, and the recovery invariant: a recovered store reflects a prefix of the writes, and that
-//! prefix includes every durable write.
+//! Records a store's write history and checks the recovery invariant: a recovered store reflects a prefix of the
+//! writes, and that prefix includes every durable write.
 
 use std::collections::BTreeMap;
 

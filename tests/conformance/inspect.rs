@@ -1,5 +1,5 @@
-//! Tests for `kvnode data`, which inspects a stopped node's data directory without modifying it. The files may be
-//! corrupt.
+//! Tests for `kvnode data`, which inspects a stopped node's data directory without modifying it. The directory's files
+//! may be corrupt.
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind};
@@ -45,7 +45,7 @@ fn an_inspection_detects_every_bit_flip_and_modifies_nothing() {
                 assert_eq!(
                     found.verified_bytes,
                     tables + frames - bytes,
-                    "every file but {file} is verified"
+                    "every file except {file} should be verified"
                 );
             }
             // Only damage at the end of the log can look like a torn write.
@@ -76,7 +76,7 @@ fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     let content = std::fs::read(&log).expect("the log exists");
     std::fs::write(&log, [&content[..], &[0; 5000]].concat()).expect("the disk works");
     let report = data::look(&real.path, true, false).expect("the files are readable");
-    assert_eq!(std::fs::read(&log).expect("it exists").len(), content.len() + 5000, "nothing changes");
+    assert_eq!(std::fs::read(&log).expect("it exists").len(), content.len() + 5000, "the log changed");
     assert!(report.is_sound && report.text.contains("torn tail: 0 bytes\n"), "{}", report.text);
     let dump = data::look(&real.path, false, true).expect("the files are readable");
     let json: serde_json::Value = serde_json::from_str(&dump.text).expect("one object");

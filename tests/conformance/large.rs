@@ -22,7 +22,7 @@ fn write(store: &mut Store<SimDisk>, history: &mut History, count: usize) {
     }
 }
 
-/// Returns a store with 17 MiB of logs. The driver has yet to report on a flush and on a sync.
+/// Returns a store with 17 MiB of logs. The driver has not yet reported the results of one flush and one sync.
 fn busy_store() -> (Store<SimDisk>, History) {
     let (mut store, mut history) = (Store::must_open(config(10), SimDisk::new()), History::default());
     write(&mut store, &mut history, 10);
@@ -40,7 +40,7 @@ fn a_clean_stop_leaves_no_long_log_to_replay() {
     let (mut store, mut history) = busy_store();
     assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(true));
     assert!(history.put(&mut store, "last", Some("short".into())));
-    assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(false), "a short log is not worth a table");
+    assert_eq!(store.engine.shorten_log(&mut store.disk), Ok(false), "a short log should not be flushed");
     store.engine.close(&mut store.disk).expect("the disk works");
     history.observe(&store);
     store.disk.crash(Unsynced::Lost, &mut Stream::new(0, "test.crash", 0));
@@ -61,7 +61,7 @@ fn a_crash_at_any_point_in_shortening_the_log_loses_no_synced_data() {
         store.disk.crash(Unsynced::Lost, &mut Stream::new(operations, "test.crash", 0));
         history.recovered(&mut Store::must_open(config(10), store.disk));
         if is_done {
-            return assert!(operations > 17, "only {operations} operations");
+            return assert!(operations > 17, "only {operations} operations ran");
         }
     }
 }
@@ -101,7 +101,7 @@ fn the_index_of_a_large_table_with_long_keys_fits_in_the_cache() {
     assert_eq!(store.get(&key(0)).as_deref(), Some("value"));
     store.disk.take_cost();
     assert_eq!(store.get(&key(20_000)).as_deref(), Some("value"));
-    assert_eq!(store.disk.take_cost().reads, 1, "only the data block is read");
+    assert_eq!(store.disk.take_cost().reads, 1, "only the data block should be read");
 }
 
 #[test]

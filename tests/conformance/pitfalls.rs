@@ -42,7 +42,7 @@ fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
     store.pump().expect("the disk works");
     history.observe(&store);
     store.disk.fail_after(Some(0));
-    assert!(history.put(&mut store, "failed", Some("2".to_string())), "an in-memory write cannot fail");
+    assert!(history.put(&mut store, "failed", Some("2".to_string())), "the buffered write failed");
     let engine = &mut store.engine;
     let poisoned = engine.poll_sync(&mut store.disk).expect_err("the group is written before its sync");
     assert!(matches!(poisoned.operation, Operation::Append(file) if file.kind == FileKind::Wal));
@@ -97,7 +97,7 @@ fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
 
 /// The device writes a block to the wrong location or drops the write, so a later read finds an intact but incorrect
 /// block. A checksum stored inside that block would still match. This engine keeps each checksum in the parent block
-/// and seeds it with the file number and offset.
+/// and seeds the checksum with the file number and offset.
 #[test]
 fn pitfall_11_a_misdirected_or_lost_write_is_detected_as_damage() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -121,7 +121,7 @@ fn pitfall_11_a_misdirected_or_lost_write_is_detected_as_damage() {
             disk.misdirect(pair[0], offset, block);
             let mut store = Store::must_open(small(), disk);
             lost += usize::from(history.check_damaged(&mut store) > 0);
-            // Here, the disk drops a write, so the old contents (zeros) remain.
+            // Simulate a lost write, which leaves the old contents (zeros) in place.
             let mut disk = store.disk;
             disk.misdirect(pair[1], offset, &[0; 512]);
             history.check_damaged(&mut Store::must_open(small(), disk));
@@ -155,8 +155,8 @@ fn pitfall_12_stale_bytes_from_another_log_are_not_replayed() {
     assert_eq!(store.all(), []);
 }
 
-/// A missing log goes unnoticed unless some remaining file references it. The manifest records the oldest live log, so
-/// the loss of that log is detected.
+/// A missing log goes unnoticed unless another file references it. The manifest records the oldest live log, so the
+/// loss of that log is detected.
 #[test]
 fn the_loss_of_a_log_referenced_by_the_manifest_is_detected() {
     let mut store = Store::must_open(small(), SimDisk::new());

@@ -54,7 +54,7 @@ fn writes_survive_flushes_compactions_and_restarts(mut maker: impl Maker) {
 
     let store = Store::must_open(Config::default(), maker.reopen(store.disk));
     let mut store = Store::must_open(small(), maker.reopen(store.disk));
-    assert!(!store.recovery.clean, "a store that was not closed cannot be clean");
+    assert!(!store.recovery.clean, "a store that was not closed must not be reported as clean");
     assert_eq!(store.recovery.torn_bytes, 0);
     check(&mut store, &model);
 }
@@ -162,7 +162,7 @@ fn space_used_by_deleted_keys_is_reclaimed() {
         store.pump().expect("the disk works");
     }
     let bytes = table_bytes(&mut store);
-    assert!(bytes < 1500, "{bytes} bytes of table data for one key");
+    assert!(bytes < 1500, "the tables use {bytes} bytes for one key");
     assert_eq!(store.all(), [("last".to_string(), "99".to_string())]);
 }
 
@@ -178,11 +178,11 @@ fn each_sync_covers_all_writes_buffered_during_the_previous_one() {
     assert_eq!(
         store.engine.poll_sync(&mut store.disk).expect("the disk works"),
         None,
-        "a sync is in progress"
+        "a second sync must not start while the first is in progress"
     );
     assert_eq!(store.engine.durable(), Position(0));
     store.engine.synced(first.ticket, Ok(()), &mut store.disk).expect("the disk works");
-    assert_eq!(store.engine.durable(), Position(1), "a sync covers the bytes that existed when it started");
+    assert_eq!(store.engine.durable(), Position(1), "a sync must cover only the writes that preceded it");
     store
         .engine
         .synced(first.ticket, Err(DiskError::Io), &mut store.disk)
@@ -215,14 +215,14 @@ fn writes_accumulate_in_a_group_until_a_sync_can_start() {
 
     store.put("meanwhile", Some("value"));
     assert_eq!(store.engine.poll_sync(&mut store.disk), Ok(None));
-    assert_eq!(store.engine.written(), Position(10), "a sync is in progress");
+    assert_eq!(store.engine.written(), Position(10), "nothing should be written during a sync");
     store.engine.synced(sync.ticket, Ok(()), &mut store.disk).expect("the disk works");
     store.put("and then", Some("value"));
     assert!(store.engine.poll_sync(&mut store.disk).expect("the disk works").is_some());
     assert_eq!(store.engine.written(), Position(12));
 }
 
-/// Large frames would use a lot of memory during recovery.
+/// A single large frame would use a lot of memory during recovery.
 #[test]
 fn a_large_group_is_written_as_several_frames() {
     let mut store = Store::must_open(Config::default(), SimDisk::new());
@@ -292,7 +292,7 @@ fn space_amplification_stays_low_with_several_levels() {
     }
     let bytes = table_bytes(&mut store);
     let once: usize = model.iter().map(|(key, value)| key.len() + value.len()).sum();
-    assert!(bytes < 2 * once as u64, "{bytes} bytes for {once} bytes of data, written three times");
+    assert!(bytes < 2 * once as u64, "the tables use {bytes} bytes for {once} bytes of live data");
 }
 
 #[test]
@@ -303,7 +303,7 @@ fn the_write_delay_grows_with_the_backlog() {
         delays.push(store.engine.delay());
     }
     assert!(delays.is_sorted());
-    assert_eq!(delays[delays.len() * 2 / 5].as_nanos(), 0, "a partly filled memtable is not a backlog");
+    assert_eq!(delays[delays.len() * 2 / 5].as_nanos(), 0, "a partly filled memtable must add no delay");
     assert!(delays.last().expect("a delay").as_nanos() > 900_000, "{delays:?}");
     store.pump().expect("the disk works");
     assert_eq!(store.engine.delay().as_nanos(), 0);
@@ -346,8 +346,8 @@ fn writes_are_rejected_when_the_flush_is_too_far_behind() {
     store.put("now", Some("the write is accepted"));
 }
 
-/// fsync fails once and then succeeds without writing anything because the kernel has marked the pages clean (Rebello
-/// et al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
+/// fsync fails once. A second call then succeeds but writes nothing, because the kernel has marked the pages clean
+/// (Rebello et al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
 #[test]
 fn pitfall_4_no_write_is_accepted_after_a_failed_sync() {
     let mut store = new_store();

@@ -1,4 +1,4 @@
-//! The fuzzer. libFuzzer feeds generated inputs to one of the targets and keeps those that increase coverage.
+//! The fuzzer. libFuzzer feeds generated inputs to one of the targets and keeps the inputs that increase coverage.
 //! `tests/fuzz/run` builds and runs this program.
 
 #![no_main]

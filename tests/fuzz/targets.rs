@@ -118,7 +118,7 @@ impl Lone {
 }
 
 /// The input is a sequence of headerless frames, each preceded by a two-byte length and a byte that selects the sender.
-/// If the length is 0, time advances instead, by an amount derived from the third byte.
+/// If the length is 0, time advances instead, by an amount derived from the sender byte.
 fn frames(mut data: &[u8]) {
     let mut member = MEMBER.with(Clone::clone);
     while let Some((&[low, high, from], rest)) = data.split_first_chunk() {

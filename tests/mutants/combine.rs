@@ -19,8 +19,8 @@ use syn::visit::{self, Visit};
 
 mod switch;
 
-/// The statement that processes a world's event, the file that contains the statement, and a replacement that also
-/// reports marks.
+/// The statement that processes one simulation event, the file that contains this statement, and a replacement
+/// statement that also reports marks.
 const STEP: [&str; 3] = [
     "self.happen(event);",
     "src/sim/world.rs",
@@ -84,7 +84,7 @@ fn functions(text: &str) -> Option<Functions> {
     Some(Functions { bodies: finder.0, around })
 }
 
-/// Finds the innermost position for a mark that must be set whenever the code at byte offset `at` runs.
+/// Finds the innermost position for a mark, such that the mark is set whenever the code at byte offset `at` runs.
 struct Marker {
     at: usize,
     /// The expression that the mark precedes, or an empty range at the beginning of a statement.
@@ -114,7 +114,7 @@ impl<'ast> Visit<'ast> for Marker {
     }
 }
 
-/// Returns the function body `new` with a mark inserted where it first differs from `old`.
+/// Returns the function body `new` with a mark inserted at the first difference from `old`.
 fn marked(old: &str, new: &str) -> String {
     let same = old.bytes().zip(new.bytes()).take_while(|(was, is)| was == is).count();
     let at = same + new.bytes().skip(same).take_while(u8::is_ascii_whitespace).count();
@@ -150,8 +150,8 @@ fn hunks(patch: &str) -> Vec<(String, String, String)> {
     hunks
 }
 
-/// For each function that a patch changes, returns its file, its index within that file, and its new body. Returns
-/// `None` if the patch changes anything outside function bodies.
+/// For each function that a patch changes, returns the function's file, its index within that file, and its new body.
+/// Returns `None` if the patch changes anything outside function bodies.
 fn changes(root: &Path, patch: &str) -> Option<Vec<(String, usize, String)>> {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
     for (file, old, new) in hunks(patch) {

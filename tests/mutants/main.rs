@@ -64,7 +64,7 @@ fn hunks(text: &str) -> Vec<(String, String)> {
 fn every_patch_states_what_it_breaks_and_what_detects_it() {
     let patches = patches();
     for area in AREAS {
-        assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "no mutants in area {area}");
+        assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "area {area} has no mutants");
     }
     for (file, text) in &patches {
         let is_left_to_worlds = file.parent().is_some_and(|folder| folder.ends_with("compound"));

@@ -1,12 +1,12 @@
-//! Code shared by the programs in this directory. It creates a copy of the repository in which an environment variable
-//! selects the active change, so that many changes need only one build.
+//! Code shared by the programs in this directory. The code creates a copy of the repository in which an environment
+//! variable selects the active mutation, so that many mutations need only one build.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 /// The source code of the module that selects the active mutation. If `KVSIM_REACHED` names a file, the module also
-/// records there which threads reach which mutations.
+/// records in that file which threads reach each mutation.
 const SWITCH: &str = "//! The active change.
 
 use std::sync::LazyLock;

@@ -47,7 +47,7 @@ fn a_node_that_lost_its_disk_never_reuses_a_dot() {
     table.advance(Duration::from_secs(12));
     let Some(Outcome::Written { dot: after, .. }) = table.put(1, "other", "value") else { panic!() };
     assert_ne!(before.actor, after.actor);
-    assert_eq!(table.get(2, "key").0, ["value"], "the other replicas still have the key");
+    assert_eq!(table.get(2, "key").0, ["value"], "the other replicas should still have the key");
 }
 
 /// After losing its disk, a node receives its own old writes from the other replicas. It must not continue numbering
@@ -74,10 +74,10 @@ fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
     for copy in [false, true] {
         let mut table = Table::new(3);
         table.crash(1);
-        table.boot(config(1, 3)).expect("a second life");
+        table.boot(config(1, 3)).expect("the node restarts");
         let old = table.disks[&1].clone();
         table.crash(1);
-        table.boot(config(1, 3)).expect("a third life");
+        table.boot(config(1, 3)).expect("the node restarts again");
         table.advance(Duration::from_secs(5));
         let Some(Outcome::Written { dot: before, .. }) = table.put(1, "key", "value") else { panic!() };
         table.crash(1);
@@ -96,14 +96,14 @@ fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
 }
 
 /// A node starts from a copy of its disk taken just before its previous run. The copy has no record of that run, so the
-/// new run gets the same number. The node does not contact its peers until its uptime exceeds that of the previous run,
-/// so its heartbeat does not reveal the missing run either.
+/// new run gets the same generation count. The node does not contact its peers until its uptime exceeds that of the
+/// previous run, so its heartbeat does not reveal the missing run either.
 #[test]
 fn a_node_started_from_an_old_disk_copy_detects_its_missing_incarnation() {
     let mut table = Table::new(3);
     let copy = table.disks[&1].clone();
     let config = table.crash(1);
-    table.boot(config.clone()).expect("the doomed incarnation starts");
+    table.boot(config.clone()).expect("the node restarts");
     table.advance(Duration::from_secs(5));
     let lost = table.nodes[&1].look().status().generation;
     table.crash(1);
@@ -185,7 +185,7 @@ fn a_node_halts_when_a_newer_process_uses_its_identity() {
 }
 
 /// A cluster's founder has lost its disk. It learns that a layout exists but cannot fetch it yet. If the founder
-/// created a new initial layout from the live members, the other nodes would not find the keys that it stored.
+/// created a new initial layout from the live members, the other nodes would not find the keys that the founder stored.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let mut table = Table::new(3);
@@ -195,12 +195,12 @@ fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     table.cut.extend([(1, 2), (1, 3)]);
     table.boot(config).expect("the node starts with an empty disk");
     table.advance(Duration::from_secs(10));
-    assert_eq!(table.nodes[&1].look().status().members.len(), 3, "n1 has discovered all members");
+    assert_eq!(table.nodes[&1].look().status().members.len(), 3, "n1 should know all members");
     assert_eq!(table.nodes[&1].look().status().layout, 0);
     assert_eq!(table.count(Fact::ClusterFounded), 1);
     table.heal();
     table.advance(Duration::from_secs(10));
-    assert_eq!(table.nodes[&1].look().status().layout, 2, "the next layout records the new disk");
+    assert_eq!(table.nodes[&1].look().status().layout, 2, "the next layout should record the new disk");
     assert_eq!(table.count(Fact::ClusterFounded), 1);
 }
 
@@ -257,8 +257,8 @@ fn a_node_with_a_full_disk_forwards_writes_to_another_replica() {
     assert!((0..200).any(|n| table.put(1, "filler", &"x".repeat(10_000 - n)) == refused));
 }
 
-/// Gossip omits members that are down, and peers reject messages from a stale generation. A restarted node that was
-/// declared down must still be able to learn the highest generation that its peers have recorded for it.
+/// Gossip omits members that are down, and peers reject messages from a stale generation. Even so, a restarted node
+/// that was declared down must be able to learn the highest generation that its peers have recorded for it.
 #[test]
 fn a_node_that_was_declared_down_and_lost_its_disk_rejoins() {
     for old_copy in [false, true] {
@@ -302,7 +302,7 @@ fn the_old_address_of_a_seed_that_moved_is_still_contacted() {
     let own = config(2, 3);
     table.boot(Config { node: Some(NodeId(7)), seeds: vec![own.address.clone()], ..own }).expect("it starts");
     table.advance(Duration::from_secs(5));
-    assert!(table.nodes[&1].look().knows(NodeId(7)), "the old address is no longer contacted");
+    assert!(table.nodes[&1].look().knows(NodeId(7)), "n1 stopped contacting the old address");
 }
 
 /// While the disk is full, flushes and compactions are retried with exponential backoff. Retrying immediately would
@@ -369,7 +369,8 @@ fn a_node_with_a_damaged_table_starts_and_serves_data_from_other_replicas() {
     }
 }
 
-/// The other node never became a member and knows only the first layout, which later layouts may have superseded.
+/// The founder's only peer never became a member and knows only the first layout, which later layouts may have
+/// superseded.
 #[test]
 fn a_wiped_founder_does_not_revert_to_its_single_member_layout() {
     for is_cut_off in [false, true] {
@@ -406,7 +407,7 @@ fn a_dissolved_cluster_hands_over_a_slot_that_exceeds_the_space_for_hints() {
     assert!(keys.iter().all(|key| table.get(2, key).0 == ["v"]));
 }
 
-/// Both clusters sweep before they meet, so each has a floor above the other's writes.
+/// Both clusters complete a sweep before they meet, so each has a floor above the other's writes.
 #[test]
 fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
     fn write_and_sweep(table: &mut Table, node: u64, value: &str) {
@@ -453,8 +454,9 @@ fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
     }
 }
 
-/// The founder loses its disk and, while isolated, founds a second cluster. Its configured strong prefixes now differ
-/// from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be merged.
+/// The founder loses its disk and, while isolated, founds a second cluster. The founder's configured strong prefixes
+/// now differ from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be
+/// merged.
 #[test]
 fn a_cluster_that_yields_to_another_adopts_its_strong_prefixes() {
     let strong = |prefix: &str| StrongPrefixes::new([prefix.into()]);

@@ -42,8 +42,8 @@ fn forcing_a_layout_requires_a_lost_majority_and_the_exact_set_of_missing_nodes(
     assert_eq!([table.get(3, "k0").0, table.get(3, "strong:k").0], [["v"]; 2]);
 }
 
-/// The operator is wrong: the majority is merely cut off by a partition and has removed the other nodes. The partition
-/// heals while data is still moving under the forced layout.
+/// The operator wrongly declares the majority lost. In fact, the majority is merely cut off by a partition and has
+/// removed the other nodes. The partition heals while data is still moving under the forced layout.
 #[test]
 fn a_forced_layout_prevails_over_later_layouts_from_a_returning_majority() {
     let mut table = Table::new(5);
@@ -60,7 +60,7 @@ fn a_forced_layout_prevails_over_later_layouts_from_a_returning_majority() {
     table.advance(Duration::from_secs(2));
     table.heal();
     table.advance(A_WHILE);
-    assert!((1..=5).all(|node| table.members(node).is_none()), "node 5 lacks its data");
+    assert!((1..=5).all(|node| table.members(node).is_none()), "the change ended before n5 had its data");
     table.release_syncs(5, Ok(()));
     table.advance(A_WHILE);
     assert!((1..=5).all(|node| table.members(node) == Some(vec![4, 5])));
@@ -132,7 +132,7 @@ fn a_member_that_is_merely_suspected_is_not_removed() {
     assert!(next(&table).is_some_and(|next| next.is_ok_and(|next| next.is_lost(NodeId(4)))));
 }
 
-/// The member's vote may reach the proposer before any gossip does.
+/// The departing member's vote may reach the proposer before any gossip does.
 #[test]
 fn a_member_that_votes_on_its_own_removal_hands_over_its_data() {
     for tenths in 0..10 {

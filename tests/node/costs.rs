@@ -22,9 +22,9 @@ struct Cost {
     values: usize,
     syncs: usize,
     bytes: usize,
-    /// The minimum total size of all frames according to the model, in bytes.
+    /// The model's minimum for the total size of all frames, in bytes.
     least: usize,
-    /// The part of the excess over `least` that is due to frame headers, in bytes. The rest is due to frame bodies.
+    /// The number of bytes in excess of `least` that come from frame headers. Frame bodies account for the rest.
     in_headers: usize,
 }
 
@@ -198,8 +198,8 @@ fn cost(table: &mut Table, node: u64, request: Request) -> Cost {
     cost
 }
 
-/// Measures an operation on a key with a 1,000-byte value. Returns the cost when the request is sent to a replica and
-/// when it is sent to a non-replica.
+/// Measures an operation on a key with a 1,000-byte value. Returns the cost of sending the request to a replica and the
+/// cost of sending it to a non-replica.
 fn costs(of: impl Fn(Bytes) -> Request) -> [Cost; 2] {
     let mut table = Table::new(5);
     let (replicas, others) = table.replicas("key");

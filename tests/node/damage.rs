@@ -110,9 +110,9 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
     assert_eq!(unknown(&mut table, 1), BTreeSet::new());
 }
 
-/// A damaged block may have contained a write that the node coordinated and that no other replica has received yet. A
-/// delayed frame can still deliver that write. If a new write had the same dot, the replicas would treat the two as the
-/// same write and drop one.
+/// A damaged block may have contained one of the node's own writes that no other replica has received yet. A delayed
+/// frame can still deliver that write. If a new write had the same dot, the replicas would treat the two as the same
+/// write and drop one.
 #[test]
 fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     let mut table = table(8 << 20);
@@ -135,8 +135,8 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
     assert!(before.len() == 1 && after.len() == 1 && before != after, "{before:?} {after:?}");
 }
 
-/// Another copy of a damaged write may exist as a hint that the node is unaware of. If a later write covered the
-/// damaged write, the replicas would discard that hint as outdated.
+/// A copy of a damaged write may survive in a hint without the node's knowledge. If a later write covered the damaged
+/// write, the replicas would discard that hint as outdated.
 #[test]
 fn after_a_table_repair_no_new_write_covers_a_lost_one() {
     let mut table = table_with(8 << 20, |config| config.limits.hints_bytes_max = 0);
@@ -275,7 +275,7 @@ fn keys_damaged_on_all_replicas_are_lost_but_can_be_written_again() {
     }
 }
 
-/// A restarted node's log ends with an invalid frame: either a write that was never synced, or a synced write that was
+/// A restarted node's log ends with an invalid frame: either a write that was never synced or a synced write that was
 /// later corrupted. The node cannot tell which, so it compares its data with every other replica's in the next round of
 /// exchanges.
 #[test]
@@ -320,7 +320,7 @@ fn a_node_whose_log_fails_halts_immediately() {
 }
 
 /// Hints are not replicated, so a damaged hint cannot be restored. The node drops the hint and reports the loss. Repair
-/// later delivers the write to the target.
+/// later delivers the write to the hint's target.
 #[test]
 fn a_hint_in_a_damaged_block_is_dropped_and_repair_delivers_its_write() {
     let mut table = table(8 << 20);

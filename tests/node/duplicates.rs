@@ -51,7 +51,8 @@ fn a_duplicate_halts_on_every_startup_and_does_not_disrupt_the_original() {
         assert!(table.facts.contains(&(3, Fact::DuplicateMet)));
         assert_eq!(table.get(3, "key").0, ["new"]);
 
-        // The operator keeps the duplicate instead. By now, the duplicate knows that its disk is missing writes.
+        // The operator stops the original and keeps the duplicate. By now, the duplicate knows that its disk is missing
+        // writes.
         table.crash(3);
         start_duplicate(&mut table, disk);
         table.advance(LONG);
@@ -73,7 +74,7 @@ fn a_node_can_move_to_another_address_with_or_without_its_disk() {
 
         let config = table.crash(4);
         table.boot(config).expect("the disk is intact");
-        assert_eq!(table.nodes[&4].look().duplicates().asking(), None, "the node remembers its new address");
+        assert_eq!(table.nodes[&4].look().duplicates().asking(), None, "the node forgot its new address");
     }
 }
 

@@ -46,7 +46,7 @@ fn a_hint_counts_towards_w_only_if_the_client_accepts_stand_ins() {
     assert!(matches!(outcome, Some(Outcome::Written { acks: 2, hints: 1, durable: 1, .. })), "{outcome:?}");
     let tag = table.ask(replicas[0], strict(put("{key}strict", "value")));
     table.deliver();
-    assert_eq!(hints(&table), 2, "the stand-in still stores a hint");
+    assert_eq!(hints(&table), 2, "the stand-in should still store a hint");
     assert!(!table.replies.contains_key(&tag));
     table.release_syncs(replicas[1], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, hints: 0, durable: 2, .. }));
@@ -146,7 +146,7 @@ fn an_expired_hint_is_dropped_and_reported() {
     assert_eq!(hints(&table), 0, "the hint must be deleted from disk too");
     table.heal();
     table.advance(Duration::from_secs(30));
-    assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"), "repair delivers the write instead");
+    assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"), "repair should deliver the write");
 }
 
 /// A hint that counted towards W does not expire, because it may be the only copy of the write besides the
@@ -184,8 +184,8 @@ fn stored_hints_never_exceed_their_size_limit() {
     assert_eq!((hints(&table), table.count(Fact::HintDropped), table.count(Fact::HintsFull)), (2, 2, 2));
 }
 
-/// A hint's target leaves the layout. The target's replacement now needs the write and may be unable to get it from any
-/// other node.
+/// A hint's target leaves the layout. The target's replacement now needs the write, and the hint may be the only
+/// available copy.
 #[test]
 fn a_hint_for_a_node_that_left_the_layout_goes_to_a_current_replica() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -290,8 +290,8 @@ fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     assert_eq!(table.peek(keeper, "key"), table.peek(replicas[0], "key"));
 }
 
-/// A hint's target is down. It is still a member but no longer a replica of the key. The hint goes to the new replica
-/// immediately instead of waiting for the target to return.
+/// A hint's target is down. The target is still a member but no longer a replica of the key. The hint goes to the new
+/// replica immediately instead of waiting for the target to return.
 #[test]
 fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
     let now = Table::with(6, |config| {
@@ -321,7 +321,7 @@ fn a_hint_does_not_wait_for_a_member_that_is_no_longer_a_replica() {
         assert_eq!(
             (hints(&table), table.count(Fact::HintRerouted)),
             (1, 0),
-            "the target is still a replica of the key"
+            "the hint should stay queued while its target is a replica of the key"
         );
         adopt(&mut table, more);
         table.advance(Duration::from_secs(8));

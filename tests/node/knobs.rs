@@ -133,7 +133,7 @@ fn cases() -> Vec<Case> {
 }
 
 impl Case {
-    /// Returns the options used alongside the one under test. With these options, only replicas count towards R and W,
+    /// Returns the options that accompany the option under test. They ensure that only replicas count towards R and W,
     /// unless the case tests `sloppy`.
     fn others(&self) -> Options {
         Options { sloppy: Some(self.knob.sloppy.is_some()), ..Options::default() }
@@ -181,8 +181,8 @@ fn every_knob_takes_effect_wherever_it_is_set() {
     }
 }
 
-/// By default, the node that the client contacts requires acknowledgements from all replicas, whereas the coordinating
-/// replica requires fewer.
+/// The forwarding node is configured to require acknowledgements from all replicas, whereas the coordinating replica is
+/// configured to require fewer.
 #[test]
 fn a_forwarded_write_keeps_the_options_of_the_forwarding_node() {
     let mut table = Table::with(5, |_| {});
@@ -255,8 +255,8 @@ fn pw_does_not_count_hints() {
     assert!(matches!(reply, Outcome::Written { acks: 3, hints: 1, durable: 2, .. }), "{reply:?}");
 }
 
-/// All replicas acknowledge a write while it is only in memory, and then they lose it. The client has accepted that
-/// risk, and the reply states that the write has not reached any disk.
+/// All replicas acknowledge a write while it is only in memory, and then lose it in a crash. The client has accepted
+/// that risk, and the reply states that the write has not reached any disk.
 #[test]
 fn a_write_with_dw_0_can_be_lost_and_its_reply_says_so() {
     let mut table = Table::new(3);

@@ -41,7 +41,7 @@ fn a_value_expires_on_every_node_and_can_be_written_again() {
         assert_eq!(values(&mut table, node, "k"), []);
     }
     table.request(3, put("k", "x", Expiry::Keep)).expect("written");
-    assert_eq!(values(&mut table, 1, "k"), [("x".into(), None)], "there is no expiry to keep");
+    assert_eq!(values(&mut table, 1, "k"), [("x".into(), None)], "the new value should have no expiry");
 }
 
 #[test]

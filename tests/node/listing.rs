@@ -57,7 +57,7 @@ fn every_node_lists_every_key_with_its_type_exactly_once() {
     assert!(matches!(table.request(2, delete), Some(Outcome::Written { result: 1, .. })));
     for (node, max) in [(1, 1000), (2, 7), (5, 1)] {
         let (keys, pages) = list(&mut table, node, max);
-        assert_eq!(keys.len(), written.len(), "each key is listed once");
+        assert_eq!(keys.len(), written.len(), "each key should be listed exactly once");
         assert_eq!(keys.into_iter().collect::<BTreeSet<_>>(), written);
         assert!(pages > 41 / 3 / usize::from(max) && pages <= 45, "{pages}");
     }
@@ -84,7 +84,7 @@ fn a_listing_is_complete_and_up_to_date_with_one_replica_unreachable() {
 }
 
 /// The replicas of two keys are back but have not yet received the hints for the writes they missed. For now, only the
-/// nodes holding the hints know that one key exists and the other was deleted.
+/// nodes holding the hints know that one key was created and the other deleted.
 #[test]
 fn a_listing_includes_hinted_writes() {
     let mut table = Table::new(7);
@@ -107,7 +107,7 @@ fn a_listing_includes_hinted_writes() {
     }
 }
 
-/// One replica is dead, and another is healthy but is considered silent.
+/// One replica is dead. Another is healthy, but the coordinator considers it silent.
 #[test]
 fn a_listing_queries_silent_replicas_but_waits_only_for_a_majority() {
     let mut table = Table::new(3);

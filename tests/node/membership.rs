@@ -72,11 +72,11 @@ fn an_isolated_node_withholds_its_accusations() {
         .iter()
         .filter(|member| member.state != Reachability::Down)
         .count();
-    assert_eq!(said, 5, "a lone node declares no member down");
+    assert_eq!(said, 5, "an isolated node should declare no member down");
 }
 
-/// One peer accuses healthy members in every frame, with arbitrary heartbeats. It still counts as only one observer,
-/// and no node relays its accusations.
+/// In every frame, one peer accuses healthy members and cites arbitrary heartbeats. The peer still counts as only one
+/// observer, and no node relays its accusations.
 #[test]
 fn one_lying_peer_cannot_get_a_member_declared_down() {
     let mut table = Table::new(5);
@@ -189,7 +189,7 @@ fn a_node_can_be_declared_lost_after_it_has_left() {
     table.advance(Duration::from_secs(60));
     let is_changing =
         |table: &Table| table.nodes[&1].look().placement().expect("formed").history().is_changing();
-    assert!(is_changing(&table), "the change waits for the departed node's data");
+    assert!(is_changing(&table), "the change should wait for the departed node's data");
     table.step(1, Input::Order(Orders::of(NodeId(4), Order::ForceLeave)));
     table.advance(Duration::from_secs(30));
     assert!(!is_changing(&table));

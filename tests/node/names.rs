@@ -20,7 +20,7 @@ use crate::table::{Table, at, edit, get, put_with};
 
 const CRASHES: u64 = 250;
 
-/// Increments the counter via `node` and returns the write's dot.
+/// Increments the counter through `node` and returns the write's dot.
 fn count(table: &mut Table, node: u64, level: Level) -> Dot {
     let request: Request = at(edit("key", None, Update::Count(1)), level);
     let tag = table.ask(node, request);
@@ -50,7 +50,7 @@ fn restart(table: &mut Table, node: u64) {
     table.boot(config).expect("it restarts");
 }
 
-/// The disk may be an old copy, and the writes that it lacks may survive on one replica or only in a hint.
+/// After a crash, a node's disk may be an old copy. The missing writes may survive only on one replica or in a hint.
 #[test]
 fn the_first_write_by_a_spare_actor_after_a_crash_waits_for_the_responsive_replicas_and_keepers() {
     let mut table = Table::new(4);
@@ -66,7 +66,7 @@ fn the_first_write_by_a_spare_actor_after_a_crash_waits_for_the_responsive_repli
     };
     write_and_list_queries(&mut table);
     restart(&mut table, replicas[0]);
-    assert_eq!(write_and_list_queries(&mut table), [0; 0], "a new spare actor covers no earlier write");
+    assert_eq!(write_and_list_queries(&mut table), [0; 0], "a new spare actor should need no queries");
     restart(&mut table, replicas[0]);
     assert_eq!(write_and_list_queries(&mut table), [replicas[1], others[0]]);
     assert_eq!(write_and_list_queries(&mut table), [0; 0]);
@@ -109,7 +109,7 @@ fn pitfall_7_a_clock_stays_small_no_matter_how_often_replicas_crash() {
         assert_eq!(counted(&mut table, node), dots.len() as i64, "through n{node}");
     }
     assert!(table.count(Fact::OwnWritesAsked) > 100 && table.count(Fact::SpareActorUsed) > 30);
-    assert_eq!(table.count(Fact::ActorRenewed), 0, "crashes account for every lost write");
+    assert_eq!(table.count(Fact::ActorRenewed), 0, "crashes should account for every lost write");
 }
 
 /// A replica loses its first write to a key, but the other replicas have that write. While cut off from them, the

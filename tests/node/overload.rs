@@ -76,7 +76,7 @@ fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
     assert!(!table.replies.contains_key(&tag), "an accepted write must wait for the disk");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 3, .. }));
-    // The replica that rejected the write receives it later as a hint.
+    // The replica that rejected the write later receives it through a hint.
     assert!(table.peek(replicas[2], "{key}4").is_empty());
     table.advance(Duration::from_secs(5));
     assert!(table.count(Fact::HintDelivered) > 0);
@@ -114,18 +114,18 @@ fn a_request_completes_once_all_live_replicas_have_responded() {
     for request in requests() {
         assert!(table.request(replicas[0], request).is_some());
     }
-    assert_eq!(open(&table), 3, "the third replica may still respond");
+    assert_eq!(open(&table), 3, "the requests should stay open for the third replica");
     table.advance(Duration::from_secs(8));
     let hints = table.count(Fact::HintStored);
     for request in requests() {
         assert!(table.request(replicas[0], request).is_some());
     }
-    assert_eq!(open(&table), 0, "the third replica is known to be down");
+    assert_eq!(open(&table), 0, "no request should wait for a replica known to be down");
     let kept = table.count(Fact::HintStored) - hints;
     assert_eq!(
         (table.count(Fact::StandInMissing), kept),
         (2, 2),
-        "there is no stand-in, so the coordinator keeps the hints"
+        "the coordinator should keep the hints because there is no stand-in"
     );
 }
 

@@ -21,7 +21,7 @@ fn a_write_is_acknowledged_only_once_it_is_on_w_disks() {
     table.slow_disks.extend(&replicas);
     let tag = table.ask(replicas[0], put("key", "value"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "no disk has the write yet");
+    assert!(!table.replies.contains_key(&tag), "the write was answered before it reached any disk");
     table.release_syncs(replicas[1], Ok(()));
     assert!(!table.replies.contains_key(&tag), "one disk is not a quorum");
     table.release_syncs(replicas[2], Ok(()));
@@ -168,8 +168,8 @@ fn a_forwarded_write_redelivered_after_a_restart_is_not_coordinated_again() {
     assert_eq!(table.get(others[0], "key").0, ["new"]);
 }
 
-/// A forwarded write carries its target replica's generation. If the replica has since restarted, it rejects the write
-/// immediately and reports its new generation so that the next forwarded write succeeds.
+/// A forwarded write carries its target replica's generation. If the replica has restarted in the meantime, it rejects
+/// the write immediately and reports its new generation so that the next forwarded write succeeds.
 #[test]
 fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds() {
     let mut table = Table::new(5);
@@ -181,7 +181,7 @@ fn a_write_forwarded_to_a_restarted_replica_fails_fast_and_the_next_one_succeeds
     let outcome = table.put(others[0], "key", "second");
     assert!(outcome.as_ref().is_some_and(|outcome| is_unknown(outcome, 0, 2)), "{outcome:?}");
     table.put(others[0], "key", "third");
-    assert_eq!(table.count(Fact::StaleForward), 1, "the third write carries the current generation");
+    assert_eq!(table.count(Fact::StaleForward), 1, "the third write should carry the current generation");
     table.advance(Duration::from_secs(3));
     assert!(matches!(table.put(others[0], "key", "fourth"), Some(Outcome::Written { .. })));
 }
@@ -203,7 +203,7 @@ fn a_forwarded_write_that_times_out_reports_what_its_coordinator_knows() {
 
 /// One node cannot reach a replica, but all other nodes can, so the replica is not declared down. The first write that
 /// the node forwards to this replica times out. After that, the node forwards all writes to the next replica until the
-/// first replica responds to another request.
+/// unreachable one responds to another request.
 #[test]
 fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     let mut table = Table::new(5);
@@ -230,8 +230,9 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     table.advance(Duration::from_secs(5));
     table.delivered.clear();
     assert!((0..3).all(|_| outcome(&mut table)));
-    // When it forwards the first of these writes, the node also probes the replica to see whether it has recovered.
-    assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` is preferred again");
+    // When it forwards the first of these writes, the node also probes `near` to see whether that replica has
+    // recovered.
+    assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` should be preferred again");
 }
 
 /// A node crashes and restarts while a replica is syncing a write that the node coordinated. The late acknowledgement
@@ -308,5 +309,5 @@ fn a_failed_sync_halts_the_node_and_leaves_write_outcomes_unknown() {
     table.release_syncs(replicas[0], Err(DiskError::Io));
     assert_eq!(table.halts[&replicas[0]], Halt::Storage(DiskError::Io));
     assert!(is_unknown(&table.replies[&tag], 2, 3));
-    assert_eq!(table.request(replicas[0], get("key")), None, "a halted node does nothing");
+    assert_eq!(table.request(replicas[0], get("key")), None, "a halted node should not reply");
 }

@@ -63,7 +63,7 @@ fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
     assert!(!table.replies.contains_key(&tag), "one of three replicas is not a quorum");
     table.heal();
     table.advance(Duration::from_millis(100));
-    assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the request is resent");
+    assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the request should be resent");
 }
 
 /// Only one replica has "new". If the read returned this value immediately, a crash of that replica could roll the
@@ -75,7 +75,7 @@ fn a_quorum_read_never_returns_data_that_a_later_one_could_miss() {
     table.slow_disks.insert(replicas[1]);
     let tag = table.ask(replicas[0], get("key"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "the value is not yet durable on a quorum");
+    assert!(!table.replies.contains_key(&tag), "the read should wait until the value is durable on a quorum");
     table.release_syncs(replicas[1], Ok(()));
     assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"new"[..]]));
     table.heal();
@@ -117,7 +117,7 @@ fn a_replica_returns_only_durable_data() {
     table.deliver();
     let tags: Vec<u64> = (1..=3).map(|node| table.ask(node, at(get("key"), Level::One))).collect();
     table.deliver();
-    assert!(tags.iter().all(|tag| !table.replies.contains_key(tag)), "no disk has the value");
+    assert!(tags.iter().all(|tag| !table.replies.contains_key(tag)), "reads should wait for a sync");
     let other = table.request(1, get("other"));
     assert!(other.is_some(), "a read of a different key must not wait for the sync");
     table.release_syncs(2, Ok(()));
@@ -133,7 +133,7 @@ fn a_replica_that_responds_late_is_still_repaired() {
     table.partition(&replicas[2..]);
     table.request(replicas[0], strict(put("key", "new")));
     table.heal();
-    assert_eq!(table.get(replicas[0], "key").0, ["new"], "two replicas suffice while the third is syncing");
+    assert_eq!(table.get(replicas[0], "key").0, ["new"], "two replicas should be enough for the read");
     assert_eq!(table.peek(replicas[2], "key").versions()[0].value, Some(Bytes::from("old")));
     assert_eq!(table.count(Fact::ReadRepaired), 0);
     table.release_syncs(replicas[2], Ok(()));
@@ -161,7 +161,7 @@ fn a_read_never_returns_data_older_than_its_context() {
     assert_eq!(values(table.request(replicas[1], strict(request)).as_ref()), Some(vec![&b"new"[..]]));
 }
 
-/// Only one replica has the value that the client has seen, and the coordinator treats this replica as silent. The
+/// Only one replica has the value that the client has seen. The coordinator considers that replica silent, but the
 /// replica is now reachable again and responds immediately.
 #[test]
 fn a_read_waits_for_a_silent_replica_if_no_other_can_satisfy_its_context() {
@@ -293,7 +293,7 @@ fn past_response_times_determine_how_long_a_read_waits() {
     table.delivered.clear();
     table.ask(others[0], get("key"));
     table.advance(Duration::from_millis(1));
-    assert_eq!(table.count(Fact::ReadSpeculated), 2, "both other replicas are queried");
+    assert_eq!(table.count(Fact::ReadSpeculated), 2, "both other replicas should be queried");
 }
 
 /// For a small value, a fingerprint saves too few bytes to justify waiting for a particular replica.
@@ -303,11 +303,11 @@ fn all_replicas_send_small_values_in_full() {
     let (replicas, others) = table.replicas("key");
     table.put(replicas[0], "key", "small");
     table.cut.extend(replicas[..1].iter().map(|&node| (node, others[0])));
-    assert_eq!(table.get(others[0], "key").0, ["small"], "the first replica need not respond");
+    assert_eq!(table.get(others[0], "key").0, ["small"], "the read should not need the first replica");
     assert_eq!(table.count(Fact::ReadSpeculated), 0);
 }
 
-/// A write, a read, a crash and another read. Each pair gives the node that receives the request and the node that is
+/// A write, a read, a crash and another read. Each tuple names the node that receives the request and the node that is
 /// cut off at the time (0 for none). Syncs on node `slow` stall until the end of the episode, unless that node crashes.
 #[derive(Clone, Copy, Debug)]
 struct Episode {
@@ -348,7 +348,7 @@ impl Reader {
         table.deliver();
     }
 
-    /// Collects any new replies and checks that each covers everything `shown` covered when its read started.
+    /// Collects any new replies and checks that each one covers `shown` as it was when the read started.
     fn check(&mut self, table: &Table) {
         for (tag, before) in std::mem::take(&mut self.open) {
             match table.replies.get(&tag) {

@@ -91,8 +91,8 @@ fn kv679_acknowledged_writes_survive_disk_loss() {
     trial.conclude();
 }
 
-/// A node restarts from an old copy of its disk. It resumes from the generation in that copy, so it reuses some
-/// generations.
+/// A node restarts from an old copy of its disk. It resumes from the generation stored in that copy, so it reuses some
+/// generation numbers.
 #[test]
 fn kv679_acknowledged_writes_survive_a_restore_from_backup() {
     let mut trial = Trial::new();
@@ -111,7 +111,7 @@ fn kv679_acknowledged_writes_survive_a_restore_from_backup() {
 
 /// `kv679_dataloss_fb`: a running node loses its copy of one key and then coordinates another write to that key. In
 /// this test, the node is reset together with its disk, so its actor stays the same. The node detects the loss when it
-/// finds that its peers hold writes that it coordinated but no longer has.
+/// finds its own missing writes on its peers.
 #[test]
 fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
     let mut trial = Trial::new();
@@ -121,10 +121,10 @@ fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
     trial.forget(&before);
     assert_eq!(trial.table.count(Fact::ActorRenewed), 0);
     trial.settle();
-    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "an exchange reveals the loss");
+    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "an exchange should reveal the loss");
     trial.write(1, "third", Level::Quorum);
     trial.write(1, "fourth", Level::Quorum);
-    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "one new actor is enough");
+    assert_eq!(trial.table.count(Fact::ActorRenewed), 1, "one new actor should be enough");
     trial.conclude();
 }
 
@@ -142,7 +142,7 @@ fn kv679_acknowledged_writes_survive_the_undetected_loss_of_a_key() {
     trial.table.request(1, at(put_with("another key", "value", None), Level::One));
     let renewed = trial.table.count(Fact::ActorRenewed);
     trial.write(1, "third", Level::Quorum);
-    assert_eq!(trial.table.count(Fact::ActorRenewed), renewed, "the loss goes undetected");
+    assert_eq!(trial.table.count(Fact::ActorRenewed), renewed, "the loss should go undetected");
     trial.conclude();
 }
 
@@ -180,7 +180,7 @@ fn kv679_a_node_that_relearns_only_some_of_its_writes_never_reuses_a_dot() {
     let op = kvsim::base::id::OpId(0);
     let message = Message::Store { op, key: Bytes::from("key"), siblings, early: false };
     trial.table.step(1, Input::Peer { from, message });
-    assert_eq!(trial.table.peek(1, "key").versions().len(), 1, "n1 has the first write again");
+    assert_eq!(trial.table.peek(1, "key").versions().len(), 1, "n1 should have the first write again");
     trial.write(1, "third", Level::One);
     trial.conclude();
 }
@@ -195,8 +195,8 @@ fn kv679_a_node_never_reuses_a_dot_when_a_context_covers_its_lost_writes() {
     trial.write(1, "second", Level::Quorum);
     trial.table.partition(&[1]);
     trial.forget(&before);
-    // The node asks the other replicas for its lost writes. None of them is reachable, so the node proceeds without
-    // those writes.
+    // The node asks the other replicas for its lost writes. None of those replicas is reachable, so the node proceeds
+    // without those writes.
     let tag = trial.table.ask(1, at(put_with("key", "third", Some(context)), Level::One));
     trial.table.advance(Duration::from_secs(1));
     let outcome = &trial.table.replies[&tag];
@@ -248,8 +248,8 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
         let reply = &table.replies[&tag];
         assert!(matches!(reply, Outcome::Rejected(_)), "through n{node}: {reply:?}");
     }
-    // The cluster accepts writes. The node with the new disk must not coordinate writes, but it does store them, so its
-    // acknowledgements count.
+    // The cluster still accepts writes. The node with the new disk must not coordinate them, but it does store them, so
+    // its acknowledgements count.
     let outcome = table.request(1, put_with("other", "value", Some(Bytes::default())));
     let Some(Outcome::Written { dot, acks: 2, .. }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(dot.actor.node, NodeId(3));
@@ -285,7 +285,7 @@ fn slots_that_were_rebuilt_before_a_restart_stay_complete() {
     assert_eq!(table.count(Fact::RebuildResumed), 1);
 }
 
-/// Two nodes have lost their disks. Each reports what it is missing, so neither waits for data that the other cannot
+/// Two nodes have lost their disks. Each reports which data it lacks, so neither waits for data that the other cannot
 /// send.
 #[test]
 fn two_nodes_that_lost_their_disks_rebuild_from_the_third() {
@@ -344,7 +344,7 @@ fn a_rebuild_fetches_a_large_replica_page_by_page() {
     table.disks.insert(1, SimDisk::new());
     table.boot(config).expect("it starts");
     table.advance(Duration::from_secs(8));
-    // The data fills six pages, and each of the two replicas then confirms that it has no more.
+    // The data fills six pages, and each of the two other replicas then confirms that it has nothing more to send.
     let pages = table.delivered.iter().filter(|sent| sent.1 == 1 && is_content(&sent.2)).count();
     assert!(pages >= 6 + 2 && table.count(Fact::RefetchContinued) >= 4, "{pages}");
     for number in 0..300 {

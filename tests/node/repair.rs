@@ -11,7 +11,7 @@ fn without_hints(nodes: u64) -> Table {
     Table::with(nodes, |config| config.limits.hints_bytes_max = 0)
 }
 
-/// Returns a cluster in which one replica has missed a write and no hint exists for it. Also returns an up-to-date
+/// Returns a cluster in which one replica has missed a write and no node holds a hint. Also returns an up-to-date
 /// replica and the stale one.
 fn with_a_stale_replica() -> (Table, u64, u64) {
     let mut table = without_hints(5);
@@ -118,8 +118,8 @@ fn a_node_with_a_full_disk_receives_only_one_batch_per_comparison() {
     assert!(table.count(Fact::ExchangeFull) > 0 && table.count(Fact::ExchangeContinued) == 0);
 }
 
-/// The cost of an exchange depends on how much the replicas differ. When they are in sync, each sends one message per
-/// round.
+/// The cost of an exchange depends on how much the replicas differ. When they are in sync, each replica sends one
+/// message per round.
 #[test]
 fn replicas_that_agree_send_one_message_per_round() {
     let mut table = Table::new(3);

@@ -49,7 +49,7 @@ fn a_retry_through_any_node_returns_the_original_write() {
     dot(table.put(replicas[1], "key", "newer"));
     assert_eq!(dot(table.request(replicas[2], named(put("key", "value"), 1))), first);
     assert_eq!(table.get(replicas[0], "key").0, ["newer"]);
-    assert_ne!(dot(table.request(replicas[0], named(put("key", "value"), 2))), first, "another request");
+    assert_ne!(dot(table.request(replicas[0], named(put("key", "value"), 2))), first, "ID was ignored");
 }
 
 /// The first attempt at a write reached only one disk, and the reply said so. The retry must not be acknowledged until
@@ -67,11 +67,11 @@ fn a_retry_completes_a_write_that_missed_its_quorum() {
     };
     let again = table.ask(replicas[0], request.clone());
     table.deliver();
-    assert!(!table.replies.contains_key(&again), "the write is still on only one disk");
+    assert!(!table.replies.contains_key(&again), "the retry was answered while only one disk had the write");
     table.heal();
     assert_eq!(dot(table.request(replicas[0], request)), first);
     assert_eq!(table.get(replicas[1], "key").0, ["value"]);
-    // Although the outcome was unknown, the reply's context lets a later write replace this one.
+    // Although the outcome was unknown, a later write can use the reply's context to replace the value.
     table.request(replicas[1], put_with("key", "after", Some(context)));
     assert_eq!(table.get(replicas[2], "key").0, ["after"]);
 }
@@ -104,8 +104,8 @@ fn two_coordinators_handling_the_same_request_produce_one_write() {
 }
 
 /// A write's first coordinator is cut off, a second coordinator acknowledges the retry, and another write then
-/// overwrites the value. When the first coordinator reconnects, its copy of the value must not reappear on any replica,
-/// either as a sibling or as a set member.
+/// overwrites the value. When the first coordinator reconnects, its copy of the old value must not reappear on any
+/// replica, either as a sibling or as a set member.
 #[test]
 fn a_first_attempt_does_not_reappear_after_its_retry_was_replaced() {
     let mut table = Table::new(3);

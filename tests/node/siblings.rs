@@ -115,7 +115,7 @@ fn every_node_returns_the_last_written_sibling_first() {
     }
 }
 
-/// A delete with an empty context replaces none of the values, but it is newer than all of them.
+/// A delete with an empty context replaces no siblings, but it is newer than all of them.
 #[test]
 fn a_read_reports_whether_the_last_write_was_a_delete() {
     let (mut table, replicas) = with_siblings();
@@ -135,8 +135,8 @@ fn stamps(table: &mut Table, node: u64) -> Vec<u64> {
     table.peek(node, "key").versions().iter().map(|version| version.stamp.0).collect()
 }
 
-/// Nodes adopt timestamps that are slightly ahead of their own clocks, so that timestamps follow causality. Without a
-/// limit, a single broken clock would permanently skew every node's timestamps.
+/// Nodes adopt timestamps that are slightly ahead of their own clocks, so that timestamps follow causality. If this
+/// lead were unlimited, a single broken clock would permanently skew every node's timestamps.
 #[test]
 fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     let mut table = Table::new(3);
@@ -154,9 +154,9 @@ fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     table.put(1, "key", "far ahead");
     table.put(2, "key", "after that");
     assert_eq!(stamps(&mut table, 2), [table.now.0]);
-    assert_eq!(table.get(3, "key").0, ["after that"], "causality takes precedence over timestamps");
+    assert_eq!(table.get(3, "key").0, ["after that"], "causality should override timestamps");
     assert_eq!(table.count(Fact::StampRefused), 1);
     table.ahead.clear();
     table.put(1, "key", "put right");
-    assert_eq!(stamps(&mut table, 1), [table.now.0 + 1], "the node ignores its own future timestamp as well");
+    assert_eq!(stamps(&mut table, 1), [table.now.0 + 1], "the node should ignore its own future timestamp");
 }

@@ -104,7 +104,7 @@ fn a_request_to_the_only_stand_in_is_retried() {
         table.cut.extend(link);
         let op = table.ask(replicas[0], request.clone());
         table.advance(Duration::from_millis(250));
-        assert_eq!(table.replies.get(&op), None, "only one of two nodes has responded");
+        assert_eq!(table.replies.get(&op), None, "the request should wait for a second response");
         table.cut.retain(|one| !link.contains(one));
         table.advance(Duration::from_millis(400));
         let reply = table.replies.get(&op);
@@ -135,7 +135,7 @@ fn a_read_skips_a_replica_that_responds_but_does_not_store_the_result() {
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }
 
-/// The stand-ins have no hints for a key, but that does not prove that the key is absent.
+/// A key may exist even though the stand-ins have no hints for it.
 #[test]
 fn a_read_that_reaches_no_replica_fails_instead_of_reporting_a_missing_key() {
     let mut table = Table::new(5);
@@ -159,8 +159,8 @@ fn a_read_that_reaches_no_replica_fails_instead_of_reporting_a_missing_key() {
     assert_eq!(table.get(others[1], "key").0, ["newer"]);
 }
 
-/// In a three-node cluster, no node can stand in for a replica, so the read spends up to a quarter of its timeout
-/// waiting for the replicas.
+/// In a three-node cluster, no node can stand in for a replica, so a read spends up to a quarter of its timeout waiting
+/// for the replicas.
 #[test]
 fn a_read_waits_for_briefly_paused_replicas_if_no_node_can_stand_in() {
     let mut table = Table::new(3);
@@ -170,7 +170,7 @@ fn a_read_waits_for_briefly_paused_replicas_if_no_node_can_stand_in() {
     replicas[1..].iter().for_each(|&node| table.put_to_sleep(node));
     let read = table.ask(replicas[0], get("key"));
     table.advance(Duration::from_millis(300));
-    assert_eq!(table.replies.get(&read), None, "the read may wait up to half a second");
+    assert_eq!(table.replies.get(&read), None, "the read should wait for up to half a second");
     replicas[1..].iter().for_each(|&node| table.wake(node));
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }

@@ -23,7 +23,7 @@ fn alone() -> (Table, Vec<u64>, Vec<u64>) {
 fn cut_off(table: &mut Table, others: &[u64]) {
     table.partition(others);
     table.advance(Duration::from_secs(8));
-    // The two nodes have usually exchanged accusations by now. If not, give them a few more seconds.
+    // The two isolated nodes have usually exchanged accusations by now. If not, give them a few more seconds.
     let is_down = |table: &Table| others.iter().all(|node| table.nodes[node].look().down().count() == 3);
     for _ in 0..8 {
         if !is_down(table) {
@@ -62,7 +62,7 @@ fn two_stand_ins_accept_a_write_when_no_replica_is_reachable() {
     assert_eq!(
         hints(&table, &others),
         [2, 1],
-        "each node keeps one hint, and the coordinator keeps the third because no stand-in is left"
+        "each node should keep one hint, and the coordinator should also keep the third"
     );
     assert_eq!(table.count(Fact::StoodIn), 1);
     hand_over(&mut table, &others);
@@ -87,7 +87,7 @@ fn a_write_that_requires_a_replica_is_rejected_when_none_is_reachable() {
     zoned.options.zones = Some(1);
     assert_eq!(table.request(others[0], zoned), unavailable(Knob::Zones, 0, 1));
     let all = table.request(others[0], at(put("key", "value"), Level::All));
-    assert_eq!(all, unavailable(Knob::W, 2, 3), "each stand-in takes the place of one replica");
+    assert_eq!(all, unavailable(Knob::W, 2, 3), "each stand-in should count as one replica");
     assert_eq!((hints(&table, &others), table.count(Fact::StoodIn)), (vec![0, 0], 0));
 }
 
@@ -110,9 +110,9 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     others.iter().for_each(|&node| assert!(table.slow_disks.insert(node)));
     let first = table.ask(others[0], at(put("key", "first"), Level::One));
     table.deliver();
-    assert!(!table.replies.contains_key(&first), "nothing is on disk yet");
+    assert!(!table.replies.contains_key(&first), "the write was answered before it reached any disk");
     table.end_syncs(others[1]);
-    assert!(!table.replies.contains_key(&first), "only the other node has its hint on disk");
+    assert!(!table.replies.contains_key(&first), "the coordinator should wait for its own hint to sync");
     table.end_syncs(others[0]);
     written(table.replies.get(&first).cloned());
     let second = table.ask(others[0], at(put("key", "second"), Level::One));
@@ -125,11 +125,11 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
         table.boot(config).expect("it restarts");
     }
     hand_over(&mut table, &others);
-    assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write survives the loss of one hint");
+    assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write should survive losing one hint");
 }
 
-/// A stand-in knows of a write only if it still holds the write's hint or the client's context covers the write. It
-/// forgets the writes it has handed off but must not reuse their dots.
+/// A stand-in knows of a write only if it still holds the write's hint or the client's context covers the write. The
+/// stand-in forgets the writes it has handed off but must not reuse their dots.
 #[test]
 fn a_stand_in_replaces_only_its_own_hints_and_values_that_the_client_has_seen() {
     let (mut table, replicas, others) = alone();
@@ -141,7 +141,7 @@ fn a_stand_in_replaces_only_its_own_hints_and_values_that_the_client_has_seen() 
 
     cut_off(&mut table, &others);
     let (third, _) = written(table.request(others[0], put_with("key", "third", Some(context))));
-    assert_ne!(third.actor, second.actor, "no hints for the key remain, so its dots are forgotten");
+    assert_ne!(third.actor, second.actor, "a stand-in with no hints for the key should use a new actor");
     hand_over(&mut table, &others);
     assert_eq!(table.get(replicas[0], "key").0, ["third"]);
 
@@ -150,7 +150,7 @@ fn a_stand_in_replaces_only_its_own_hints_and_values_that_the_client_has_seen() 
     assert_ne!(fourth.actor, third.actor);
     hand_over(&mut table, &others);
     assert_eq!(table.get(replicas[0], "key").0, ["fourth", "third"]);
-    assert_eq!(table.count(Fact::ActorRenewed), 0, "no write was lost, so no new actor is needed");
+    assert_eq!(table.count(Fact::ActorRenewed), 0, "an actor was renewed although no write was lost");
 }
 
 /// The two stand-ins take turns coordinating writes. Each learns of the previous write from the hints that one of them
@@ -180,7 +180,7 @@ fn a_stand_in_never_reuses_a_dot_when_given_a_stale_context() {
     assert!(third != first && third != second, "{third} repeats {first} or {second}");
     hand_over(&mut table, &others);
     let values = table.get(replicas[0], "key").0;
-    assert_eq!(values, ["third", "second"], "the client had not seen the second write");
+    assert_eq!(values, ["third", "second"], "the unseen second write should survive");
 }
 
 /// After a restart, a stand-in has forgotten its most recent dots but still has its hints.

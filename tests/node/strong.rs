@@ -59,7 +59,7 @@ fn a_change_takes_one_round_trip_and_one_sync_while_a_read_needs_no_sync() {
     ] {
         assert_eq!(cost(&mut table, home, request.clone()), (4, 3), "{request:?}");
     }
-    assert_eq!(cost(&mut table, other, put(KEY, "7")), (6, 3), "forwarding takes two more frames");
+    assert_eq!(cost(&mut table, other, put(KEY, "7")), (6, 3), "forwarding should add two frames");
     assert_eq!(cost(&mut table, other, get(KEY)), (4, 0));
 }
 
@@ -165,9 +165,8 @@ fn once_read_an_unfinished_change_is_visible_to_every_majority() {
     }
 }
 
-/// Only the home has accepted its proposal, so the other two replicas evaluate a condition without seeing that
-/// proposal. They then change the key, and the old proposal must not surface when the home returns (cf.
-/// scylladb/scylladb#6299).
+/// The home's proposal has reached no other replica, so the other two evaluate a condition without seeing the proposal.
+/// They then change the key, and the old proposal must not surface when the home returns (cf. scylladb/scylladb#6299).
 #[test]
 fn an_abandoned_proposal_does_not_surface_after_a_failed_condition_and_a_later_change() {
     let (mut table, [home, one, other]) = cluster();
@@ -206,5 +205,5 @@ fn a_change_takes_three_round_trips_once_the_home_is_known_to_be_silent() {
     table.delivered.clear();
     assert!(matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. })));
     let asked = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Register { .. }));
-    assert_eq!(asked.count(), 3, "a rejected prepare, a successful prepare and a vote");
+    assert_eq!(asked.count(), 3, "expected a rejected prepare, a successful prepare and a vote");
 }

@@ -99,7 +99,8 @@ fn a_member_that_is_down_blocks_the_sweep() {
     assert_eq!((storing(&mut table, "key"), table.get(3, "key").0), (vec![], vec![]));
 }
 
-/// After a sweep, a key's clock no longer needs entries for older writes, and the next write to the key prunes them.
+/// After a sweep, a key's clock no longer needs entries for older writes, so the next write to the key prunes those
+/// entries.
 #[test]
 fn the_next_write_after_a_sweep_prunes_the_clock() {
     let mut table = table();

@@ -1,4 +1,4 @@
-//! Tests for transfers: a new replica receives everything it needs exactly once.
+//! Tests for transfers: a new replica receives all of its data exactly once.
 
 use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;

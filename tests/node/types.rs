@@ -74,7 +74,7 @@ fn increments_on_both_sides_of_a_partition_add_up_without_siblings() {
     heal(&mut table);
     for node in replicas {
         assert_eq!(leaf(&mut table, node, "hits"), Some(Leaf::Counter(103)), "at n{node}");
-        assert_eq!(table.peek(node, "hits").parts().len(), 3, "one part per coordinator");
+        assert_eq!(table.peek(node, "hits").parts().len(), 3, "expected one part per coordinator");
     }
 }
 
@@ -88,11 +88,11 @@ fn a_set_member_added_concurrently_with_its_removal_is_kept() {
     let take = |member: &str| edit("tags", None, Update::TakeOut(Bytes::from(member)));
     assert_eq!(result(table.request(replicas[0], take("a"))), 1);
     assert_eq!(result(table.request(replicas[0], take("b"))), 1);
-    assert_eq!(result(table.request(replicas[2], at(add("tags", "b"), Level::One))), 0, "there already");
+    assert_eq!(result(table.request(replicas[2], at(add("tags", "b"), Level::One))), 0, "counted as new");
     heal(&mut table);
     for node in replicas {
         assert_eq!(leaf(&mut table, node, "tags"), set(&["b"]), "at n{node}");
-        assert_eq!(table.peek(node, "tags").parts().len(), 1, "no tombstone at n{node}");
+        assert_eq!(table.peek(node, "tags").parts().len(), 1, "a tombstone remains at n{node}");
     }
 }
 
@@ -128,7 +128,7 @@ fn wrong_type_edits_are_rejected_while_mixed_types_are_reported_and_can_be_overw
     let refused = Some(Outcome::Rejected(Rejection::Type { holds }));
     assert_eq!(table.request(replicas[0], add("key", "m")), refused);
     let beside = table.request(replicas[0], put_with("key", "plain", Some(Bytes::default())));
-    assert_eq!(beside, refused, "a plain value that replaces nothing would become a sibling of the counter");
+    assert_eq!(beside, refused, "a plain value must not become a sibling of the counter");
     table.request(replicas[2], at(add("key", "m"), Level::One));
     heal(&mut table);
     let mixed = Some(Outcome::Rejected(Rejection::Type { holds: Holds::Leaf(Kind::Set) }));
@@ -139,12 +139,11 @@ fn wrong_type_edits_are_rejected_while_mixed_types_are_reported_and_can_be_overw
     assert!(matches!(table.put(replicas[1], "key", "new"), Some(Outcome::Written { .. })));
     assert_eq!(table.get(replicas[0], "key").0, ["new"]);
     assert!(matches!(table.request(replicas[0], delete("key", None)), Some(Outcome::Written { .. })));
-    assert_eq!(result(table.request(replicas[1], count("key", 4))), 4, "a deleted key has no type");
+    assert_eq!(result(table.request(replicas[1], count("key", 4))), 4, "a delete should clear the type");
 }
 
-/// A client reads a counter at quorum, then sends a delete to a replica that does not have the counter and so cannot
-/// tell which increments to delete. If that replica accepted the delete, those increments would reappear with the next
-/// increment.
+/// A client reads a counter at quorum, then sends a delete to a replica that does not have the counter. That replica
+/// cannot tell which increments to remove. If it accepted the delete, the next increment would bring the old ones back.
 #[test]
 fn a_delete_with_a_context_is_refused_until_its_coordinator_has_the_counter() {
     let (mut table, replicas) = split("hits");

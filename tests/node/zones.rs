@@ -61,8 +61,9 @@ fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
     }
 }
 
-/// A client contacts a node that cannot reach its zone's only replica, although all other nodes can reach it. A replica
-/// in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy the request.
+/// A client contacts a node that is cut off from the only replica in its zone. All other nodes can reach that replica.
+/// A replica in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy the
+/// request.
 #[test]
 fn local_quorum_applies_to_the_zone_of_the_client_not_of_the_coordinator() {
     let mut table = three_zones();
@@ -87,7 +88,7 @@ fn local_quorum_applies_to_the_zone_of_the_client_not_of_the_coordinator() {
         table.advance(Duration::from_secs(10));
     }
     assert!(refused > 6, "{refused}");
-    assert_eq!(acknowledged, 0, "the only replica in the client's zone has not synced yet");
+    assert_eq!(acknowledged, 0, "a write was acknowledged before the replica in the client's zone synced");
 }
 
 /// All zones are cut off from each other. Each zone still serves `local-quorum` requests, but not those that need

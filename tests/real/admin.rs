@@ -56,7 +56,7 @@ fn operators_can_see_whether_a_node_is_ready_to_serve_requests() {
     let http = all[0].1;
     eventually("the port", || TcpStream::connect(http).ok());
     assert_eq!(get(http, "/health", ""), (200, "healthy\n".into()));
-    assert_eq!(get(http, "/ready", ""), (503, "not ready\n".into()), "the cluster has not formed yet");
+    assert_eq!(get(http, "/ready", ""), (503, "not ready\n".into()), "the node was ready too early");
     all[1..].iter_mut().for_each(|(node, _)| node.start());
     all.iter().for_each(|(node, _)| node.await_members(3));
     eventually("a ready node", || (get(http, "/ready", "").0 == 200).then_some(()));

@@ -52,7 +52,7 @@ fn set(client: &mut Client, key: &str, value: &str) {
     assert_eq!(client.insist(&[&QUORUM[..], &["SET", key, value]].concat()), Value::from("OK"));
 }
 
-/// A node is backed up and then acknowledges a write, as does one other replica. That replica then goes down, and the
+/// After a node is backed up, it and a second replica acknowledge a write. The second replica then goes down, and the
 /// node is restored from the backup. The restored node and the third replica both lack the write, and together they
 /// would form a quorum. No reads may be served until the replica with the write comes back.
 #[test]

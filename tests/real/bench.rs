@@ -36,7 +36,7 @@ fn a_benchmark_counts_the_requests_that_the_node_served() {
         let [first, second] = kinds.map(|kind| count(&result, kind));
         assert!(first > 0 && second > 0, "{result}");
         assert_eq!(result["operations"], first + second);
-        // The 50 keys are written first. Each read-modify-write takes two requests.
+        // The benchmark first writes the 50 keys. Each read-modify-write takes two requests.
         let twice = if mix == "f" { second } else { 0 };
         assert_eq!(answered, 50 + first + second + twice, "{result}");
         assert_eq!((&result["missing"], &result["errors"]), (&Json::from(0), &serde_json::json!({})));
@@ -45,7 +45,7 @@ fn a_benchmark_counts_the_requests_that_the_node_served() {
 
     // A read-only benchmark gets no hits if its keys are missing.
     assert_eq!(node.connect().call(&["DEL", "bench:000000000000"]), Value::Integer(1));
-    // On a busy machine, so short a run may end before the first reply.
+    // On a busy machine, such a short run may end before the first reply.
     let result = eventually("a reply", || {
         let result = bench(ports[0], &["--mix", "get", "--keys", "1", "--loaded", "--duration", "100ms"]);
         (result["operations"] != 0).then_some(result)

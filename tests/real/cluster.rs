@@ -114,7 +114,7 @@ fn a_write_succeeds_while_its_only_replica_is_down() {
     assert!(!put(&key, "available", &mut client).is_error());
     assert_eq!(nodes[0].info("fact_stood_in"), 1);
     assert_eq!(put(&key, "quorum", &mut client), refusal, "a stand-in is not a replica");
-    assert_eq!(client.call(&["GET", &key]), Value::from("kept"), "the hint serves the read");
+    assert_eq!(client.call(&["GET", &key]), Value::from("kept"), "the read should find the hint");
 
     nodes[1].start();
     eventually("hint delivery", || {
@@ -138,8 +138,8 @@ fn contexts_resolve_siblings_and_pipelines_keep_their_order() {
     let Value::Array(both) = client.call(&["KV.GET", "cart"]) else { panic!("expected an array") };
     assert_eq!(both.len(), 3, "{both:?}");
     let Value::Text(context) = &both[0] else { panic!("the context must be text: {both:?}") };
-    assert_eq!(both[1..], ["bread", "milk"].map(Value::from), "the last written value comes first");
-    assert_eq!(client.call(&["GET", "cart"]), Value::from("bread"), "GET returns the last written value");
+    assert_eq!(both[1..], ["bread", "milk"].map(Value::from), "the newest value should come first");
+    assert_eq!(client.call(&["GET", "cart"]), Value::from("bread"), "GET should return the newest value");
     let resolve = ["KV.PUT", "cart", "milk, bread", "CONTEXT", context];
     let Value::Array(written) = client.call(&resolve) else { panic!("expected an array") };
     assert_eq!(written[2], Value::Integer(1));
@@ -176,8 +176,8 @@ fn signal(name: &str, process: &str) {
     assert!(Command::new("kill").args([name, process]).status().expect("kill starts").success());
 }
 
-/// A manually restarted node is not a child process of `kvnode dev`, so it outlives `kvnode dev`, which must not remove
-/// its data.
+/// A manually restarted node is not a child process of `kvnode dev`, so it keeps running after that command exits. The
+/// command must not remove the node's data.
 #[test]
 fn a_dev_cluster_keeps_the_data_of_a_node_that_is_still_running() {
     let (mut process, mut lines, rows) = dev(1);

@@ -23,7 +23,7 @@ fn list<'a>(yaml: &'a Yaml<'a>) -> &'a [Yaml<'a>] {
     yaml.as_vec().unwrap_or_else(|| panic!("{yaml:?} is not a list"))
 }
 
-/// Asserts that these environment variables alone form a valid node configuration with no unknown settings.
+/// Asserts that the given environment variables alone form a valid node configuration with no unknown settings.
 fn check(variables: &BTreeMap<String, String>) {
     let output = kvnode(&["config", "check"]).env_clear().envs(variables).output().expect("kvnode starts");
     let error = String::from_utf8_lossy(&output.stderr);

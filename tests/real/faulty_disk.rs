@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
 
-/// Starts a node whose disk is controlled by files in `scratch`: it hangs while `hang` exists and is full while `full`
-/// exists.
+/// Starts a node with a faulty disk. Two files in `scratch` control the disk: it hangs while `hang` exists and is full
+/// while `full` exists.
 fn node(scratch: &Scratch) -> Node {
     let library = scratch.0.join("faulty_disk.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/real/faulty_disk.c");

@@ -35,8 +35,8 @@ impl Drop for Scratch {
 /// while the node is down.
 pub fn free_ports(count: usize) -> Vec<u16> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // The process ID selects the first port, so concurrent test processes rarely want the same port at the same time.
-    // One process never hands out a port twice: the port may belong to a node that another test has stopped.
+    // The process ID selects the first port, so concurrent test processes rarely compete for a port. A process never
+    // hands out a port twice, because the port may belong to a node that another test has stopped.
     let first = std::process::id() % 200 * 100;
     let ports =
         std::iter::repeat_with(|| 10_000 + ((first + NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000) as u16);
@@ -185,7 +185,7 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Returns the values of `key` stored locally on the node that `client` is connected to.
+/// Returns the values that the connected node stores locally for `key`.
 pub fn held(client: &mut Client, key: &str) -> Vec<Value> {
     let Value::Array(versions) = client.call(&["KV.PEEK", key]) else { panic!("expected an array") };
     let value = |version: &Value| match version {

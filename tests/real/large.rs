@@ -1,4 +1,4 @@
-//! Tests with the largest values that `limits.value_max` can be set to allow.
+//! Tests for large values, with `limits.value_max` at its maximum.
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held};
 
@@ -16,7 +16,7 @@ fn key(number: usize) -> String {
     format!("{{large}}{number}")
 }
 
-/// Two nodes accept large values while the third is down. When that node comes back, it receives all the values.
+/// Two nodes accept large values while the third is down. After a restart, the third node receives all the values.
 #[test]
 fn large_values_reach_a_replica_that_was_down() {
     let scratch = Scratch::new();
@@ -57,8 +57,7 @@ fn refusal(reply: &Value) -> &str {
     text
 }
 
-/// Every command that would push a value over the limit leaves it unchanged and returns an error that names the
-/// setting.
+/// If a command would push a value over the limit, the value stays unchanged and the error names the setting.
 #[test]
 fn commands_that_exceed_the_limit_are_refused() {
     let scratch = Scratch::new();

@@ -55,7 +55,7 @@ impl Roamer {
         eventually(&format!("success of {args:?}"), || self.ask(args))
     }
 
-    /// Sends a command that accesses the lock and records the operation that `act` derives from the reply.
+    /// Sends a lock command and records the operation in the history. `act` derives that operation from the reply.
     fn record(&mut self, args: &[&str], act: impl FnOnce(Option<&Value>) -> Option<Act>) -> Option<Value> {
         let start = Instant::now();
         let reply = self.ask(args);

@@ -80,7 +80,7 @@ fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
     let status = settled(&process, 2);
     assert_eq!(status["replicas_now"], 1);
     write_all(&process);
-    // Both members have received requests, and neither had to forward any of them.
+    // Both members have received requests, and neither had to forward any.
     for member in status["members"].as_array().expect("a list") {
         let node = member["node"].as_str().expect("an identifier");
         let info = process.connect().call(&["INFO", "DEFAULT", node]);

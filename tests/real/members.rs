@@ -16,7 +16,7 @@ pub fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Returns `count` nodes that use the first node as their only seed.
+/// Returns `count` nodes. The first node is the only seed.
 fn nodes(scratch: &Scratch, count: usize) -> Vec<Node> {
     let ports = free_ports(2 * count);
     let node = |number: usize| {

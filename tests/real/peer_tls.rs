@@ -63,7 +63,7 @@ fn only_nodes_with_a_peer_certificate_can_join() {
     }
     let mut anonymous = own.connect(first.peer, None).expect("a handshake");
     let answer = anonymous.write_all(b"kvp\x01\x00").and_then(|()| anonymous.read_exact(&mut [0; 2]));
-    assert!(answer.is_err(), "a greeting without a certificate gets no reply");
+    assert!(answer.is_err(), "a greeting without a certificate must get no reply");
     assert_eq!(first.info("members_up"), 2);
 }
 
@@ -90,7 +90,7 @@ fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {
     second.await_members(2);
 }
 
-/// These combinations occur while a live cluster migrates from a secret to certificates.
+/// The tested combinations occur while a live cluster migrates from a secret to certificates.
 #[test]
 fn a_node_with_a_secret_and_a_certificate_accepts_either() {
     let scratch = Scratch::new();

@@ -139,6 +139,6 @@ fn every_node_lists_all_keys(a: &mut Client, b: &mut Client) {
     keys.sort_unstable();
     assert_eq!(keys.len(), 600);
     keys.dedup();
-    assert_eq!(keys.len(), 600, "each key is listed once");
+    assert_eq!(keys.len(), 600, "each key must be listed only once");
     assert_eq!(say(a, "DBSIZE"), ":600");
 }

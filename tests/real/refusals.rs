@@ -75,7 +75,7 @@ fn a_node_whose_port_is_in_use_creates_no_data_directory() {
     drop(taken);
 }
 
-/// If a data directory is in use or belongs to another cluster or node, the node rejects it and leaves it untouched.
+/// If a data directory is in use or belongs to another cluster or node, `kvnode` rejects it and leaves it untouched.
 #[test]
 fn the_data_directory_of_another_node_is_refused_and_left_unchanged() {
     let scratch = Scratch::new();

@@ -59,7 +59,7 @@ fn a_node_with_the_wrong_secret_is_rejected_and_logs_the_reason() {
         assert_eq!(stranger.info("layout"), 0);
     }
     assert_eq!(nodes[0].info("members_up"), 2);
-    assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node without a secret is rejected");
+    assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node with no secret must be rejected");
 }
 
 /// Proxies all connections on `port` to `target`, recording only the traffic sent to `target`.
@@ -158,7 +158,7 @@ fn clients_and_tools_need_the_password_if_one_is_set() {
     let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], more);
     node.start();
 
-    // Unauthenticated clients tie up every connection. The node must still accept a new client.
+    // Unauthenticated clients occupy every connection slot. The node must still accept a new client.
     let idle: Vec<Client> = (0..8).map(|_| node.connect()).collect();
     let mut client = node.connect();
     assert_eq!(client.call(&["SET", "k", "v"]), Value::from("-NOAUTH Authentication required."));

@@ -36,7 +36,7 @@ fn concurrent_changes_through_all_nodes_are_applied_one_at_a_time() {
         let threads = [0, 1, 2].map(|number| scope.spawn(move || change(number)));
         threads.into_iter().flat_map(|thread| thread.join().expect("every change succeeds")).unzip()
     });
-    assert_eq!(olds.len(), 3 * CHANGES, "each value is replaced once");
+    assert_eq!(olds.len(), 3 * CHANGES, "each value must be replaced only once");
     assert!(lengths.into_iter().eq(1..=3 * CHANGES as i64));
     let last = call(&mut nodes[1].connect(), "GETDEL strong:swapped");
     assert!(!olds.contains(last.bytes()));

@@ -80,7 +80,7 @@ fn outside() -> IpAddr {
     socket.local_addr().expect("the socket is connected").ip()
 }
 
-/// Returns a node, not yet started, that listens for clients on all interfaces and uses the certificate `node.crt`.
+/// Configures, but does not start, a node that listens for clients on all interfaces and uses `node.crt`.
 fn node(scratch: &Scratch, authority: &Authority, more: &str) -> (Node, SocketAddr) {
     let ports = free_ports(2);
     let more = format!(
@@ -128,7 +128,7 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     let refusal = "-DENIED this node requires a client certificate";
     assert_eq!(anonymous.call(ping), Value::from(refusal));
     let mut local = authority.client(node.client, None).expect("a handshake");
-    assert_eq!(local.call(ping), Value::from("PONG"), "local clients do not need a certificate");
+    assert_eq!(local.call(ping), Value::from("PONG"), "local clients should not need a certificate");
     let stranger = Authority::new(&scratch, "stranger");
     stranger.sign("client");
     fs::copy(authority.path("ca.crt"), stranger.path("ca.crt")).expect("the file is writable");
@@ -150,7 +150,7 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
         assert!(client.receive().expect("a reply") == Value::from(&*value));
     }
 
-    assert_eq!(get(http, "/health", "").0, 200, "probes need no TLS");
+    assert_eq!(get(http, "/health", "").0, 200, "probes should not need TLS");
     assert_eq!(get(http, "/metrics", "").0, 403);
     let [with, without] =
         [Some("client"), None].map(|name| authority.connect(http, name).expect("a handshake"));

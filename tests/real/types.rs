@@ -1,4 +1,4 @@
-//! Tests for counters, sets, registers and maps through a Redis client.
+//! Tests that access counters, sets, registers and maps through a Redis client.
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
@@ -35,7 +35,7 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         let (Value::Text(dot), context) = (full.at("dot").clone(), full.at("context").bytes()) else {
             panic!("{full:?}")
         };
-        // The stored write has the same dot.
+        // The stored write has the same dot as the reply.
         let peeked = format!("{:?}", b.call(&["KV.PEEK", &key]));
         assert!(peeked.contains(&dot), "{dot}: {peeked}");
 

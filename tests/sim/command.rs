@@ -22,7 +22,7 @@ impl Folder {
         self.variant(LIGHT, name, replaced)
     }
 
-    /// Writes the scenario at the path `original` to a file, applying the given substitutions.
+    /// Copies the scenario file `original`, applying the given substitutions.
     fn variant(&self, original: &str, name: &str, replaced: &[(&str, &str)]) -> PathBuf {
         let mut text = fs::read_to_string(original).expect("the scenario exists");
         for (from, to) in replaced {
@@ -84,7 +84,7 @@ pub fn json(output: &Output) -> Value {
 pub const SMALL: &str = "tests/sim/small.toml";
 pub const LIGHT: &str = "tests/sim/light.toml";
 
-/// A scenario that fails even though the store works as intended, because quorums do not provide linearizability.
+/// A scenario that fails because quorums do not provide linearizability. The store works as intended.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
                           [network]\nloss = \"0.1%\"\n\n\
                           [clients]\ncount = 4\nkeys = 2\nthink = { min = \"1ms\", max = \"10ms\" }\n\
@@ -326,8 +326,8 @@ fn a_saved_history_passes_its_check_and_a_forged_one_fails() {
     assert!(finding["text"].as_str().is_some_and(|text| text.ends_with("which was never written")));
 }
 
-/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other. These
-/// misses are allowed by the scenario, which `kvsim check` finds in the history's directory.
+/// During the partition, clients on both sides read and write, so reads on one side miss writes on the other.
+/// `kvsim check` finds the scenario in the history's directory, and that scenario allows such stale reads.
 #[test]
 fn a_history_is_checked_against_the_guarantees_of_its_scenario() {
     let folder = Folder::new("sloppy");

@@ -1,4 +1,4 @@
-//! Tests that flip bits in nodes' tables under client load. The cluster must repair the tables.
+//! Tests that flip bits in nodes' tables while clients send requests. The cluster must repair the tables.
 
 use std::sync::Arc;
 
@@ -23,8 +23,7 @@ fn rot(world: &mut World, node: usize) -> usize {
     files.filter(|&file| disk.flip_bit(file, 1600)).collect::<Vec<_>>().len()
 }
 
-/// Returns a run in which bits are flipped in the tables of `nodes` while clients are writing and frames are being
-/// dropped.
+/// Runs a simulation and flips bits in the tables of `nodes` while clients write and the network drops frames.
 fn run_with_rot(nodes: &[usize], seed: u64) -> Simulation {
     let text = std::fs::read_to_string(crate::file("small.toml")).expect("the scenario exists");
     let mut scenario = Scenario::read(&text, "small").expect("a scenario");
@@ -69,7 +68,7 @@ fn replicas_repair_the_tables_of_a_node_under_load() {
     }
 }
 
-/// Each of the two nodes requests its damaged data from the other. Data may be lost in this test, because no fault
+/// Each of the two nodes asks the other for a copy of the damaged data. Data may be lost in this test, because no fault
 /// budget limits the damage.
 #[test]
 fn two_nodes_with_damage_in_the_same_range_do_not_wait_for_each_other() {

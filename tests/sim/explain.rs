@@ -85,7 +85,7 @@ fn the_explanation_of_a_healed_copy_continues_in_the_copy() {
     ] {
         assert!(told.contains(part), "{part}: {output:?}");
     }
-    // The restart is attributed to the crash, and it has the same event number in the debugger.
+    // The restart is attributed to the crash and has the same event number in the debugger as in the explanation.
     let explained = json(&kvsim(["explain", path, "--seed", "1", "--json"]));
     let last = explained["copied_after"].as_u64().expect("a number");
     assert_eq!(explained["needed"]["marks"][(last + 1).to_string()], "^", "{explained}");

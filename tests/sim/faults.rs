@@ -39,7 +39,7 @@ start = "2s"
 
 /// The clients' load, which completes the `[clients]` table of [`CALM`].
 const FULL: &str = "think = { min = \"10ms\", max = \"40ms\" }\nvalue_bytes = { min = 16, max = 256 }\n";
-/// A quarter of the requests. The values are four times as large, so that the nodes write as many tables.
+/// A load with a quarter of the requests. The values are four times as large, so the nodes write just as many tables.
 const QUARTER: &str = "think = { min = \"40ms\", max = \"160ms\" }\nvalue_bytes = { min = 64, max = 1024 }\n";
 const LOAD: &str = if cfg!(debug_assertions) { QUARTER } else { FULL };
 
@@ -155,7 +155,7 @@ fn node_slowdowns_take_effect_and_are_tolerated() {
     ]);
 }
 
-/// The errors strike only a few percent of the disk operations, so this test needs the full load.
+/// The injected errors affect only a few percent of the disk operations, so this test needs the full load.
 #[test]
 fn disk_failures_take_effect_and_are_tolerated() {
     let ended = family_under(
@@ -278,7 +278,7 @@ fn a_swarm_picks_different_fault_kinds_for_different_seeds_and_reports_them() {
     assert!((1..50).map(on).all(|on| (3..21).contains(&on)));
 }
 
-/// For each of its aims, the adversary finds a target in at least one run, and every run stays identical to its twin.
+/// The adversary finds a target for each aim in at least one run, and every run stays identical to its twin.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
 fn the_adversary_finds_a_target_for_every_aim() {

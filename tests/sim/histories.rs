@@ -1,5 +1,5 @@
 //! Runs the checks on small histories with known results. The header of each file in `histories/` states what the
-//! checks must find and which guarantees are violated.
+//! checks must find and which guarantees the history violates.
 
 use std::collections::BTreeSet;
 use std::fs;

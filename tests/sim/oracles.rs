@@ -105,7 +105,7 @@ fn tamper(ops: &mut [Op], draws: &mut Stream) {
     }
 }
 
-/// Returns whether the store could have produced these responses. A write that has neither a response nor a context may
+/// Returns whether the store could have produced these responses. A write with neither a response nor a context may
 /// have replaced any set of other writes, so this function tries up to 2^18 combinations of such sets.
 fn is_possible(ops: &[Op]) -> bool {
     let free: Vec<usize> = (0..ops.len())
@@ -120,7 +120,7 @@ fn is_possible(ops: &[Op]) -> bool {
             What::Read(_) => Set::new(),
         })
         .collect();
-    // For each write in `free`, `choice` has one bit per write that it may have replaced.
+    // Each bit of `choice` says whether one write in `free` replaced one other write.
     let bits = free.len() * ops.len();
     (0..1u64 << bits.min(18)).any(|choice| {
         for (place, &number) in free.iter().enumerate() {
@@ -218,7 +218,7 @@ fn the_context_and_visibility_checks_agree_with_an_exhaustive_search() {
         // two responses.
         assert!(!passes || possible || !is_known, "seed {seed}: false negative: {ops:#?}");
         // A plain write may get two dots. The checks can therefore attribute an unexplained dot to a plain write with
-        // an unknown outcome, but this search cannot.
+        // an unknown outcome, but the exhaustive search cannot.
         let takes_two = ops.iter().any(|op| matches!(op.what, What::Write(None)) && op.told.is_none());
         right += u32::from(possible);
         wrong[usize::from(takes_two)] += u32::from(!possible);

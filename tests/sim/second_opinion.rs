@@ -1,6 +1,6 @@
 //! Cross-checks the simulator's linearizability checker against an independent one from the `todc-utils` crate. Both
-//! check histories from simulated clients that used strong keys during node and link failures. The checkers must find
-//! these histories linearizable and must reach the same verdict on randomly corrupted copies.
+//! check histories of operations on strong keys during simulated node and link failures. The checkers must find these
+//! histories linearizable and must reach the same verdict on randomly corrupted copies.
 //!
 //! This file specifies the behaviour of strong keys independently, using only `src/manual/replication.md`.
 
@@ -44,7 +44,7 @@ struct State {
 #[derive(Clone, Debug)]
 enum Act {
     Read(Seen),
-    /// A write that was rejected because the key no longer matched what the client had seen.
+    /// A write that was rejected because the key had changed since the client last saw it.
     Refused(Seen),
     Write {
         change: Change,
@@ -144,7 +144,7 @@ fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     Some((context.clone(), Seen { value, revision }))
 }
 
-/// Returns the operations on a key as calls and responses. `contexts` maps each context to its corresponding state.
+/// Returns the operations on a key as calls and responses. `contexts` maps each context to its state.
 fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> History<Act> {
     // All attempts at a request count as a single update. Only the last attempt can have been acknowledged.
     let mut attempts: BTreeMap<RequestId, (Instant, usize)> = BTreeMap::new();

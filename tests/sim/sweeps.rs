@@ -25,7 +25,7 @@ fn sweep(folder: &Folder, results: &str, arguments: &[&str]) -> (i32, String) {
 fn scenarios(folder: &Folder) -> [PathBuf; 2] {
     let short = [
         ("duration = \"10s\"", "duration = \"3s\"\nheal_every = \"0s\""),
-        // In so short a run, rarer faults would have no effect with some seeds.
+        // The run is so short that rarer faults would have no effect for some seeds.
         ("loss = \"0.5%\"\nduplication = \"0.5%\"", "loss = \"5%\"\nduplication = \"5%\""),
         ("start = \"2s\"", "start = \"1s\""),
         ("at = \"4s\", for = \"3s\"", "at = \"1500ms\", for = \"1s\""),
@@ -100,7 +100,7 @@ fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     assert!(told.contains("0 of 2 runs"), "{told}");
 }
 
-/// The test requests a million seeds to ensure that it kills a running sweep.
+/// The test requests a million seeds so that the sweep is still running when it is killed.
 #[test]
 fn a_killed_sweep_keeps_its_finished_runs() {
     let folder = Folder::new("killed");
@@ -123,7 +123,7 @@ fn a_killed_sweep_keeps_its_finished_runs() {
     assert_eq!(object["seeds"], finished, "{told}");
 }
 
-/// The ledger ends with a torn line, as if the process had been killed while it recorded the third run.
+/// The ledger ends with a torn line, as if the process had been killed while recording the third run.
 #[test]
 fn a_resumed_sweep_gives_the_same_result_as_an_uninterrupted_one() {
     let folder = Folder::new("resume");

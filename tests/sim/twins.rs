@@ -19,7 +19,7 @@ const FORMING: Duration = Duration::from_secs(2);
 /// tests do not check them.
 fn hurried(path: &Path) -> Arc<Scenario> {
     let text = fs::read_to_string(path).expect("the scenario is readable");
-    // A generated scenario is replaced by a single one that has many clients and allows every kind of fault.
+    // For a generated scenario, draw a single instance that has many clients and allows every kind of fault.
     let busy = || format!("{text}\n[run]\nduration = \"60s\"\n[clients]\n[swarm]\n");
     let text = if swarm::is_drawn(&text) { swarm::draw(&busy(), 1).expect("a valid file") } else { text };
     let mut scenario = Scenario::read(&text, "hurried").expect("a shipped scenario is valid");

@@ -107,7 +107,7 @@ fn adding_clients_does_not_affect_the_existing_ones() {
     assert_eq!(first_of_client_0(1), first_of_client_0(4));
 }
 
-/// With R = W = 1 and clients that switch nodes, a client needs a session to be sure of seeing its own writes.
+/// With R = W = 1 and clients that switch nodes, a client needs a session to guarantee read-your-writes.
 #[test]
 fn clients_with_sessions_see_their_own_writes() {
     let judged = |sessions| {

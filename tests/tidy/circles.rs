@@ -96,7 +96,7 @@ fn leaves<'a>(tree: &[Token<'a>]) -> Vec<(usize, Words<'a>, &'a str)> {
 #[derive(Clone)]
 enum Named<'a> {
     Module(Words<'a>),
-    /// An item in the file at this path.
+    /// An item, identified by the path of the file that defines it.
     Item(&'a str),
     /// The path imported by a `use` declaration in the module.
     Alias(Words<'a>),
@@ -289,7 +289,7 @@ fn circles(imports: &Imports) -> Vec<String> {
     findings
 }
 
-/// Checks which cycles are found in a synthetic source tree.
+/// Asserts that a synthetic source tree contains exactly the `expected` cycles.
 #[track_caller]
 fn expect(files: &[(&str, &str)], expected: &[&str]) {
     let files: Vec<_> = files.iter().map(|(file, code)| (format!("src/{file}"), blank(code))).collect();

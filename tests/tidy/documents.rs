@@ -113,6 +113,6 @@ fn everything_listed_in_the_pitfall_table_exists() {
             }
         }
     }
-    assert_eq!(rows.len(), 31, "one row per pitfall");
+    assert_eq!(rows.len(), 31, "the table should have one row per pitfall");
     finish(findings);
 }

@@ -12,7 +12,7 @@ mod encoded;
 mod source;
 
 /// The top-level modules of `src` (`src/NAME` or `src/NAME.rs`): each module's name, its layer, and the other modules
-/// in that layer that it may import. A module may import any module in a lower layer.
+/// it may import from that layer. A module may import any module in a lower layer.
 const LAYERS: &[(&str, u8, &[&str])] = &[
     ("base", 0, &[]),
     ("disk", 1, &[]),
@@ -59,7 +59,7 @@ const BANS: &[(&str, &str)] = &[
     (concat!("FIX", "ME"), "finished code, or a note in the manual"),
 ];
 
-/// Words that may each appear in only one file. Outside the core, only `bincode` is restricted.
+/// Words that are each restricted to one file. Outside the core, the rule applies only to `bincode`.
 const DOORS: &[(&str, &str)] = &[("bincode", "src/base/codec.rs"), ("HashMap", "src/base/map.rs")];
 
 /// Type names that several modules may define, because the module name disambiguates them.
@@ -111,7 +111,7 @@ fn lower_layers_never_import_higher_ones() {
     finish(findings);
 }
 
-/// Returns a finding for each line in `folder`, other than unit tests, that refers to one of the `banned` modules.
+/// Returns a finding for each line in `folder` that refers to one of the `banned` modules. Ignores unit tests.
 fn references(folder: &str, banned: &[String]) -> Vec<String> {
     let sources: Vec<_> =
         sources().iter().filter(|source| source.path.with_extension("").starts_with(folder)).collect();
@@ -127,7 +127,7 @@ fn references(folder: &str, banned: &[String]) -> Vec<String> {
     findings
 }
 
-/// Every mechanism may use the replica, where it stores its data.
+/// The replica is exempt from this rule, because every mechanism stores its data there.
 #[test]
 fn a_mechanism_never_uses_a_sibling() {
     const MECHANISMS: [&str; 7] =

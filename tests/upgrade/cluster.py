@@ -1,4 +1,4 @@
-"""Helpers for running real nodes on the loopback interface, and a minimal client."""
+"""A minimal client, and helpers for running real nodes on the loopback interface."""
 import json
 import os
 import re

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Records a build's frames and files in tests/upgrade/VERSION, for the tests in tests/node/formats.rs.
+"""Saves a build's frames and files to tests/upgrade/VERSION for the tests in tests/node/formats.rs.
 
     tests/upgrade/record.py KVNODE
 """

@@ -19,7 +19,7 @@ REFUSALS = "the peer has version|frame version|no correct node sends|invalid mes
 
 
 class Writer(threading.Thread):
-    """Writes through random nodes and records the expected reply to each read."""
+    """Writes keys through random nodes and records what a later read of each key must return."""
 
     def __init__(self, name, nodes):
         super().__init__(name=name, daemon=True)

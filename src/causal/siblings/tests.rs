@@ -38,14 +38,14 @@ fn versions_evolve_as_in_the_dynamo_paper() {
     assert_eq!(d3.clock().to_string(), "{n1/0:2 n2/0:1}");
     let d4 = put(&d2, z, d2.clock(), "D4");
     assert_eq!(d4.clock().to_string(), "{n1/0:2 n3/0:1}");
-    assert_eq!(d3.clock().partial_cmp(d4.clock()), None, "D3 and D4 conflict");
+    assert_eq!(d3.clock().partial_cmp(d4.clock()), None, "D3 and D4 should conflict");
 
     let both = merged(&d3, &d4);
     assert_eq!(values(&both), [b"D3", b"D4"]);
     let d5 = put(&both, x, both.clock(), "D5");
     assert_eq!(d5.clock().to_string(), "{n1/0:3 n2/0:1 n3/0:1}");
     assert_eq!(values(&d5), [b"D5"]);
-    assert_eq!(merged(&d5, &merged(&d3, &d4)), d5, "the reconciled version replaces both siblings");
+    assert_eq!(merged(&d5, &merged(&d3, &d4)), d5, "the reconciled version should replace both siblings");
 }
 
 /// Each client has seen only its own last write. With one version vector per value and one actor per server, siblings
@@ -63,19 +63,19 @@ fn stale_contexts_do_not_multiply_siblings() {
         }
         let mut values = values(&stored);
         values.sort_unstable();
-        assert_eq!(values, [b"0", b"1", b"2"], "each client's last write survives");
+        assert_eq!(values, [b"0", b"1", b"2"], "each client's last write should survive");
     }
 }
 
-/// A replica compares each incoming write with its stored data.
+/// A replica compares its stored data with each incoming write.
 #[test]
 fn a_replica_returns_stored_data_not_covered_by_a_write() {
     let old = put(&Siblings::default(), 1, &Clock::EMPTY, "old");
     let write = put(&old, 1, old.clock(), "write");
-    assert_eq!(old.beside(&write), None, "the write covers the old value");
-    assert_eq!(write.beside(&write), None, "a duplicate write covers itself");
+    assert_eq!(old.beside(&write), None, "the write should cover the old value");
+    assert_eq!(write.beside(&write), None, "a duplicate write should cover itself");
     let newer = put(&write, 2, write.clock(), "newer");
-    assert_eq!(newer.beside(&write), None, "the write has already been superseded");
+    assert_eq!(newer.beside(&write), None, "a superseded write should need no stored data");
     let unknown = put(&old, 2, old.clock(), "unknown");
     for stored in [unknown.clone(), merged(&unknown, &write)] {
         let beside = stored.beside(&write).expect("the write does not cover the unknown value");
@@ -91,7 +91,7 @@ fn concurrent_writes_survive_a_delete() {
     let written = put(&base, 2, base.clock(), "concurrent");
     assert_eq!(values(&merged(&deleted, &written)), [b"concurrent"]);
     assert_eq!(merged(&deleted, &written).versions().len(), 2);
-    assert_eq!(values(&merged(&deleted, &base)), Vec::<&[u8]>::new(), "deleted values stay deleted");
+    assert_eq!(values(&merged(&deleted, &base)), Vec::<&[u8]>::new(), "deleted values should stay deleted");
 }
 
 #[test]
@@ -104,11 +104,11 @@ fn the_winning_write_does_not_depend_on_merge_order() {
     };
     let (a, b) = (written(1, 7, Some("a")), written(2, 7, Some("b")));
     let last = |siblings: &Siblings| siblings.last_written().and_then(|version| version.value.clone());
-    assert_eq!(last(&merged(&a, &b)), Some(Bytes::from("b")), "if stamps tie, the larger dot wins");
+    assert_eq!(last(&merged(&a, &b)), Some(Bytes::from("b")), "if stamps tie, the larger dot should win");
     assert_eq!(last(&merged(&b, &a)), Some(Bytes::from("b")));
     let later = merged(&b, &written(1, 8, Some("later")));
-    assert_eq!(last(&later), Some(Bytes::from("later")), "the stamp takes precedence over the dot");
-    assert_eq!(last(&merged(&later, &written(3, 9, None))), None, "a delete may be the last write");
+    assert_eq!(last(&later), Some(Bytes::from("later")), "the stamp should take precedence over the dot");
+    assert_eq!(last(&merged(&later, &written(3, 9, None))), None, "the later delete should win");
 }
 
 #[test]
@@ -163,12 +163,12 @@ fn a_retried_write_does_not_reappear_after_it_was_replaced() {
     alone.put(named(0, 1), Some(base.clock()), value("twice"));
     others.put(named(2, 1), Some(base.clock()), value("twice"));
     let both = merged(&alone, &others);
-    assert_eq!(both.versions().len(), 2, "neither attempt was replaced");
+    assert_eq!(both.versions().len(), 2, "both attempts should survive");
     let seen = others.clock().clone();
     others.write(actor(1), &seen, WallTime(0), value("newer"));
     assert_eq!(values(&merged(&alone, &others)), [b"newer"]);
     assert_eq!(merged(&alone, &others), merged(&others, &alone));
-    // The same holds if a client that has seen only the second attempt writes to a replica that holds both attempts.
+    // The result is the same if the replica holds both attempts but the client has seen only the second.
     let mut met = both;
     met.write(actor(1), &seen, WallTime(0), value("newer"));
     assert_eq!(values(&met), [b"newer"]);
@@ -186,9 +186,9 @@ fn a_retry_that_replaces_its_first_attempt_is_kept() {
     assert_eq!(values(&merged(&alone, &others)), [b"v"]);
 }
 
-/// A newer value had replaced the first attempt. The retry had no context and its coordinator had not seen the first
-/// attempt, so the retry replaced that newer value. Dropping the retry along with the first attempt would leave no
-/// value at all.
+/// A newer value had replaced the first attempt. The retry's coordinator had not seen that attempt, so it applied the
+/// retry, which had no context and therefore replaced the newer value. Dropping the retry along with the first attempt
+/// would leave no value at all.
 #[test]
 fn a_retry_that_replaced_a_newer_value_is_kept() {
     let value = |value: &str| Some(Bytes::from(value));
@@ -259,7 +259,7 @@ fn played(acts: &[Act]) -> Played {
 }
 
 impl Played {
-    /// Returns whether `by` has seen a write from a different request that covered `dot`.
+    /// Returns whether `by` has seen a write that covered `dot` and belonged to a different request.
     fn is_replaced(&self, dot: Dot, by: &Siblings) -> bool {
         let request = self.writes[&dot].0;
         let known = self.writes.iter().filter(|(other, _)| by.clock().covers(**other));
@@ -327,7 +327,7 @@ proptest! {
         prop_assert_eq!(merged(&a, &a), a);
     }
 
-    /// Siblings behave the same whether they borrow or own their values.
+    /// Siblings behave identically whether they borrow or own their values.
     #[test]
     fn borrowed_siblings_behave_like_owned_ones(acts in acts(), number in 0usize..4) {
         let played = played(&acts);

@@ -1,4 +1,4 @@
-//! The counter type: a PN counter. Each actor keeps one part holding the sum of all the increments (positive or
+//! The counter type: a PN counter. Each actor keeps one part, which holds the sum of all the increments (positive or
 //! negative) that the actor has ever applied. The counter's value is the sum of these parts.
 //!
 //! *Deletes.* A delete cannot simply drop the parts, because an actor that has not yet received the delete keeps
@@ -10,9 +10,9 @@
 //!
 //! *Retries.* A client that receives no reply retries its request, possibly through a different coordinator that has
 //! not seen the first attempt. Two actors then apply the same increment. To detect this, each actor keeps the request
-//! IDs of its most recent increments, and an increment applied by several actors counts towards the value only once.
-//! The actor with the larger identifier subtracts the duplicate from its own total on its next increment. Until then,
-//! both actors keep the ID.
+//! IDs of its most recent increments, and an increment applied by several actors counts towards the value only once. On
+//! its next increment, the actor with the larger identifier subtracts the duplicate from its own total. Until then,
+//! both actors keep the request ID.
 //!
 //! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so there are still two cases in which a
 //! retried increment can be double-counted. In the first, the original coordinator applies [`RECENT_MAX`] more
@@ -115,7 +115,7 @@ impl<'a> Counter<'a> {
         self.cleared.get(actor).map_or(0, |cleared| cleared.total)
     }
 
-    /// Returns the increments that `actor` has applied since the last delete and whose IDs are still stored.
+    /// Returns `actor`'s increments since the last delete, excluding those whose IDs are no longer stored.
     fn steps(&self, actor: &Actor) -> impl Iterator<Item = &Step> {
         let since = self.cleared.get(actor).map_or(0, |cleared| cleared.upto);
         let recent = self.counted.get(actor).map_or(&[][..], |(_, counted)| &counted.recent);
@@ -132,7 +132,7 @@ impl<'a> Counter<'a> {
     }
 
     /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also
-    /// applied, as long as the total does not exceed twice that limit.
+    /// applied, as long as the number of IDs does not exceed twice that limit.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
         let others = || self.counted.keys().filter(|&other| other != actor);
         let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));

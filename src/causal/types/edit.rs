@@ -29,7 +29,7 @@ pub enum Update {
     Assign(Bytes),
     /// Deletes the field, regardless of its type.
     Clear,
-    /// Sets the key's expiry time; `None` means never. Also applies to keys with plain values.
+    /// Sets the key's expiry time, or removes it if `None`. Also applies to keys with plain values.
     Expire(Option<WallTime>),
 }
 
@@ -97,7 +97,7 @@ pub fn edits_are_valid(edits: &[Edit], bytes_max: usize) -> bool {
 }
 
 impl<V: Value> SiblingsOf<V> {
-    /// Returns the dot of this request's write, or `None` if the key has no record of the request.
+    /// Returns the dot of the write made by request `id`, or `None` if the key has no record of the request.
     pub fn coordinated(&self, id: RequestId) -> Option<Dot> {
         let counted = || self.parts().iter().find_map(|part| part.step(id));
         self.done().find(id).or_else(counted)
@@ -135,7 +135,7 @@ impl Siblings {
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
         let mut dot = Dot::default();
-        // A field that held only a counter is not new, so it is subtracted from the number of fields added.
+        // A field that held only a counter is not new, so it must not count as an added field.
         let mut result = -next.clear_counters(write, edits);
         for (at, edit) in edits.iter().enumerate() {
             // An edit with the same field and type as the previous edit needs no separate check.

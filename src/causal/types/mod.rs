@@ -4,8 +4,8 @@
 //! concurrent removal, and a *register* that returns the last value written. Almeida, Shoker and Baquero describe these
 //! types in "Delta State Replicated Data Types" (2018, section 7). A key can also hold a map, in which each field has
 //! one of these types. Every value consists of parts, each with a dot covered by the key's clock. The types differ only
-//! in which parts a write replaces. The same merge function therefore works for plain siblings and for all of these
-//! types, and is always commutative, associative and idempotent.
+//! in which parts a write replaces. A single commutative, associative and idempotent merge function therefore works for
+//! plain siblings and for all of these types.
 //!
 //! | write | the new part contains | replaced parts, if the coordinator has seen them |
 //! |---|---|---|

@@ -13,8 +13,8 @@ use crate::causal::dot::{Actor, Dot};
 /// The maximum number of request IDs that an actor normally keeps per counter. If other actors applied some of the same
 /// increments, the actor keeps those IDs as well, up to twice this limit in total.
 pub const RECENT_MAX: usize = 128;
-/// The maximum magnitude of a total. This is 2^37 times the largest increment, so no realistic sum comes close. The sum
-/// of all actors' totals for a key fits in an `i128`.
+/// The maximum magnitude of an actor's total. The limit is 2^37 times the largest increment, so no realistic sum comes
+/// close. The sum of all actors' totals for a key fits in an `i128`.
 pub(super) const TOTAL_MAX: i128 = 1 << 100;
 
 /// The contribution of one write to a value of a convergent type, identified by the write's dot.
@@ -107,14 +107,14 @@ impl TypedPart {
         !matches!(self.content, PartContent::Expires(_))
     }
 
-    /// Returns the dot of this request's increment, if the part contains it.
+    /// Returns the dot of the increment made by request `id`, if the part contains that increment.
     pub fn step(&self, id: RequestId) -> Option<Dot> {
         let PartContent::Counted(counted) = &self.content else { return None };
         let step = counted.recent.iter().find(|step| step.id == id)?;
         Some(Dot { actor: self.dot.actor, counter: step.counter })
     }
 
-    /// Returns a copy with every dot, including those in the content, mapped through `change`.
+    /// Returns a copy in which `change` has been applied to every dot, including those in the content.
     pub(in crate::causal) fn with_dots(&self, change: impl Fn(Dot) -> Dot) -> TypedPart {
         let mut next = TypedPart { dot: change(self.dot), ..self.clone() };
         match &mut next.content {

@@ -22,8 +22,8 @@ pub enum Leaf {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum View {
     Leaf(Leaf),
-    /// The fields of a map, sorted by name. A field that clients concurrently created with two different types appears
-    /// once per type.
+    /// The fields of a map, sorted by name. If clients concurrently created a field with two different types, the field
+    /// appears once per type.
     Map(Vec<(Bytes, Leaf)>),
 }
 

@@ -59,7 +59,8 @@ enum Change {
     /// Recover a cluster that has permanently lost half or more of its members.
     ///
     /// Writes held only by the missing nodes are lost, including changes to strong keys. Make sure that those nodes are
-    /// no longer running: if they are merely partitioned off, anything that clients write to them will be lost too.
+    /// no longer running: if they are merely isolated by a partition, anything that clients write to them will be lost
+    /// too.
     Force {
         /// The complete list of unresponsive nodes, as shown by `status`.
         #[arg(value_name = "NODE")]

@@ -36,7 +36,7 @@ pub struct Settings {
     seed: Vec<String>,
 }
 
-/// The configuration arguments, for commands that also accept the file as a positional argument.
+/// The configuration arguments for commands that also accept the configuration file as a positional argument.
 #[derive(Debug, Args)]
 pub struct Given {
     /// The configuration file; equivalent to --config FILE.
@@ -108,7 +108,7 @@ fn from_environment() -> String {
     text
 }
 
-/// Runs a configuration query, prints the result and returns the exit code.
+/// Runs a `kvnode config` subcommand, prints the result and returns the exit code.
 #[allow(clippy::print_stdout, reason = "the answer is the command's output")]
 pub fn answer(question: Question) -> ExitCode {
     let (Shown { given, json }, all) = match question {

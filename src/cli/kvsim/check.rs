@@ -1,4 +1,4 @@
-//! `kvsim check`: runs the checks that need only an operation history.
+//! `kvsim check`: runs the checks that require nothing but an operation history.
 
 use std::format;
 use std::path::Path;

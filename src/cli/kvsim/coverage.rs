@@ -1,6 +1,6 @@
 //! Sweep coverage: the facts that occurred during a sweep, and the (fact, fault kind) pairs that occurred together.
 //!
-//! A sweep that no longer reaches a rare code path still passes but proves less. CI therefore runs a fixed range of
+//! If a sweep stops reaching a rare code path, it still passes but proves less. CI therefore runs a fixed range of
 //! seeds and compares the resulting coverage with a checked-in baseline. The comparison fails if a fact or pair that is
 //! common in the baseline no longer occurs at all.
 

@@ -15,7 +15,7 @@ use crate::sim::report::Setting;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::shrink::listing;
 
-/// A run with more operations than this is shrunk first.
+/// A run with more operations than this is shrunk before it is explained.
 const OPERATIONS_MAX: usize = 20;
 
 pub(super) fn explain(typed: &Explain) -> Result<u8, String> {

@@ -60,7 +60,7 @@ impl Head {
     }
 
     /// Returns the ledger's default path. The path does not depend on the `kvsim` build, so a different build finds the
-    /// same ledger and rejects it.
+    /// existing ledger and refuses to resume it.
     pub fn default_path(&self) -> PathBuf {
         let swept = Head { build: String::new(), ..self.clone() };
         let name = format!("sweep-{}.jsonl", json::hash(checksum(0, to_line(&swept).as_bytes())));
@@ -109,7 +109,7 @@ impl Ledger {
         begin().map_err(|error| load::complain(path, &error))
     }
 
-    /// Reopens the ledger at `path` and returns its runs, or creates the ledger if it does not exist.
+    /// Reopens the ledger at `path` and returns its runs. Creates the ledger if it does not exist.
     pub fn resume(path: &Path, head: &Head) -> Result<(Ledger, Vec<Line>), String> {
         // If a sweep was killed just after it started, even the first line of its ledger may be incomplete. In that
         // case, the ledger is recreated.

@@ -46,7 +46,7 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     if !swarm::is_drawn(&text) {
         return read(path, text);
     }
-    // Generating a scenario for a single seed is enough to validate the file.
+    // To validate the file, it is enough to generate the scenario for one seed.
     Ok(Loaded { text: text.clone(), ..read(path, draw(path, &text, 0)?)? })
 }
 
@@ -119,7 +119,7 @@ pub(super) fn complain(path: &Path, error: &std::io::Error) -> String {
 
 /// Returns the command line that reproduces a run.
 pub(super) fn replay_line(path: &Path, ended: &Ended) -> String {
-    // Only a determinism check can produce this verdict, so the replay command needs the same option.
+    // Only a determinism check can detect nondeterminism, so the replay command must enable that check.
     let twin = if ended.verdict == Verdict::Nondeterminism { " --check-determinism" } else { "" };
     format!("kvsim run {} --seed {}{twin}", quoted(path), ended.seed)
 }

@@ -57,7 +57,7 @@ pub(super) fn merge(typed: &Merge) -> Result<u8, String> {
     Ok(if missing > 0 && code == 0 { BAD_INPUT } else { code })
 }
 
-/// Adds a run. If two files contain different results for the same run, its verdict becomes `nondeterminism`.
+/// Adds a run. If two files contain different results for the same run, the run's verdict becomes `nondeterminism`.
 fn add(runs: &mut BTreeMap<(String, u64), Line>, line: Line) {
     match runs.entry((line.record.scenario.clone(), line.record.seed)) {
         Entry::Vacant(vacant) => drop(vacant.insert(line)),

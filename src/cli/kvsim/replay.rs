@@ -1,7 +1,7 @@
 //! `kvsim replay`: runs regressions. A regression is a scenario file that also records a failing seed and the expected
 //! verdict.
 //!
-//! Differences in hashes and counts are reported but tolerated, because almost every change to the core affects them.
+//! Almost every change to the core affects a run's hashes and counts, so such differences are reported but tolerated.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

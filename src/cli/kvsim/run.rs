@@ -44,7 +44,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
         fs::write(path, page).map_err(|error| load::complain(path, &error))?;
     }
     let shrinks = typed.shrink && matches!(ended.verdict, Verdict::Safety | Verdict::Liveness);
-    // Errors after the run are printed but do not affect the exit code, which must reflect the verdict.
+    // Errors that occur after the run are printed but do not affect the exit code, which must reflect the verdict.
     let complain = |complaint: String| eprintln!("{complaint}");
     if typed.json {
         let search = || shrink::search(&loaded, &ended, &Effort::default()).map_err(complain).ok();
@@ -68,7 +68,7 @@ pub(super) fn run(typed: &Run) -> Result<u8, String> {
     Ok(ended.verdict.exit_code())
 }
 
-/// Returns a random seed with at most six digits, so that it is easy to type.
+/// Returns a random seed that is short enough to type easily (at most six digits).
 fn new_seed() -> u64 {
     RandomState::new().build_hasher().finish() % 1_000_000
 }

@@ -38,7 +38,7 @@ pub(super) fn save(loaded: &Loaded, record: &Record) -> Result<PathBuf, String> 
     Ok(path)
 }
 
-/// Returns the path of a regression file with this name.
+/// Returns the path of the regression file called `name`.
 fn path(name: &str) -> PathBuf {
     Path::new(FOLDER).join(format!("{name}.toml").replace(['/', '\\'], "-"))
 }
@@ -76,7 +76,7 @@ pub(super) fn write(path: &Path, loaded: &Loaded, record: &Record) -> Result<(),
     write().map_err(|error| load::complain(path, &error))
 }
 
-/// Returns the seed to record, or `None` for a plan that lists its timing and fails with the default seed.
+/// Returns the seed to record, or `None` if the scenario lists its timing explicitly and fails with the default seed.
 pub(super) fn needed_seed(scenario: &Scenario, seed: u64) -> Option<u64> {
     (seed != 0 || scenario.timing.choices().is_none()).then_some(seed)
 }

@@ -53,13 +53,13 @@ pub(super) struct Shrunk {
     verdict: &'static str,
     check: String,
     kind: String,
-    /// The number of operations in the original run and in the smallest run. The next two fields count faults and
-    /// events in the same way.
+    /// The number of operations in the original run and in the smallest run. The next two fields hold the corresponding
+    /// counts of faults and events.
     operations: [usize; 2],
     faults: [usize; 2],
     events: [u64; 2],
-    /// The number of non-calm frames, syncs, requests and responses in the smallest run, or `None` if the run's timing
-    /// is drawn from the seed.
+    /// The number of frames, syncs, requests and responses whose timing the smallest run lists explicitly, or `None` if
+    /// the run's timing is drawn from the seed.
     choices: Option<usize>,
     /// The seed that the smallest run needs, or `None` if the run fails with the default seed.
     seed: Option<u64>,
@@ -85,7 +85,7 @@ pub(super) fn shrink_run(loaded: &Loaded, ended: &Ended, effort: &Effort, json: 
     Ok(())
 }
 
-/// Finds the smallest run that fails in the same way and saves it.
+/// Finds and saves the smallest run that fails in the same way as `ended`.
 pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<(Ended, Shrunk), String> {
     let from = load::replay_line(&loaded.path, ended);
     let Some((failure, _)) = Failure::all(ended).into_iter().next() else {

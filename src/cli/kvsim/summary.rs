@@ -134,7 +134,7 @@ impl Summary {
         serde_json::to_string_pretty(&self.object()).expect("all keys are strings")
     }
 
-    /// Returns the table of runs and the findings that need attention, without a trailing newline.
+    /// Returns the table of runs, followed by any findings that need attention. The text has no trailing newline.
     pub fn text(&self) -> String {
         let object = self.object();
         let mut text = table(&object);

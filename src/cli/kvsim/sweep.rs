@@ -1,5 +1,5 @@
-//! `kvsim sweep`: runs scenarios with many seeds on all cores. Runs are independent, so the thread count affects only
-//! how long the sweep takes.
+//! `kvsim sweep`: runs scenarios with many seeds, using all cores. Runs are independent, so the thread count affects
+//! only how long the sweep takes.
 
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
@@ -99,8 +99,8 @@ impl Plan {
         Some((record.seed - self.first) / self.shards * self.scenarios + scenario)
     }
 
-    /// Drops all runs after the first failure in plan order. The number of such runs depends on thread scheduling,
-    /// which must not affect the result.
+    /// Drops all runs after the first failure in plan order. The number of such runs depends on thread scheduling, so
+    /// keeping them would make the result nondeterministic.
     fn cut(&self, lines: &mut Vec<Line>, head: &Head) {
         let place = |line: &Line| self.place(head, &line.record);
         if let Some(first) = lines.iter().filter(|line| !line.record.passed()).map(place).min() {

@@ -136,7 +136,7 @@ pub struct Debug {
     pub json: bool,
 }
 
-/// Options that control how long to search for a smaller run and where to save it.
+/// Options that control how long the search for a smaller run lasts and where the result is saved.
 #[derive(Clone, Debug, Args)]
 pub struct Effort {
     /// Stop after this long and keep the smallest run found so far.
@@ -174,7 +174,7 @@ pub struct Seeds {
     /// The number of threads [default: one per core].
     #[arg(long, value_name = "J", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub jobs: Option<u16>,
-    /// Stop starting new runs after this much time (for example, 90s or 10m).
+    /// Start no new runs after this much time (for example, 90s or 10m).
     #[arg(long, value_name = "TIME", value_parser = span)]
     pub time: Option<Duration>,
     /// Stop at the first failure.
@@ -251,7 +251,7 @@ pub struct Check {
 
 #[derive(Debug, Args)]
 pub struct New {
-    /// The file to create: a name in the `scenarios` directory, or a path.
+    /// The file to create: a path, or a name for a new file in the `scenarios` directory.
     pub name: PathBuf,
 }
 

@@ -22,7 +22,7 @@ pub type Messages = Vec<(NodeId, Message)>;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Proposer {
     proposal: Option<(LayoutId, Proposal<Layout>)>,
-    /// The nodes whose data this node's latest proposal would abandon.
+    /// The nodes whose data would be abandoned under this node's latest proposal.
     lost: Vec<NodeId>,
     /// The highest ballot round this node has seen.
     round: u64,

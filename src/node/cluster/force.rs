@@ -5,7 +5,8 @@
 //! as it is after the loss of any member. Writes held only by the missing nodes are lost.
 //!
 //! The missing nodes may have decided on later layouts and may even come back. The version of a forced layout therefore
-//! skips far ahead ([`History::forced`]), so that returning nodes adopt it and learn that they have been removed.
+//! skips far ahead ([`History::forced`]), so that returning nodes adopt the forced layout and learn that they have been
+//! removed.
 
 use alloc::vec::Vec;
 

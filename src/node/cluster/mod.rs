@@ -6,8 +6,8 @@
 //!
 //! During a layout change, several layouts are in force, and every operation needs a quorum under each of them. Nodes
 //! that gain slots fetch the corresponding data and report when it is all on disk ([`Standing::whole`]). A member stops
-//! using the older layouts once it learns that all of these nodes have finished. It need not wait for the other members
-//! to drop those layouts, because a quorum under all layouts intersects every quorum under the newest one.
+//! using the older layouts once it learns that all of these nodes have finished. The member need not wait for its peers
+//! to drop the older layouts, because a quorum under all layouts intersects every quorum under the newest one.
 
 pub mod decide;
 pub mod decision;
@@ -49,7 +49,7 @@ use crate::ring::placement::Placement;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
-/// The number of watchers (members that watch this node) to which this node sends its heartbeat per gossip round. In a
+/// The number of watchers (members that watch this node) that receive this node's heartbeat in each gossip round. In a
 /// small cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
 /// The number of gossip rounds a node waits for its first seed to found the cluster.
@@ -70,7 +70,7 @@ pub struct Cluster {
     proposer: Proposer,
     orders: Orders,
     scaling: Scaling,
-    /// Descriptions of new or restarted members that have not yet been written to disk.
+    /// The descriptions of new or restarted members, held until they are written to disk.
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
     forming: u32,
@@ -229,7 +229,7 @@ impl Cluster {
         }
     }
 
-    /// Records the build version of the node that sent a gossip message.
+    /// Records the build version of a gossip message's sender.
     pub fn note_version(&mut self, from: Sender) {
         self.view.note_version(from.node, from.version);
     }
@@ -331,9 +331,10 @@ impl Cluster {
             && up.next() == Some(me)
     }
 
-    /// Returns whether this node must ignore `news` because it describes a cluster whose only member was this node,
-    /// before the node lost its disk. That cluster may have grown, in which case this node would decide on the same
-    /// layout versions a second time. Instead, the node founds a new cluster, which yields to any survivors.
+    /// Returns whether this node must ignore `news` because the news describes a cluster in which this node was the
+    /// only member before it lost its disk. That cluster may since have grown, so adopting its layout could make this
+    /// node decide on the same layout versions a second time. Instead, the node founds a new cluster, which yields to
+    /// any surviving members of the old one.
     pub fn ignores(&mut self, news: &History, identity: &Identity) -> bool {
         let is_lost = |founder: &Member| founder.node == identity.node && founder.birth != identity.birth;
         let is_ignored = news.lone_founder().is_some_and(is_lost) && news.id() != self.layout();
@@ -346,13 +347,13 @@ impl Cluster {
         is_ignored
     }
 
-    /// Returns whether `news` comes from another cluster that this node's cluster must yield to.
+    /// Returns whether `news` comes from another cluster to which this node's cluster must yield.
     pub fn yields_to(&self, news: &History) -> bool {
         let own = self.notes.history.as_ref();
         own.is_some_and(|own| own.newest().founding != news.newest().founding && own.yields_to(news))
     }
 
-    /// Adopts the layouts in `news` that are new to this node. A layout takes effect only once it is on disk.
+    /// Adopts any layouts in `news` that this node does not yet have. A layout takes effect only once it is on disk.
     pub fn adopt(
         &mut self,
         news: &History,
@@ -410,13 +411,13 @@ impl Cluster {
     /// so. Returns `None` if the older layouts are still needed or if there are none.
     pub fn settled(&self) -> Option<History> {
         let placement = self.placement.as_ref().filter(|placement| placement.history().is_changing())?;
-        // A report for a newer layout proves nothing about this one: that layout may have removed the node.
+        // A report for a newer layout proves nothing about this one, because the newer layout may exclude the node.
         let is_done = |node: NodeId| self.view.standing(node).whole == placement.id();
         placement.fetchers().all(is_done).then(|| placement.history().settled())
     }
 
-    /// Returns whether other nodes are known to hold the data that this node stores for slots it does not replicate.
-    /// Returns `None` until the node has the newest layout, under which the node may replicate those slots and may
+    /// Returns whether other nodes are known to hold this node's surplus data (data for slots it does not replicate).
+    /// Returns `None` until this node has the newest layout, because that layout may assign it those slots, and it may
     /// already have acknowledged writes to them.
     pub fn surplus(&self) -> Option<Surplus> {
         (!self.layout_heard.is_newer_than(self.layout())).then_some(self.notes.surplus)
@@ -541,7 +542,7 @@ impl Cluster {
                 self.vote(from, (next, ballot, ask), identity, env).map(|reply| (None, reply))
             }
             DecisionStep::Answer(reply) => {
-                // After a partition, a member's vote can arrive before the gossip that shows it to be up.
+                // After a partition, a member's vote can arrive before gossip reports that the member is up.
                 if self.orders.nodes.get(&from) == Some(&Order::Leave) {
                     self.proposer.spare(from);
                 }
@@ -715,7 +716,7 @@ mod tests {
         };
         news(&mut cluster, &mut bench, history.id());
         let changing = decide(&mut cluster, &mut bench).expect("the only member has voted");
-        assert_eq!(founder(&mut bench, 1).notes, cluster.notes, "a restarted member remembers its vote");
+        assert_eq!(founder(&mut bench, 1).notes, cluster.notes, "the vote should survive a restart");
         assert_eq!((changing.layouts().len(), changing.newest().members().len()), (2, 2));
         adopt(&mut cluster, &mut bench, &changing);
         assert_eq!(cluster.settled(), None, "the change must not finish before node 2 has its data");

@@ -1,6 +1,6 @@
-//! [`Notes`]: the layout state that a node must persist across restarts. The notes have their own file, because
-//! every change to them must be durable before it takes effect. A node that forgot a layout would accept writes under
-//! an older layout, and a node that forgot a vote could vote for two different layouts.
+//! [`Notes`]: the layout state that a node must persist across restarts. The notes have their own file, because every
+//! change to them must be durable before it takes effect. A node that forgot a layout would accept writes under an
+//! older one, and a node that forgot a vote could vote for two different layouts.
 
 use crate::base::codec::{Decode, Encode};
 use crate::base::id::NodeId;
@@ -30,7 +30,7 @@ pub struct Notes {
     pub has_lost_vote: bool,
     /// Whether the node has been removed from the cluster. A removed node rejoins only on an operator's order.
     pub has_left: bool,
-    /// Whether other nodes are known to have the data that this node stores for slots it does not replicate.
+    /// Whether other nodes are known to hold this node's surplus data (data for slots it does not replicate).
     pub surplus: Surplus,
 }
 

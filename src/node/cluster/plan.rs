@@ -1,8 +1,8 @@
 //! Plans the next layout: which nodes join, which members leave, and which member descriptions change.
 //!
 //! A live node that wants to join becomes a member. A node running at an existing member's address replaces that
-//! member, which must have lost its disk. If a member's configuration changes, its description in the layout is updated
-//! to match. With `join = "manual"`, the layout changes only on an operator's orders.
+//! member, which is presumed to have lost its disk. If a member's configuration changes, its description in the layout
+//! is updated to match. With `join = "manual"`, the layout changes only on an operator's orders.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -78,7 +78,7 @@ impl Orders {
         self.gone = newer.gone;
     }
 
-    /// Removes orders that the layouts in force already satisfy.
+    /// Removes orders that are already satisfied by the layouts in force.
     pub fn forget_done(&mut self, placement: &Placement) {
         let layout = placement.layout();
         self.nodes.retain(|&node, order| {
@@ -169,9 +169,8 @@ pub fn next(
     Some(current.next(n, members, lost))
 }
 
-/// Copies the hosts named in the members' cards into the layout. Every change includes this step, even with `join =
-/// "manual"`. Otherwise, a new member could share its host with a member that, according to the layout, has that host
-/// to itself.
+/// Copies each member's host from its card into the layout. Every change includes this step, even with
+/// `join = "manual"`. Otherwise, the layout might not show that a new member shares its host with an existing member.
 fn update_hosts<'a>(members: &mut [Member], cards: impl Iterator<Item = &'a Card>) {
     for card in cards.filter(|card| card.site.host.is_some()) {
         if let Ok(at) = members.binary_search_by_key(&card.node, |member| member.node) {

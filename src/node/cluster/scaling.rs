@@ -19,7 +19,7 @@ use crate::ring::placement::Placement;
 pub struct Scaling {
     meter: LoadMeter,
     trend: Trend,
-    /// The layout as of the last round and the target number of members for the next layout.
+    /// The ID of the layout evaluated in the last round, and the target number of members for its successor.
     wanted: (LayoutId, usize),
 }
 

@@ -19,7 +19,7 @@ pub enum Asker {
         node: NodeId,
         op: OpId,
     },
-    /// A client that does not need a context, such as one that sends a plain `GET` or `SET`.
+    /// A client whose request needs no context, as with a plain `GET` or `SET`.
     PlainClient(ClientTag),
 }
 

@@ -1,12 +1,13 @@
-//! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if a local disk
-//! problem prevents it from coordinating.
+//! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if it cannot
+//! coordinate the write because of a local disk problem.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
-//! value that had since been overwritten. Consequently, if the chosen replica does not reply in time, the write's
-//! outcome is unknown. A replica remembers the forwarded writes it has received so that it can resend its replies
-//! ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write therefore
-//! also carries the target replica's generation, so that a restarted replica does not coordinate the write again.
+//! value that had since been overwritten. Because there is no failover, the write's outcome is unknown if the chosen
+//! replica does not reply in time. A replica remembers the forwarded writes it has received so that it can resend its
+//! replies ([`arrivals`](crate::node::arrivals)), but this record does not survive a restart. Each forwarded write
+//! therefore also carries the target replica's generation, so that a restarted replica does not coordinate the write
+//! again.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -82,8 +83,8 @@ impl Forwards {
         let to = to.map_or_else(|| choose(route, &request.key, ctx), Ok)?;
         let life = ctx.view.generation(to).expect("a usable member has a known generation");
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
-        // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. A
-        // reply is more informative than a local error.
+        // The replica gets a shorter timeout, so that its reply can still arrive before this node's own deadline. The
+        // replica's reply is more informative than a local timeout.
         request.options = Options::from(consistency);
         request.options.timeout = Some(consistency.timeout.saturating_mul(7).divided(8).max(Duration(1)));
         let op = ctx.begin_op(deadline);
@@ -108,8 +109,8 @@ impl Forwards {
         Ok(())
     }
 
-    /// Resends a forwarded write if the replica has not replied, in case a frame was lost. If the replica is not
-    /// responding to other requests either, later writes go to other replicas.
+    /// Resends an unanswered forwarded write in case a frame was lost. If the replica is not responding to other
+    /// requests either, later writes go to other replicas.
     pub fn hurry(&mut self, op: OpId, ctx: &mut Context) {
         let Some(forward) = self.open.get_mut(&op) else { return };
         ctx.note_absent(forward.to, forward.started);
@@ -253,7 +254,7 @@ mod tests {
         assert!(bench.out.facts.contains(&Fact::LaggingAvoided));
     }
 
-    /// Without this rule, a write would be lost whenever it was the first request sent to a node that had just died.
+    /// If forwarded writes served as probes, one would be lost whenever the probed node had just died.
     #[test]
     fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
         let mut bench = Bench::new(5);
@@ -268,7 +269,7 @@ mod tests {
         assert_eq!(choose(&mut bench), second);
         let sent = bench.sent();
         assert!(matches!(sent[..], [(node, Message::Fetch { digest: true, .. })] if node == nearest));
-        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "one probe at a time is enough");
+        assert!(choose(&mut bench) == second && bench.sent().is_empty(), "only one probe should be sent");
         bench.shared.responses.heard(nearest, Generation::nth(1), bench.now.mono);
         assert_eq!(choose(&mut bench), nearest);
     }

@@ -23,7 +23,7 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
 /// The maximum number of nodes queried for one page. This limit bounds the number of slots that a page covers. Without
-/// it, every page of a listing could involve all the nodes in a large cluster.
+/// the limit, every page of a listing could involve all the nodes in a large cluster.
 const NODES_MAX: usize = 16;
 /// The maximum number of concurrent listings per node. Each listing holds up to [`NODES_MAX`] pages in memory.
 const OPEN_MAX: usize = 64;
@@ -65,7 +65,7 @@ impl Listings {
         let (to, mut nodes) = reach(placement, from.0, ctx)?;
         nodes.extend(keepers(placement, from.0, to, ctx));
         let range = ListRange { from, to, max: max.clamp(1, PAGE_MAX) };
-        debug_assert!(range.is_valid(), "replicas reject invalid ranges");
+        debug_assert!(range.is_valid(), "the range must be valid, or replicas will reject it");
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
@@ -167,8 +167,8 @@ impl OpenListing {
     }
 }
 
-/// Returns some of the nodes that keep hints for replicas of these slots. The hints may contain acknowledged writes
-/// that have not yet reached any replica.
+/// Returns some of the nodes that keep hints for the replicas of slots `from..to`. The hints may contain acknowledged
+/// writes that have not yet reached any replica.
 fn keepers(placement: &Placement, from: Slot, to: Slot, ctx: &Context) -> Vec<NodeId> {
     let known = ctx.view.keepers();
     if known.is_empty() {
@@ -198,8 +198,9 @@ fn lacks_majority(
     shortfall(&[Demand { knob: Knob::R, need }], |_| replicas.mask(&counts))
 }
 
-/// Returns the end of the slot range that a page starting at slot `from` can cover, and the usable replicas for that
-/// range. Silent replicas are included, because a single late reply is enough to mark a node as silent.
+/// For a page that starts at slot `from`, returns the end of the slot range that the page can cover and the usable
+/// replicas for that range. Silent replicas are included, because a single late reply is enough to mark a node as
+/// silent.
 fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, BTreeSet<NodeId>), Rejection> {
     let mut nodes = BTreeSet::new();
     for slot in runs(placement, from, Slot(SLOTS)) {

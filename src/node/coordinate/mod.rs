@@ -59,8 +59,8 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Starts coordinating a request from a client that contacted a node in `zone`. The request receives exactly one
-    /// outcome, either immediately or later.
+    /// Starts coordinating a request. `zone` is the zone of the node that the client contacted. The request receives
+    /// exactly one outcome, either immediately or later.
     pub fn begin(
         &mut self,
         asker: Asker,
@@ -155,11 +155,11 @@ impl Coordinator {
         }
     }
 
-    /// If the coordinator is at capacity, frees up room by expiring an operation whose client already has its reply.
+    /// If the coordinator is at capacity, makes room by evicting an operation whose client already has its reply.
     ///
-    /// Such an operation is only waiting for its remaining replicas. If one of those replicas is dead but has not yet
-    /// been declared down, these operations pile up as fast as clients are served and would otherwise crowd out
-    /// requests that can succeed. Reads are evicted first, because evicting a write leaves hints behind.
+    /// Such an operation is only waiting for its remaining replicas. If a replica is dead but has not yet been declared
+    /// down, such operations pile up as fast as clients are served. Without eviction, they would crowd out requests
+    /// that can succeed. Reads are evicted first, because evicting a write leaves hints behind.
     fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
         if self.len() >= ctx.config.limits.ops_max
             && let Some((op, deadline)) =
@@ -199,7 +199,7 @@ impl Coordinator {
         if is_full { Err(Rejection::Overloaded) } else { Ok(()) }
     }
 
-    /// Handles a write that a peer has forwarded on behalf of its client. The same write may arrive more than once.
+    /// Handles a write that a peer has forwarded on behalf of a client. The same write may arrive more than once.
     pub fn on_forward(
         &mut self,
         (sender, op): (Sender, OpId),
@@ -261,8 +261,8 @@ impl Coordinator {
         self.registers.relocate(ctx);
     }
 
-    /// Handles an operation that has waited longer than usual for other nodes: either resends the request to those
-    /// nodes or proceeds without them.
+    /// Resends an operation's request to the nodes that are taking longer than usual to respond, or proceeds without
+    /// them.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.reads.hurry(op, replica, ctx);
         self.writes.hurry(op, replica, ctx);
@@ -272,7 +272,7 @@ impl Coordinator {
     }
 
     /// Finishes an operation that has timed out: the client receives an outcome, and hints or repairs deliver the data
-    /// to the replicas that missed it.
+    /// to the replicas that lack it.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         self.writes.expire(op, replica, ctx);
         self.reads.expire(op, replica, ctx);
@@ -412,8 +412,8 @@ mod tests {
         assert!(coordinator.is_empty());
     }
 
-    /// If the coordinator crashed before the sync, it would have no record of a write that it had sent, and its next
-    /// write to the key would need another spare actor.
+    /// If the coordinator crashed before the sync, it would have no record of a write that other nodes had received,
+    /// and its next write to the key would need another spare actor.
     #[test]
     fn a_write_with_a_spare_actor_is_sent_only_after_a_local_sync() {
         let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(3));
@@ -509,7 +509,7 @@ mod tests {
         assert_eq!(
             outcomes(&mut bench),
             [Outcome::Rejected(Rejection::Overloaded)],
-            "nothing can be evicted"
+            "no operation should be evicted"
         );
         for node in [alive, bench.shared.identity.node] {
             bench.act(|replica, ctx| coordinator.on_stored(op, node, Some(Ack::OnDisk), None, replica, ctx));

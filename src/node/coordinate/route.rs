@@ -13,7 +13,7 @@ use crate::quorum::tally::Impossible;
 use crate::quorum::write::{Ack, Counting};
 use crate::ring::placement::Placement;
 
-/// The slot of a request's key and the information that determines which replicas count towards its quorum.
+/// A request's slot, together with the information needed to determine which replicas count towards its quorum.
 #[derive(Clone, Copy)]
 pub struct Route<'a> {
     pub placement: &'a Placement,
@@ -23,8 +23,8 @@ pub struct Route<'a> {
 }
 
 impl Route<'_> {
-    /// Returns the key's replicas. Replicas in the zone of the node that the client contacted count as local, even if
-    /// the coordinator is in another zone.
+    /// Returns the key's replicas. A replica counts as local if it shares a zone with the node that the client
+    /// contacted, even if the coordinator is in another zone.
     pub fn replicas(&self) -> Replicas {
         let nodes = self.placement.replicas(self.slot).iter();
         let zoned = nodes
@@ -122,6 +122,6 @@ fn demands<const K: usize>(
         let need = need.map_err(|why| Rejection::Impossible { knob, why })?;
         demands.extend(need.map(|need| Demand { knob, need }));
     }
-    assert!(!demands.is_empty(), "R and W are always at least 1");
+    assert!(!demands.is_empty(), "R and W must be at least 1");
     Ok(demands)
 }

@@ -18,9 +18,9 @@ pub struct StandIns {
 }
 
 impl StandIns {
-    /// Adds this node (`me`), the write's coordinator, to the stand-ins. If every absent replica already has a
-    /// stand-in, this node replaces the last one. A host fills only one seat. If this node shares a host with a
-    /// stand-in, it replaces that stand-in. If it shares a host with a replica, it can stand in only for that replica.
+    /// Adds this node (`me`), the write's coordinator, to the stand-ins. If every absent replica is already covered,
+    /// this node replaces the last stand-in. Each host counts only once towards the quorum, so this node replaces any
+    /// stand-in on its own host. If a replica runs on this node's host, this node can stand in only for that replica.
     pub fn include(&mut self, me: NodeId, placement: &Placement, slot: Slot) {
         let is_near = |&node: &NodeId| placement.shares_host(me, node);
         if let Some(pair) = self.pairs.iter_mut().find(|(node, target)| is_near(node) || is_near(target)) {

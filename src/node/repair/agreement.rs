@@ -41,8 +41,8 @@ impl Agreement {
         }
     }
 
-    /// Returns a time up to which node `me` is current: it has every write that any other replica held then. Returns
-    /// `None` if `me` has not yet completed a pass with every replica under the newest layout.
+    /// Returns a time up to which node `me` is current: the node has every write that any other replica held at that
+    /// time. Returns `None` if `me` has not yet completed a pass with every replica under the newest layout.
     pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
         let ended = |peer| self.ended.get(&peer).filter(|_| self.layout == placement.id());
         placement.partners(me).try_fold(now, |oldest, peer| Some(oldest.min(*ended(peer)?)))
@@ -65,7 +65,7 @@ mod tests {
         };
         assert_eq!(note(2, Some(5), 10), None);
         assert_eq!(note(3, None, 20), None);
-        assert_eq!(note(2, Some(6), 30), None, "the same group still differs");
+        assert_eq!(note(2, Some(6), 30), None, "a group that still differs must keep the pass open");
         assert_eq!(note(2, Some(5_000), 40), Some(10));
         assert_eq!(note(2, None, 50), Some(20));
     }

@@ -39,7 +39,7 @@ enum Batch {
 }
 
 impl CatchUp {
-    /// Saves the `roots` of a peer that has just been sent a batch ending with slot `last`.
+    /// Saves a peer's `roots` after this node has sent the peer a batch ending with slot `last`.
     pub fn postpone(&mut self, peer: NodeId, last: Slot, roots: Vec<(Slot, u64)>, now: Instant) {
         self.postponed = Some(Postponed { peer, roots, batch: Batch::Sent { last, at: now } });
     }
@@ -123,7 +123,7 @@ mod tests {
             });
             bench.sent().len()
         };
-        assert_eq!(batches(&mut catch_up, 7), 0, "the invitation is for a different batch");
+        assert_eq!(batches(&mut catch_up, 7), 0, "an invitation for another batch must be ignored");
         // The delay is seven times the batch's duration, and this batch has taken two turns.
         let sent: Vec<usize> = (0..16).map(|_| batches(&mut catch_up, 9)).collect();
         assert_eq!(sent, [[0; 14].as_slice(), &[1, 0]].concat());

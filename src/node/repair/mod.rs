@@ -13,7 +13,7 @@
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
 //! Both table repair and the [`transfer`] in a rebuild use the pages defined in [`crate::repair::refetch`]. Read repair
-//! is not part of this module: it is performed by the coordinator of each read.
+//! is not part of this module; the coordinator of each read performs it.
 
 pub mod agreement;
 pub mod catch_up;
@@ -56,9 +56,9 @@ pub struct Repair {
     catch_up: CatchUp,
     /// The end of the log as of the previous round.
     logged: Position,
-    /// Whether a sync has taken a whole round, a sign that the disk is slow or inputs are piling up. If so, the node
-    /// starts no comparisons: they would find the same differences again and could keep the node overloaded
-    /// indefinitely.
+    /// Whether a sync has taken a whole round, a sign that the disk is slow or inputs are piling up. While this flag is
+    /// set, the node starts no comparisons: they would find the same differences again and could keep the node
+    /// overloaded indefinitely.
     is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
@@ -107,7 +107,7 @@ impl Repair {
         ended
     }
 
-    /// Sends the requests whose delay has elapsed.
+    /// Sends any delayed requests that are now due.
     pub fn resume(&mut self, replica: &Replica, ctx: &mut Context) {
         self.rebuild.ask(replica, ctx);
         self.catch_up.ask(replica, ctx);

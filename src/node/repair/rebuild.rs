@@ -19,15 +19,15 @@
 //! did not wait for the other node's data, reads could miss a write that only these two nodes had acknowledged.
 //!
 //! **A gained slot** needs data from fewer replicas. Data from a majority of the replicas under each older layout is
-//! enough, because any two majorities have a replica in common. Every write that a majority acknowledged is therefore
-//! included. The node also queries every other reachable replica. It always waits for a departing replica that has not
-//! been declared lost, because with W = 1 that replica may have the only copy of a write. A replica sends data only
-//! after it has adopted the new layout. From then on, it rejects requests from nodes that do not have this layout, so
-//! no write can reach only the old replicas and miss the transfer.
+//! enough, because any two majorities have a replica in common. The fetched data therefore includes every write that a
+//! majority acknowledged. The node also queries every other reachable replica. It always waits for a departing replica
+//! unless that replica has been declared lost: with W = 1, the departing replica may have the only copy of a write. A
+//! replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes that do
+//! not have this layout, so a write cannot miss the transfer by reaching only the old replicas.
 //!
-//! Limitations: the node cannot detect an old copy of its disk that was taken during its latest generation. Until
-//! repair restores the writes that such a copy lacks, reads may miss them. Nor does the node wait for data that other
-//! replicas cannot send because their own disks are damaged or lost.
+//! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
+//! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
+//! wait for data that other replicas cannot send because their own disks are damaged or lost.
 //!
 //! [`View::other_life`]: crate::member::view::ClusterView::other_life
 
@@ -66,8 +66,8 @@ struct RebuildTask {
     /// Whether this node has no pre-existing data and can therefore adopt the floor of its sources.
     is_fresh: bool,
     transfer: Transfer,
-    /// The replicas that were unusable when all slots were last checked. This list and the received data determine
-    /// which slots are complete.
+    /// The replicas that were unusable when all slots were last checked. Together with the received data, this list
+    /// determines which slots are complete.
     checked: Option<Vec<NodeId>>,
     /// The log position that must be durable before the rebuild can complete; `None` until all data has arrived.
     received: Option<Position>,
@@ -107,7 +107,8 @@ impl Rebuild {
         job.transfer.throttle.adapt();
         let absent: Vec<NodeId> = placement.partners(me).filter(|&node| !ctx.usable(node)).collect();
         if job.checked.as_ref() != Some(&absent) {
-            // More slots may now be complete, because a replica that this node was waiting for may have failed.
+            // More slots may now be complete, because this node may have been waiting for a replica that has since
+            // failed.
             let lost =
                 absent.iter().filter(|&&node| why == Why::DiskLost && placement.layout().is_lost(node));
             lost.for_each(|&node| job.transfer.give_up(node));
@@ -163,7 +164,7 @@ impl Rebuild {
     }
 
     /// Completes the rebuild of a lost disk if all the data has arrived and is durable. Returns true if this call
-    /// completed it.
+    /// completed the rebuild.
     pub fn has_ended(&mut self, durable: Position) -> bool {
         let job = self.task.as_ref().filter(|job| job.why == Why::DiskLost);
         let has_ended = job.and_then(|job| job.received).is_some_and(|position| position <= durable);
@@ -192,8 +193,9 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
 }
 
 impl RebuildTask {
-    /// Returns whether completing any more slots requires a new transfer. A source that previously could not send a
-    /// slot may now be able to send it, so the node must query that source again even if another source stays down.
+    /// Returns whether the node needs a new transfer to complete any more slots. A source that previously could not
+    /// send a slot may now be able to send it, so the node must query that source again even if another source stays
+    /// down.
     fn is_exhausted(&self, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
         self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))
@@ -274,19 +276,19 @@ mod tests {
         bench.sent().into_iter().map(question).collect()
     }
 
-    /// Returns a node whose disk was lost, its rebuild, and the first requests of the comparison. Each page of the copy
-    /// has been delivered twice.
+    /// Simulates a disk loss and delivers each page of the copy pass twice. Returns the node, its rebuild and the first
+    /// requests of the comparison pass.
     fn begin(nodes: u64) -> (Bench, Rebuild, Vec<Question>) {
         let (mut bench, mut rebuild) = (Bench::new(nodes), Rebuild::default());
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
-        assert_eq!(bench.sent(), [], "a complete disk needs no rebuild");
+        assert_eq!(bench.sent(), [], "a complete disk must not trigger a rebuild");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| rebuild.round(replica, ctx));
         let (copies, key) = (questions(&mut bench), bench.key(true));
         for question in copies.iter().chain(&copies) {
             answer(&mut bench, &mut rebuild, question.clone(), &key);
         }
-        assert!(bench.replica.completeness.received().is_empty(), "copying alone completes no slots");
+        assert!(bench.replica.completeness.received().is_empty(), "copying must not complete a slot");
         let asked = questions(&mut bench);
         (bench, rebuild, asked)
     }

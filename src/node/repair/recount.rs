@@ -35,9 +35,9 @@ impl Recount {
         Recount { left_out, slots: BTreeSet::new() }
     }
 
-    /// Recomputes the trees of the next group of consecutive slots whose damage is gone. Until a tree is recomputed, an
-    /// exchange may list keys that do not differ, which is harmless. Returns the ranges whose damage has cleared since
-    /// the last call.
+    /// Recomputes the trees for the next run of consecutive slots that are no longer damaged. Until a tree is
+    /// recomputed, an exchange may list keys that do not differ, which is harmless. Returns the ranges whose damage has
+    /// cleared since the last call.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let mut ended = self.compare(replica, ctx);
         let Some(&first) = self.slots.first() else { return ended };
@@ -56,7 +56,7 @@ impl Recount {
         ended
     }
 
-    /// Computes the next batch of trees for a node that started without them. Returns the same ranges as
+    /// Computes the next batch of trees after the node has started without saved trees. Returns the same ranges as
     /// [`Recount::round`].
     pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);

@@ -1,9 +1,9 @@
 //! Removes the data for slots that have moved to other nodes. Removal starts only after the layout change has
 //! completed, by which time the new replicas have the data.
 //!
-//! If this node's cluster has yielded to another cluster with the same name, the other cluster does not have this
-//! node's data. The node therefore first converts each key's siblings into a hint for one of the key's replicas. These
-//! hints are handed off as usual.
+//! However, if this node's cluster has yielded to another cluster with the same name, the new replicas do not have this
+//! node's data. In that case, the node first converts each key's siblings into a hint for one of the key's replicas.
+//! These hints are handed off as usual.
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};

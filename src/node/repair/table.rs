@@ -3,17 +3,16 @@
 //!
 //! For example, suppose a bit flips in one block of a table. The node can no longer tell which versions the block
 //! holds, so it refuses to read or merge the block's keys. It requests the damaged range from every other replica of
-//! the affected slots ([`crate::repair::refetch`]). Once each of these replicas has sent all its data in this range,
-//! the engine rewrites the table. The node does not serve the keys in the damaged block again until the new table is
-//! durable.
+//! the affected slots ([`crate::repair::refetch`]). Once each replica has sent all its data in the range, the engine
+//! rewrites the table. The node does not serve the keys in the damaged block again until the new table is durable.
 //!
 //! - **No damaged key is reported as "not found" during the repair.** A single manifest edit adds the new table and
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
 //!   and these may be the only copies. Replicas therefore also send the older versions that they can read, and the new
 //!   table includes them. The older versions are harmless because they are merged with the newer ones.
-//! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
-//!   that no other replica has yet. Such a write may have been acknowledged if its other copy is in a hint. Querying
+//! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated but
+//!   no other replica has received. Such a write may have been acknowledged if its other copy is in a hint. Querying
 //!   the replicas would not reveal the write, so the node switches to new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
 //!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members
@@ -64,8 +63,8 @@ struct TableRepairTask {
 }
 
 impl TableRepair {
-    /// Requests the data that is still missing for the table under repair. If no table is under repair, starts with the
-    /// damaged table on the deepest level.
+    /// Requests the data that is still missing for the table under repair. If no table is under repair, starts
+    /// repairing the damaged table on the deepest level.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         if !replica.store.engine.is_damaged() || self.check_again(replica, ctx) {
@@ -112,7 +111,7 @@ impl TableRepair {
         self.0.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
     }
 
-    /// Handles a page requested by this repair and requests the next one.
+    /// Handles an incoming page for this repair and requests the next one.
     pub fn on_content(&mut self, from: NodeId, content: Content, ctx: &mut Context) {
         let Some(job) = &mut self.0 else { return };
         if job.refetch.take(from, content) {
@@ -139,7 +138,7 @@ impl TableRepair {
         }
         let durable = replica.store.engine.durable();
         if job.fenced.is_some_and(|fenced| fenced > durable) {
-            return; // Encoding the entries is slow, so the steps that wait for the fence skip it.
+            return; // Encoding the entries is slow, so it is skipped until the fence is durable.
         }
         let Some(entries) = job.entries(ctx) else { return };
         if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx)) > durable {
@@ -214,9 +213,10 @@ impl TableRepairTask {
         })
     }
 
-    /// Reads a page of older versions of the damaged keys from this node's other tables and adds it to the refetched
-    /// data. The new table will shadow the older versions, and the other replicas may never have received them. Returns
-    /// whether all pages have been added. Each step adds only one page so that a large range does not stall clients.
+    /// Reads older versions of the damaged keys from this node's other tables and adds one page of them to the
+    /// refetched data. The new table will shadow the older versions, and the other replicas may never have received
+    /// them. Returns whether all pages have been added. Each step adds only one page so that a large range does not
+    /// stall clients.
     fn add_own(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let Some(part) = self.unread.last().cloned() else { return true };
         let to = part.to.clone();
@@ -234,7 +234,7 @@ impl TableRepairTask {
     fn entries(&self, ctx: &Context) -> Option<Vec<(Bytes, Bytes)>> {
         let found = self.refetch.found()?;
         let placement = ctx.placement?;
-        // Between them, the replicas may hold more versions of a key than the limit allows. No replica accepts such a
+        // Taken together, the replicas may hold more versions of a key than the limit allows. No replica accepts such a
         // set of versions until a client has reconciled them, so the repair cannot be completed yet.
         if !self.is_answered(ctx.me(), placement) || !found.values().all(Siblings::is_valid) {
             return None;

@@ -6,7 +6,7 @@ use crate::node::fact::Fact;
 
 /// The maximum delay after a page, as a multiple of the page's transfer time.
 const REST_MAX: u64 = 15;
-/// The delay after the first sign of strain, in the same unit.
+/// The delay after the first sign of strain, as a multiple of the page's transfer time.
 const REST_FIRST: u64 = 7;
 
 #[derive(Clone, Debug, Default, Hash)]

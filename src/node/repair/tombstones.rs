@@ -45,7 +45,7 @@ pub struct Sweep {
     /// The first operation of the current series; `None` once all earlier operations have finished.
     first_op: Option<OpId>,
     comparison: Option<Comparison>,
-    /// The floor that has been written to the log but has not yet taken effect, and its log position.
+    /// The pending floor and its log position. The floor has been written to the log but has not yet taken effect.
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
@@ -208,8 +208,8 @@ impl Sweep {
         }
     }
 
-    /// Records that every replica has every write in all series below `series`. This floor takes effect once the record
-    /// is durable.
+    /// Records that every replica has every write in all series below `series`. The new floor takes effect once the
+    /// record is durable.
     fn raise_floor(&mut self, series: u32, replica: &mut Replica, ctx: &mut Context) {
         match self.recorded.take() {
             Some((floor, position)) if floor.series() == series => {
@@ -252,8 +252,8 @@ impl Sweep {
 
 /// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be stale
 /// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.) The
-/// Merkle trees must also describe all of this data: if they omitted a key, they would match those of a replica that
-/// lacks the key, and that replica would then treat the key as deleted.
+/// Merkle trees must also describe all of this data: if they omitted a key, they would match the trees of any replica
+/// without the key. Such a replica would then treat the key as deleted.
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
     let Some(forest) = replica.store.exact_forest() else { return false };

@@ -1,7 +1,7 @@
 //! [`Transfer`]: the requests that a node uses to fetch entire slots from their other replicas (the *sources*).
 //!
-//! Any source may have a write that the other sources lack, so the node has to hear from several of them. Most of their
-//! data is identical, though, so a transfer makes two passes:
+//! Any source may have a write that the other sources lack, so the node has to query several sources. Most of the
+//! sources' data is identical, though, so a transfer makes two passes:
 //!
 //! 1. The *copy* fetches each slot from one source. This pass does not guarantee completeness, so it may skip
 //!    unresponsive sources.
@@ -38,11 +38,11 @@ use crate::ring::slots::SlotSet;
 /// The copy pass's share of the reported progress, as a percentage.
 const COPY_PERCENT: u64 = 95;
 /// The number of consecutive slots that the copy pass tries to fetch from the same source. A source can skip a long
-/// stretch of slots, but has to read through a short one.
+/// stretch of unwanted slots but has to read through a short one.
 const STRETCH: u16 = 256;
 /// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
-/// The number of writes that a page counts as when the engine asks writers to wait. At the longest delay, all sources
+/// When the engine asks writers to wait, each page counts as this many writes. At the longest delay, all sources
 /// together send about 8 MB per second.
 const DELAYS_PER_PAGE: u64 = 32;
 /// How long the estimate of the remaining time stays valid if no page arrives.

@@ -20,7 +20,7 @@ use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 use crate::storage::Position;
 
-/// The slots whose data other replicas have sent since the last data loss or layout change. The list is written to the
+/// The slots whose data this node has received since the last data loss or layout change. The list is written to the
 /// log after the data, so it cannot survive a crash unless the data does.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
@@ -40,8 +40,8 @@ struct Note {
 }
 
 impl Completeness {
-    /// Loads the record of the slots whose data was received during a previous run. If this record is damaged, the node
-    /// has to refetch the data.
+    /// Loads the record of the slots that the node received during a previous run. If this record is damaged, the node
+    /// has to refetch their data.
     pub fn open(
         identity: &Identity,
         layout: LayoutId,
@@ -120,8 +120,8 @@ impl Completeness {
         self.record(store, ctx);
     }
 
-    /// Deletes the record of the slots whose data was sent. Called once every slot is complete and whenever the node
-    /// learns of another data loss.
+    /// Deletes the record of the received slots. Called once every slot is complete and whenever the node learns of
+    /// another data loss.
     pub fn clear(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         if !self.received.is_empty() {
             self.received = SlotSet::default();

@@ -5,10 +5,10 @@
 //! at once. It then rejects every lower ballot and treats every state with a lower ballot as a copy.
 //!
 //! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To cover
-//! earlier promises, it sets the fence's round to at least the wall-clock time in nanoseconds. Ordinary rounds grow by
-//! only one per change, starting from zero or from an earlier fence. Limitation: a promise made after another replica
-//! raised its fence can exceed this node's new fence if this node has since restarted and its clock is still behind the
-//! time in the other fence.
+//! earlier promises, it sets the fence's round to at least the wall-clock time in nanoseconds. Ordinary rounds stay
+//! below that time because they grow by only one per change, starting from zero or from an earlier fence. Limitation: a
+//! promise made after another replica raised its fence can exceed this node's new fence if this node has since
+//! restarted and its clock is still behind the time in the other fence.
 
 use crate::causal::ballot::RegisterBallot;
 use crate::disk::Disk;
@@ -32,8 +32,8 @@ pub fn load(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, St
 }
 
 /// Raises the fence above all existing promises and returns the log position that must be durable before a repair
-/// discards any of them. The repair must proceed even if the log rejects writes (perhaps because the damage is blocking
-/// compaction); the replica then votes only after it has recorded the fence.
+/// discards any promise. The repair must proceed even if the log rejects writes (perhaps because the damage is blocking
+/// compaction); in that case, the replica does not vote until it has recorded the fence.
 pub fn raise(store: &mut Store, ctx: &mut Context) -> Position {
     let (newest, oldest) = ctx.placement.map(|placement| placement.history().versions()).unwrap_or_default();
     let now = RegisterBallot { newest, oldest, round: ctx.now.wall.0, ..RegisterBallot::default() };

@@ -1,7 +1,7 @@
 //! [`Floor`]: the series below which every replica is known to have every write. A
 //! [sweep](crate::node::repair::tombstones) determines the floor.
 //!
-//! If a replica stores nothing for a key, every write to that key below the floor has been deleted. The replica
+//! If a replica stores nothing for a key, all of the key's writes below the floor have been deleted. The replica
 //! therefore needs no tombstone to distinguish a deleted key from one it has never received. If a node comes back with
 //! a stale value, for example from an old copy of its disk, the replica can tell from the write's series that the value
 //! has been deleted.
@@ -42,7 +42,7 @@ impl Floor {
         self.series
     }
 
-    /// Suspends the floor for all slots until [`Floor::place`] is called, because the layout may have changed.
+    /// Suspends the floor for all slots because the layout may have changed. [`Floor::place`] reinstates the floor.
     pub fn suspend(&mut self) {
         self.slots = SlotSet::default();
     }
@@ -60,7 +60,7 @@ impl Floor {
         self.extend(slots);
     }
 
-    /// Extends the floor to `slots` whose data is now complete.
+    /// Extends the floor to `slots`, whose data is now complete.
     pub fn extend(&mut self, slots: impl Iterator<Item = Slot>) {
         if self.series > 0 {
             slots.for_each(|slot| self.slots.insert(slot));

@@ -74,7 +74,7 @@ pub fn each(
     })
 }
 
-/// Returns the targets and keys of the readable hints for which `is_meant` returns true.
+/// Returns the target and key of each readable hint for which `is_meant` returns true.
 pub fn select(
     store: &mut Store,
     disk: &mut dyn Disk,

@@ -7,8 +7,8 @@ use crate::node::fact::Fact;
 use crate::node::timer::Timer;
 use crate::storage::{JobError, JobResult};
 
-/// The initial delay after a job fails on a full disk. Each consecutive failure doubles the delay, for at most
-/// [`DOUBLED_MAX`] doublings.
+/// The initial delay after a job fails on a full disk. The delay doubles with each consecutive failure, up to
+/// [`DOUBLED_MAX`] times.
 const PAUSE: Duration = Duration::from_millis(100);
 const DOUBLED_MAX: u32 = 6;
 

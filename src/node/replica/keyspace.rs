@@ -63,7 +63,7 @@ pub fn members_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![NOTE, MEMBER], alloc::vec![NOTE, MEMBER + 1])
 }
 
-/// Appends the engine key for the data of `key` in `slot` to `buffer`.
+/// Appends to `buffer` the engine key for the data of `key` in `slot`.
 pub fn data_key(slot: Slot, key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(DATA);
     buffer.extend_from_slice(&slot.0.to_be_bytes());
@@ -124,7 +124,7 @@ pub fn entry(key: &[u8], siblings: &Siblings) -> (Bytes, Bytes) {
     (Bytes::from(place(&(slot_of(key), Bytes::new(key)))), Bytes::from(value))
 }
 
-/// Appends the engine key of the hint for `target` and `key` to `buffer`.
+/// Appends to `buffer` the engine key of the hint for `target` and `key`.
 pub fn hint_key(target: NodeId, key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(HINT);
     buffer.extend_from_slice(&target.0.to_be_bytes());
@@ -160,7 +160,7 @@ pub fn parse_expiry_key(engine_key: &[u8]) -> Option<(WallTime, &[u8])> {
     Some((WallTime(u64::from_be_bytes(*until)), key))
 }
 
-/// Appends the engine key of an entry in the deleted-key index to `buffer`.
+/// Appends to `buffer` the engine key of an entry in the deleted-key index.
 pub fn deleted_key(key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(DELETED);
     buffer.extend_from_slice(key);
@@ -176,7 +176,7 @@ pub fn parse_deleted_key(engine_key: &[u8]) -> Option<&[u8]> {
     engine_key.split_first().filter(|(kind, _)| **kind == DELETED).map(|(_, key)| key)
 }
 
-/// Appends the engine key of the promise for register `key` to `buffer`.
+/// Appends to `buffer` the engine key of the promise for register `key`.
 pub fn promise_key(key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(PROMISE);
     buffer.extend_from_slice(key);

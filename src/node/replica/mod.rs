@@ -44,7 +44,7 @@ use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
 
-/// The interval between attempts to restore the reserved space on a full disk, and between chunks within an attempt.
+/// The intervals between attempts to restore the reserved space on a full disk and between chunks within an attempt.
 const SPACE_AGAIN: Duration = Duration::from_secs(3);
 const NEXT_PIECE: Duration = Duration::from_millis(1);
 
@@ -145,7 +145,7 @@ impl Replica {
         }
     }
 
-    /// If the key's latest state is on disk, returns `held` for the caller to send to the recipient (`to`) immediately.
+    /// If the key's latest state is on disk, returns `held`, which the caller sends immediately to the recipient, `to`.
     /// Otherwise, queues a reply containing `held` and returns `None`. If the recipient has reached its limit of queued
     /// replies, queues nothing and returns a refusal.
     pub fn tell_when_durable(
@@ -214,9 +214,9 @@ impl Replica {
         }
     }
 
-    /// Returns whether a write by this node's spare actor is not on disk yet. Such a write must not leave the node.
-    /// Otherwise, a crash could leave the node with no record of a write that other nodes have. Its next write to the
-    /// key would then either need another spare actor or wrongly claim to replace the lost write.
+    /// Returns whether any write by this node's spare actor has yet to reach the disk. Such a write must not leave the
+    /// node. Otherwise, a crash could leave the node with no record of a write that other nodes have. The node's next
+    /// write to the same key would then either need another spare actor or wrongly claim to replace the lost write.
     pub fn withholds(&self) -> bool {
         self.last_spare > self.store.engine.durable()
     }
@@ -288,7 +288,7 @@ impl Replica {
         durable
     }
 
-    /// Removes and returns the next reply that is waiting for a log position up to `durable`.
+    /// Removes and returns the next queued reply whose log position is at most `durable`.
     pub fn next_durable(&mut self, durable: Position) -> Option<Pending> {
         self.queue.pop(durable)
     }
@@ -321,11 +321,11 @@ impl Replica {
             ctx.out.jobs.push(job);
         }
         let engine = &self.store.engine;
-        assert!(engine.appended() >= engine.durable(), "only appended data can be durable");
+        assert!(engine.appended() >= engine.durable(), "only appended data should be durable");
     }
 
-    /// Checks whether a full disk has space again. Without these checks, the disk would be treated as full until the
-    /// node had rejected one write for each chunk of its reserve.
+    /// Checks whether a full disk has space again. Without this check, the disk would be treated as full until the node
+    /// had rejected one write for each chunk of the reserved space.
     pub fn restore_reserve(&mut self, ctx: &mut Context) {
         let pause = if self.store.engine.restore_reserve(ctx.disk) { NEXT_PIECE } else { SPACE_AGAIN };
         if self.store.engine.is_full() {
@@ -363,13 +363,13 @@ impl Replica {
             self.carry_notes(disk);
         }
         if self.store.floor.series() > 0 && !self.store.engine.is_full() {
-            // The table holding the previous record may have been damaged, and no other replica can restore a floor.
+            // The table holding the previous floor record may be damaged, and no other replica can restore a floor.
             let _optional = self.store.floor.record(&mut self.store.engine, disk);
         }
         self.store.engine.close(disk).map_err(|poisoned| poisoned.why)
     }
 
-    /// Drops all queued replies, because after a failed sync the node cannot tell which data is durable.
+    /// Drops all queued replies, because the node cannot tell which data is durable after a failed sync.
     pub fn halt(&mut self) {
         self.queue.clear();
     }

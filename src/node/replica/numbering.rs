@@ -9,8 +9,8 @@
 //! uses a spare actor until all of them have responded.
 //!
 //! The disk may also be an old copy, and the cluster may have swept the series to which the node would assign its new
-//! writes. The other nodes would then treat these writes as deleted. Until its peers confirm that they know of no later
-//! run, the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
+//! writes. The other nodes would then treat these writes as deleted. The node therefore uses a spare actor and assigns
+//! its writes to a series that no sweep ever reaches, until its peers confirm that they know of no later run.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -42,8 +42,8 @@ pub struct Numbering {
     sure_above: u64,
     /// The node is guaranteed to have all its own writes from this series onwards.
     sure_since: u32,
-    /// The nodes that know of no later run of this node and of no other run with the same count. If this set contains
-    /// all other replicas of a key, this node's disk cannot be an old copy that lacks writes to the key.
+    /// The nodes that know of neither a later run of this node nor another run with the same generation count. If this
+    /// set contains all other replicas of a key, this node's disk cannot be an old copy that lacks writes to the key.
     confirmed_by: BTreeSet<NodeId>,
     /// The nodes in `confirmed_by` that have also sent gossip.
     heard_from: BTreeSet<NodeId>,
@@ -51,11 +51,11 @@ pub struct Numbering {
     is_current: bool,
     /// The lower bound on the counters of new writes while `is_current` is false.
     interim_base: u64,
-    /// Whether, during this run, this node has dropped the data of slots that moved to other nodes. If the node regains
-    /// such a slot, it may not know of all its own earlier writes to the slot.
+    /// Whether this node has dropped the data of any reassigned slot during this run. If the node regains such a slot,
+    /// it may not know of all its own earlier writes to the slot.
     has_dropped: bool,
     /// Whether the node's first writes to some keys may have been lost in a crash. Unless the node queries the other
-    /// replicas before its next write to such a key, the key gets a second actor, which is safe but lengthens its
+    /// replicas before its next write to such a key, the key gets a second actor, which is safe but lengthens the key's
     /// clock.
     lacks_keys: bool,
     loss: Option<OwnLoss>,
@@ -66,7 +66,7 @@ pub struct Numbering {
     as_stand_in: BTreeMap<Bytes, Dot>,
 }
 
-/// A loss of the node's own writes that has not been recorded in the identity file yet.
+/// A loss of the node's own writes, not yet recorded in the identity file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum OwnLoss {
     /// Some writes may be missing, for example after a crash.
@@ -84,8 +84,8 @@ pub enum Certainty {
     Asked,
     /// Some replicas are not responding, and the node has not queried the others.
     Partial,
-    /// Some replicas are not responding, and the node has queried any others. It may not know of all its earlier
-    /// writes.
+    /// Some replicas are not responding, and the node has queried the rest, if any. The node may not know of all its
+    /// earlier writes.
     Alone,
 }
 
@@ -124,8 +124,9 @@ impl Numbering {
         if self.is_current { self.base } else { self.interim_base }
     }
 
-    /// Returns a lower bound on the counter of `actor`'s next write to a key with the clock `known`. An actor that has
-    /// written beyond the sweeps stays there, and must still skip any counters that an earlier run may have used.
+    /// Returns a lower bound on the counter of `actor`'s next write to a key with the clock `known`. Once an actor has
+    /// written in a series that no sweep reaches, it keeps using such series and must still skip any counters that an
+    /// earlier run may have used.
     pub fn base_for(&self, known: &Clock, actor: Actor) -> u64 {
         if is_beyond_sweeps(known, actor) { self.interim_base } else { self.base() }
     }
@@ -142,13 +143,13 @@ impl Numbering {
     }
 
     /// Determines whether this node can be sure that its series has not been swept. Every member must take part in a
-    /// sweep, so it is enough to know the series of a majority of the members, or of one member that is itself certain
-    /// of its series. A member needs no confirmation during its first run, because no earlier copy of its disk exists.
-    /// A node that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
+    /// sweep, so it is enough to know the series of a majority of the members, or of one member that is certain of its
+    /// own series. A member needs no confirmation during its first run, because no earlier copy of its disk exists. A
+    /// node that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
     /// running on an old copy of its disk.
     ///
     /// A founder that has lost its disk may found a second cluster, which yields to the first once their nodes meet.
-    /// The sole node of a new cluster therefore waits a while before trusting its series.
+    /// The sole node of a new cluster therefore waits before trusting its series.
     pub fn look_around(&mut self, ctx: &Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.is_current) else { return };
         let members = placement.layout().members();
@@ -234,7 +235,7 @@ impl Numbering {
         self.loss
     }
 
-    /// Returns a series such that the node is guaranteed to have all its own writes in that and all later series.
+    /// Returns a series number. The node is guaranteed to have all its own writes from that series onwards.
     pub fn sure_since(&self) -> u32 {
         self.sure_since
     }
@@ -284,8 +285,8 @@ impl Numbering {
     }
 
     /// Returns the spare actor for a key, or `None` if the node must query the other replicas first. An old copy of a
-    /// disk may lack writes by the spare actor too, so its first write in each run also waits for the replicas that can
-    /// respond.
+    /// disk may lack writes by the spare actor too, so that actor's first write in each run also waits for the
+    /// responsive replicas.
     fn spare_actor(&mut self, known: &Clock, certainty: Certainty) -> Option<Actor> {
         let spare = self.life.spare();
         let held = known.of_life(spare).max();
@@ -319,8 +320,8 @@ impl Numbering {
     /// The node deletes a hint after handing it off, and the client's context may predate the handed-off write, so
     /// `known` may be missing dots that have already been used. The node reuses its last actor only if it still holds a
     /// hint for the key and `known` both covers the last dot and includes that dot's actor. Otherwise, the write gets a
-    /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both were
-    /// chosen during the same run.)
+    /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both actors
+    /// were chosen during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
         match self.as_stand_in.get(key) {
             Some(&last) if known.covers(last) && known.names(last.actor) => last.actor,
@@ -340,8 +341,8 @@ impl Numbering {
     }
 
     /// Returns a stamp that is higher than both `seen` and every stamp that this node has assigned. The stamp is the
-    /// wall-clock time or the highest previous stamp plus one, whichever is greater. (This is the hybrid logical clock
-    /// described by Kulkarni et al. in "Logical Physical Clocks", 2014, stored in a single 64-bit number.)
+    /// wall-clock time or the highest previous stamp plus one, whichever is greater. (This is a hybrid logical clock
+    /// stored in a single 64-bit number; see Kulkarni et al., "Logical Physical Clocks", 2014.)
     ///
     /// As an exception, a stamp more than `clock_skew_max` ahead of the wall clock is ignored. Without this rule, one
     /// node with a fast clock would drag every node's stamps forward. With the rule, only that node's writes have high
@@ -353,8 +354,8 @@ impl Numbering {
         if seen > ceiling {
             ctx.fact(Fact::StampRefused);
         }
-        // The same limit applies to this node's last stamp, because the wall clock may have been set back in the
-        // meantime.
+        // The same limit applies to this node's last stamp, because the wall clock may have been set back since that
+        // stamp was assigned.
         ctx.out.facts.extend((self.last_stamp > ceiling).then_some(Fact::ClockSetBack));
         let adopted = [seen, self.last_stamp].into_iter().filter(|&stamp| stamp <= ceiling).max();
         let floor = adopted.map_or(0, |stamp| stamp.0.saturating_add(1));
@@ -462,7 +463,7 @@ mod tests {
         assert_eq!(
             after.actor(&clock, Certainty::Alone, &REPLICAS),
             Some(spare),
-            "one spare actor is enough"
+            "the node should reuse its spare actor"
         );
         assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None, "the spare actor proves nothing");
         assert_eq!(after.actor(&clock, Certainty::Asked, &REPLICAS), Some(actor));
@@ -470,7 +471,7 @@ mod tests {
         assert_eq!(
             after.actor(&clock, Certainty::Stored, &REPLICAS),
             Some(actor),
-            "one query per key is enough"
+            "one query per key should be enough"
         );
         after.doubt();
         assert_eq!(
@@ -502,7 +503,7 @@ mod tests {
         numbering.crashed();
         numbering.note_missing(None);
         numbering.note_missing(Some(Dot { actor, counter: base_of_series(1, 5) }));
-        assert_eq!(numbering.loss(), Some(OwnLoss::Possible), "the crash explains the loss");
+        assert_eq!(numbering.loss(), Some(OwnLoss::Possible), "the crash should explain the loss");
         numbering.note_missing(Some(dot));
         assert_eq!(numbering.loss(), Some(OwnLoss::Certain));
         let between = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("no query is needed");
@@ -511,7 +512,7 @@ mod tests {
         numbering.renew(&identity);
         assert!(
             !core::mem::replace(&mut numbering.is_current, true),
-            "the new series must be confirmed, too"
+            "the new series should need confirmation too"
         );
         let next =
             numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new life has no writes yet");
@@ -560,7 +561,7 @@ mod tests {
     }
 
     /// An earlier version of the code tracked only about 4,000 keys and evicted the smallest first. Each subsequent
-    /// write to an evicted key got a new actor until the key's clock filled up and further writes failed.
+    /// write to an evicted key got a new actor, until the key's clock filled up and further writes failed.
     #[test]
     fn a_stand_in_for_many_keys_reuses_the_actor_of_each_key() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);

@@ -1,5 +1,5 @@
-//! Pages of stored data for other replicas: the keys of a Merkle leaf with their fingerprints, and whole sibling sets
-//! for a refetch.
+//! Pages of stored data for other replicas. A page holds either keys and fingerprints from a Merkle leaf or whole
+//! sibling sets for a refetch.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
     use crate::node::testing::Bench;
 
-    /// Otherwise, a single step could search the entire store without finding anything to send.
+    /// Without the limit, a single step could search the entire store without finding anything to send.
     #[test]
     fn a_page_ends_after_a_limited_number_of_seeks() {
         let Bench { mut replica, mut disk, shared, .. } = Bench::new(1);
@@ -138,7 +138,7 @@ mod tests {
         let part = Part { from: (Slot(0), Bytes::default()), to: (Slot(end + 2), Bytes::default()) };
         let is_odd = |slot: Slot| slot.0 % 2 == 1;
         let page = gather(&mut replica.store, part, &is_odd, &shared.config.limits, &mut disk);
-        let Ok(page) = page else { panic!("the store is readable") };
+        let Ok(page) = page else { panic!("the store should be readable") };
         assert!(page.entries.is_empty());
         assert_eq!(page.next, Some((Slot(end), Bytes::new(&[0]))));
     }

@@ -8,7 +8,7 @@ use crate::node::replica::store::{Store, StoreError};
 use crate::node::replica::{fence, keyspace};
 use crate::quorum::register::Promise;
 
-/// The number of bytes of block cache per cached promise record, which makes the two caches scale together.
+/// The number of bytes of block cache per cached promise record. This ratio makes the two caches scale together.
 const CACHE_BYTES_PER_RECORD: u64 = 2_048;
 
 /// Loads the promise for a register whose stored state is `held`.
@@ -59,7 +59,7 @@ pub fn save(key: &[u8], promise: &Promise, store: &mut Store, disk: &mut dyn Dis
     store.with_key(promise_key, |store, engine_key| store.write(engine_key, promise, disk)).map(drop)
 }
 
-/// Records that a merge is about to replace a register's state with `news`. This replica has not voted for `news`.
+/// Records that a merge is about to replace a register's state with `news`, for which this replica has not voted.
 pub fn note_copy(
     key: &Bytes,
     news: &Siblings,
@@ -95,7 +95,7 @@ fn swept(store: &mut Store, disk: &mut dyn Disk) -> Result<RegisterBallot, Store
 }
 
 /// Returns a series higher than that of any register removed by this replica or by the sources of its slots. Revisions
-/// of a missing register resume from this series.
+/// of a missing register resume from the returned series.
 pub fn swept_series(store: &mut Store, disk: &mut dyn Disk) -> Result<u32, StoreError> {
     Ok(store.floor.series().max(store.note(keyspace::SWEPT_SERIES, disk)?))
 }

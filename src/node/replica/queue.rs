@@ -28,7 +28,7 @@ pub struct DurableQueue {
 impl DurableQueue {
     /// Queues `reply` until the log is durable up to `position`.
     pub fn push(&mut self, position: Position, to: NodeId, reply: Message) {
-        assert!(self.waiting.back().is_none_or(|last| last.0 <= position), "log positions never decrease");
+        assert!(self.waiting.back().is_none_or(|last| last.0 <= position), "positions should not decrease");
         *self.shares.entry(to).or_default() += 1;
         self.waiting.push_back((position, Pending { to, reply }));
     }

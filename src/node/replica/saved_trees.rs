@@ -24,7 +24,7 @@ const FILE: WholeFile = WholeFile {
 #[derive(Encode, Decode)]
 pub struct SavedTrees {
     /// The disk's birth number, the count of the generation allowed to use the trees, and the log's end position. A
-    /// crash can undo the file's removal, so its presence proves nothing.
+    /// crash can undo the file's removal, so the file's presence does not prove that the trees are current.
     valid_for: (u64, u32, u64),
     trees: Vec<(Slot, [u64; LEAVES])>,
 }

@@ -31,8 +31,8 @@ type Scan = fn(&mut Engine, &[u8], &[u8], usize, &mut dyn Disk) -> Result<Vec<(B
 /// The number of entries in the first batch of a scan, kept small because many callers stop after a few entries.
 const FIRST_BATCH: usize = 16;
 
-/// The number of value bytes that count as one extra entry during a recount. Reading them costs about as much as
-/// reading an entry.
+/// The number of value bytes that count as one extra entry during a recount. Reading that many bytes costs about as
+/// much as reading an entry.
 const RECOUNTED_AS_ONE: usize = 4 << 10;
 
 /// The sibling sets on this node's disk, by key.
@@ -136,7 +136,7 @@ pub struct Merged {
     /// them.
     pub beside: Option<Box<Siblings>>,
     /// An empty sibling set with this node's floor, present if the received data belongs to a deleted key whose
-    /// tombstone has been removed. Merging this set removes the data from the sender as well.
+    /// tombstone has been removed. When the sender merges this set, it removes its own copy of the data.
     pub swept: Option<Siblings>,
 }
 
@@ -168,7 +168,8 @@ impl Store {
         Ok(())
     }
 
-    /// Returns whether any trees have yet to be computed. Until all are ready, the forest does not reflect the data.
+    /// Returns whether any trees have yet to be computed. Until all trees are ready, the forest does not reflect the
+    /// data.
     pub fn is_counting(&self) -> bool {
         self.uncounted.is_some()
     }
@@ -185,8 +186,8 @@ impl Store {
         Ok(Store::over(engine, disk))
     }
 
-    /// Creates a store with an empty forest. First rereads any blocks known to be damaged, in case they have become
-    /// readable.
+    /// Rereads any blocks known to be damaged, in case they have become readable, and creates a store with an empty
+    /// forest.
     fn over(mut engine: Engine, disk: &mut dyn Disk) -> Store {
         engine.look_again(disk);
         let floor = Floor::load(&mut engine, disk);
@@ -261,7 +262,7 @@ impl Store {
         Ok(Stored { bytes, is_there, floor: self.floor.of(slot) })
     }
 
-    /// Returns the buffer from [`Store::read_out`] to the store.
+    /// Takes back the buffer that [`Store::read_out`] lent to the caller.
     pub fn put_back(&mut self, stored: Stored) {
         self.scratch.stored = stored.bytes;
     }
@@ -293,7 +294,7 @@ impl Store {
                 self.unsynced.remove(&key);
             }
         }
-        assert!(self.syncing.len() >= self.unsynced.len(), "every unsynced key has a position to wait for");
+        assert!(self.syncing.len() >= self.unsynced.len(), "every unsynced key should have a log position");
     }
 
     /// Checks the invariants that hold between steps.
@@ -479,7 +480,7 @@ mod tests {
             replica.store.engine.put(key, Some(&b"value"[..]), &mut disk).expect("the disk has space");
         }
         let scan: Scan = |engine, from, to, limit, disk| {
-            assert!(limit <= engine.config().scan_entries, "a batch of {limit} entries");
+            assert!(limit <= engine.config().scan_entries, "a batch of {limit} entries is too large");
             engine.scan(from, to, limit, disk)
         };
         let mut seen = Vec::new();

@@ -41,7 +41,7 @@ struct Replica {
 enum Phase {
     Look,
     Promise,
-    /// The state to accept: either the proposer's own or an existing state that is re-proposed for a read.
+    /// The state to accept: either the proposer's new state or an existing state that a read re-proposes.
     Accept(Arc<Siblings>),
 }
 
@@ -411,7 +411,7 @@ fn during_a_change_a_state_needs_a_majority_of_each_replica_set() {
     for node in [0, 1, 2, 3] {
         poll.take(NodeId(node), RegisterAnswer::Accepted);
     }
-    assert!(!poll.is_chosen(), "four of six is not enough");
+    assert!(!poll.is_chosen(), "four replicas out of six should not be enough");
     poll.take(NodeId(4), RegisterAnswer::Accepted);
     assert!(poll.is_chosen());
 }

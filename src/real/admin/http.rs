@@ -42,8 +42,8 @@ impl Serve for Admin {
         CONNECTIONS_MAX
     }
 
-    /// Serves one request. The connection is always treated as a stranger (see `Strangers`), so it can be closed at any
-    /// time to make room for a new one.
+    /// Serves one request. The connection is always treated as unauthenticated (see `Strangers`), so it can be closed
+    /// at any time to make room for a new one.
     async fn serve(self, stream: Stream, _proof: Proof, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             _ = tokio::time::timeout(PATIENCE, self.converse(stream)) => {}

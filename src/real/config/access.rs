@@ -21,7 +21,7 @@ use crate::real::hex;
 use crate::real::peers::secret::{Secret, Secrets};
 use crate::real::redis::users::{DEFAULT, Right, User, Users, hash};
 
-/// Reads this node's primary secret and the secondary secret that it accepts during rotation.
+/// Reads this node's primary secret and the secondary secret, which the node accepts during rotation.
 pub fn secrets(first: &Option<Field>, second: &Option<Field>) -> Result<Secrets, Problem> {
     if let (None, Some(second)) = (first, second) {
         return Err(Problem::at(
@@ -201,7 +201,7 @@ mod tests {
             users.find(&Login { name: name.into(), password: password.into() }).map(|user| user.right)
         };
         assert_eq!((find("default", "secret"), find("reader", "r")), (Ok(Right::Admin), Ok(Right::Read)));
-        assert!(find("default", &hashed).is_err(), "the hash is not the password");
+        assert!(find("default", &hashed).is_err(), "the hash should not be accepted as the password");
         for (wrong, said) in [
             ("password = ''", "the value of `password` is not valid"),
             ("password = 'sha256:12'", "the value of `password` is not valid"),

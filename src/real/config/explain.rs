@@ -26,7 +26,7 @@ pub struct Setting {
     pub source: String,
 }
 
-/// Returns all settings for a node started with the given configuration file and `overrides`.
+/// Returns the effective settings for the given configuration file and `overrides`.
 pub fn explain(text: &str, overrides: &Overrides) -> Result<Vec<Setting>, Problem> {
     let config = read(text, overrides)?;
     let table: Table = file::read(text)?;

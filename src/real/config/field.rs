@@ -14,8 +14,8 @@ use crate::base::limits::NAME_MAX;
 use crate::base::time::{Duration, SPANS};
 use crate::file::Problem;
 
-/// A value of any type, with its position in the file. The readers below check the type themselves so that a wrong type
-/// produces the same kind of error message as an invalid value.
+/// A value of any type, with its position in the file. The readers below check the type themselves so that type errors
+/// are reported in the same way as invalid values.
 pub type Field = Spanned<Value>;
 
 /// Returns the error for an invalid `field`, listing the `allowed` values.

@@ -10,11 +10,11 @@ use crate::node::outbox::Reply;
 use crate::real::host::inbox::{Answer, Origin, Replies};
 use crate::real::host::info::Counters;
 
-/// The number of low bits in a tag that hold the index of a request within its batch. The other bits hold the batch
-/// number.
+/// The width of a request's index within its batch. A tag holds this index in its low bits and the batch number in the
+/// remaining bits.
 const INDEX_BITS: u32 = 16;
 
-/// The batches that have unanswered requests, by number.
+/// The batches that have unanswered requests, keyed by batch number.
 #[derive(Debug, Default)]
 pub struct Callers {
     batches: Map<u64, Caller>,
@@ -87,7 +87,7 @@ mod tests {
         let ((one, to_one), (other, to_other)) = (enter(&[10, 11, 12]), enter(&[20]));
         let reply = |tag| Reply { tag, outcome: Outcome::Rejected(Rejection::Stopping) };
         callers.answer(&mut [one[2], one[0], other[0]].map(reply).into(), Instant::ZERO, &mut counters);
-        assert_eq!(callers.batches.len(), 1, "only a batch with unanswered requests is kept");
+        assert_eq!(callers.batches.len(), 1, "only the unfinished batch should remain");
         callers.answer(&mut vec![reply(one[1])], Instant::ZERO, &mut counters);
         let received = [to_one, to_other].map(|mut answers| {
             let messages = std::iter::from_fn(|| answers.try_recv().ok());

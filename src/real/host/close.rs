@@ -16,7 +16,7 @@ const WAITING_MAX: usize = 128;
 
 enum Task<T> {
     Close(T),
-    /// A request to be notified once all previously submitted files are closed.
+    /// A request for notification once all previously submitted files are closed.
     Tell(Sender<()>),
 }
 
@@ -80,14 +80,14 @@ mod tests {
         let (sender, dropped) = mpsc::channel();
         let closer = Closer::spawn().expect("the thread starts");
         (0..3).for_each(|_| closer.close(Slow(sender.clone())));
-        assert!(dropped.try_recv().is_err(), "the caller does not close files");
+        assert!(dropped.try_recv().is_err(), "the caller should not close the files itself");
         closer.wait();
         let mut by: Vec<ThreadId> = dropped.try_iter().collect();
         assert_eq!(by.len(), 3);
         closer.close(Slow(sender));
         drop(closer);
         by.extend(dropped.try_iter());
-        assert_eq!(by.len(), 4, "dropping the closer blocks until all files are closed");
+        assert_eq!(by.len(), 4, "dropping the closer should block until all files are closed");
         assert!(by.iter().all(|id| *id != thread::current().id()));
     }
 }

@@ -1,5 +1,5 @@
-//! The replies to `KV.CLUSTER`. They show either the members and layout or what an operator's order would change, and
-//! they use JSON so that `kvnode cluster` and other tools can parse them.
+//! The replies to `KV.CLUSTER`. A reply describes either the members and layout or the effect of an operator's order.
+//! Replies use JSON so that `kvnode cluster` and other tools can parse them.
 
 use std::collections::BTreeSet;
 use std::string::{String, ToString};

@@ -6,7 +6,7 @@ use tracing::warn;
 /// The number of file descriptors that a member may need for its files and peer connections.
 const PER_MEMBER: u64 = 1024;
 
-/// Raises the limit to accommodate the given numbers of clients and members. Many systems default to 1,024, so clients
+/// Raises the limit to accommodate the given numbers of clients and members. With the common default of 1,024, clients
 /// could use up all the descriptors and leave none for the node's next log. Returns how many clients the limit allows.
 pub fn reserve(clients: usize, members: u16) -> usize {
     let own = PER_MEMBER * u64::from(members);

@@ -40,7 +40,7 @@ struct Folder {
     path: PathBuf,
     open: Mutex<BTreeMap<FileName, Arc<OpenFile>>>,
     closer: Closer<Arc<OpenFile>>,
-    /// The number of truncations, renames and removals. Each one invalidates all bytes that have been read ahead.
+    /// The number of truncations, renames and removals. Each of these operations invalidates all read-ahead buffers.
     version: AtomicU64,
     /// The lock file, which stays locked for as long as any handle exists.
     _lock: File,
@@ -113,8 +113,8 @@ impl Folder {
         Ok(open)
     }
 
-    /// Frees the space still held by deleted files and the unused space at the end of any log that is not being written
-    /// to.
+    /// Frees the space that deleted files still hold, and trims unused space from the end of each log that is not being
+    /// written to.
     fn make_space(&self) {
         self.closer.wait();
         for open in lock(&self.open).values() {
@@ -139,8 +139,8 @@ impl Disk for RealDisk {
         self.folder.file(file, true)?.append(data, || self.folder.make_space())
     }
 
-    /// Writes the start of the padding, which proves that the disk accepts writes. If possible, merely allocates the
-    /// rest, which takes almost no time.
+    /// Writes the start of the padding to prove that the disk accepts writes. If possible, allocates the rest without
+    /// writing it, because allocation takes almost no time.
     fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
         let append_noise = |disk: &mut RealDisk, len: usize| {
             let mut bytes = std::vec![0; len];
@@ -214,7 +214,7 @@ mod tests {
 
     const LOG: FileName = FileName::new(FileKind::Wal, 1);
 
-    /// Creates an empty directory. Returns a handle to it and the path to its log.
+    /// Creates an empty directory. Returns the directory's handle and the path to its log.
     fn disk(name: &str) -> (RealDisk, PathBuf) {
         let path = std::env::temp_dir().join(std::format!("kvsim-disk-{name}-{}", std::process::id()));
         let _ = fs::remove_dir_all(&path);
@@ -241,7 +241,7 @@ mod tests {
             assert_eq!(content as u64, count * 100_000);
         }
         let mut buffer = [1; 10];
-        assert_eq!(disk.read_at(LOG, 499_996, &mut buffer), Ok(4), "the zeros are not part of the content");
+        assert_eq!(disk.read_at(LOG, 499_996, &mut buffer), Ok(4), "a read should not return the padding");
         assert_eq!(disk.truncate(LOG, 499_999), Ok(()));
         assert_eq!(disk.append(LOG, &[8]), Ok(499_999));
         drop(disk);
@@ -263,10 +263,10 @@ mod tests {
         sync(&mut disk);
         assert_eq!(disk.append(LOG, b"two"), Ok(3));
         assert_eq!(disk.append(LOG, b"three"), Ok(6));
-        assert_eq!(content(11), b"one\0\0\0\0\0\0\0\0", "the new content is in memory");
+        assert_eq!(content(11), b"one\0\0\0\0\0\0\0\0", "the new content should still be buffered");
         let mut buffer = [0; 11];
         let mut other = disk.clone();
-        assert_eq!(other.read_at(LOG, 0, &mut buffer), Ok(11), "a reader sees the buffered content");
+        assert_eq!(other.read_at(LOG, 0, &mut buffer), Ok(11), "a reader should see the buffered content");
         assert_eq!(&buffer, b"onetwothree");
         assert_eq!(disk.append(LOG, b"!"), Ok(11));
         sync(&mut disk);

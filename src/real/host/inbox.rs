@@ -36,7 +36,7 @@ use crate::storage::{JobId, JobResult, SyncTicket};
 const EVENTS_MAX: usize = 8192;
 /// The maximum total size of all queued keys, values and frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
-/// The divisor applied to the two limits above to get the client limits.
+/// The two limits above are divided by this number to give the client limits.
 const CLIENT_SHARE: usize = 2;
 /// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
 /// out clients.
@@ -80,7 +80,7 @@ pub enum Event {
         max: u16,
         ticket: Ticket,
     },
-    /// A request for the versions of a key stored on the node's local disk.
+    /// A request for the locally stored versions of a key.
     Peek {
         key: Bytes,
         ticket: Ticket,
@@ -116,8 +116,8 @@ pub enum Event {
     Stop,
 }
 
-/// Requests that a connection has read together. They travel to the node as one event, so a pipeline incurs the cost of
-/// queueing, updating the load counters and reading the clock only once.
+/// Requests that a connection has read together. They reach the node as one event, so a pipeline pays only once for
+/// queueing, updating the load counters and reading the clock.
 #[derive(Debug)]
 pub struct Batch {
     pub requests: Vec<Asked>,
@@ -141,7 +141,7 @@ pub struct Origin {
     pub part: u16,
 }
 
-/// Responses that travel to a connection together.
+/// A batch of responses for one connection.
 pub type Answers = Vec<(Origin, Answer)>;
 /// The channel that carries responses to a connection.
 pub type Replies = UnboundedSender<Answers>;
@@ -288,7 +288,7 @@ pub fn new() -> (Inbox, Outlet) {
 }
 
 impl Inbox {
-    /// Queues a frame of `bytes` bytes from a peer.
+    /// Queues a frame from a peer. `bytes` is the frame's length.
     pub fn offer_peer(&self, from: Sender, message: Message, bytes: usize) -> Result<(), Full> {
         let is_repair = matches!(message, Message::Store { op: NO_REPLY, .. });
         if is_repair && self.load.bytes.load(Ordering::Relaxed) > REPAIR_MAX {
@@ -323,7 +323,7 @@ impl Inbox {
     /// or the client's connection closes.
     pub fn ended(&self, requests: usize) {
         let before = self.load.open.fetch_sub(requests, Ordering::Relaxed);
-        assert!(before >= requests, "only a request in progress can finish");
+        assert!(before >= requests, "more requests finished than were in progress");
     }
 
     /// Returns the maximum number of in-flight requests per connection. The limit stays at `max` until the load reaches
@@ -338,8 +338,8 @@ impl Inbox {
         (2 * max * room / WHOLE).clamp(1, max)
     }
 
-    /// Returns how long a connection must wait after each write before reading more input. This is zero unless the disk
-    /// cannot keep up.
+    /// Returns how long a connection must wait after each write before reading more input. The delay is zero unless the
+    /// disk cannot keep up.
     pub fn rest(&self) -> Duration {
         Duration::from_nanos(self.load.rest.load(Ordering::Relaxed))
     }
@@ -399,7 +399,7 @@ impl Outlet {
         self.load.rest.store(nanos, Ordering::Relaxed);
     }
 
-    /// Sets the number of replicas that [`Inbox::replicas`] returns.
+    /// Sets the replication factor that [`Inbox::replicas`] returns.
     pub fn set_replicas(&self, replicas: u8) {
         self.load.replicas.store(replicas, Ordering::Relaxed);
     }
@@ -516,9 +516,9 @@ mod tests {
         inbox.deliver(Event::Stop);
 
         let drained = std::iter::from_fn(|| outlet.take()).count();
-        assert_eq!(drained, EVENTS_MAX + 1, "the stop event is accepted even though the inbox is full");
+        assert_eq!(drained, EVENTS_MAX + 1, "a full inbox should still accept the stop event");
         inbox.offer_client(get(&replies));
-        assert!(outlet.take().is_some(), "there is room again");
+        assert!(outlet.take().is_some(), "the inbox should have room again");
     }
 
     #[test]
@@ -530,7 +530,7 @@ mod tests {
         outlet.take().expect("four events are queued");
         assert_eq!(offer(), Ok(()));
         assert_eq!(offer(), Err(Full));
-        assert_eq!(outlet.refused(), (0, 0), "`offer` itself counts nothing");
+        assert_eq!(outlet.refused(), (0, 0), "`offer` itself should not count refusals");
         inbox.offer_client(get(&replies));
         assert_eq!(outlet.refused(), (1, 0));
     }
@@ -571,9 +571,9 @@ mod tests {
         inbox.ended(2 * OPEN_MANY);
         assert_eq!(inbox.depth(100), 100);
         while inbox.offer(get(&replies), 0, CLIENT_SHARE).is_ok() {}
-        assert_eq!(inbox.depth(100), 1, "the clients' share is full");
+        assert_eq!(inbox.depth(100), 1, "the clients' share should be full");
         while outlet.take().is_some() {}
         inbox.offer(get(&replies), BYTES_MAX * 3 / 8, 1).expect("the inbox is empty");
-        assert_eq!(inbox.depth(100), 50, "three quarters of the clients' share is in use");
+        assert_eq!(inbox.depth(100), 50, "the limit should halve when the clients' share is 75% full");
     }
 }

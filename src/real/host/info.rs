@@ -12,7 +12,7 @@ use crate::node::request::Outcome;
 use crate::node::status::{Reachability, Status};
 use crate::real::host::histogram::Histogram;
 
-/// The kinds of request whose latency is tracked separately. Failed requests form a separate kind.
+/// The kinds of request whose latency is tracked separately. Failed requests count as a kind of their own.
 pub const KINDS: [&str; 4] = ["read", "write", "list", "failed"];
 
 /// The prefix of the `INFO` fields that hold a [`Histogram`]'s per-bucket request counts. The request kind follows the

@@ -67,7 +67,7 @@ fn spaced(nodes: &[NodeId]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the missing nodes, provided that the operator has listed exactly those nodes.
+/// Returns the unresponsive nodes, provided that the operator has listed exactly those nodes.
 fn confirmed(names: &[String], look: Look, status: &Status) -> Result<Vec<NodeId>, String> {
     let missing = look.missing_majority();
     if missing.is_empty() {

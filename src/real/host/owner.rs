@@ -36,8 +36,8 @@ use crate::storage::{Job, JobId, SyncRequest};
 
 /// The number of inputs after which the owner sends the resulting frames and yields to other tasks.
 const BATCH: usize = 256;
-/// The batch size at which the node counts as busy. The owner then polls the sockets once more before finishing the
-/// batch, because each sync and each write to a peer costs about the same regardless of how many inputs it serves.
+/// The batch size at which the node counts as busy. The owner then polls the sockets once more to enlarge the batch,
+/// because a sync or a write to a peer costs about the same regardless of how many inputs it serves.
 const BUSY: usize = 4;
 /// The multiplier that converts the storage engine's inter-write delay into a per-client delay. Clients write in
 /// parallel, so each must wait longer than the engine's delay (up to 32 ms).
@@ -56,7 +56,7 @@ pub struct Owner {
     pub jobs: Sender<(JobId, Job)>,
     pub counters: Counters,
     pub callers: Callers,
-    /// The founding ID of the cluster against which this node's settings were last checked.
+    /// The founding ID of the cluster whose settings were last compared with this node's.
     pub founding: Option<u32>,
     pub gauges: Gauges,
     /// The channel for the notification requested by [`Event::AwaitForwards`].
@@ -94,7 +94,7 @@ impl fmt::Display for Ended {
 }
 
 /// Returns whether an event reads or stores a whole page of a transfer. Such an event ends its batch. The peer can then
-/// work on the next page while this node handles its other pages, and clients never wait for more than one page.
+/// work on the next page while this node handles the remaining pages, and clients never wait for more than one page.
 fn is_bulk(event: &Event) -> bool {
     let Event::Peer { message: Message::Exchange(exchange), .. } = event else { return false };
     matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. })
@@ -147,8 +147,8 @@ impl Owner {
         ended
     }
 
-    /// Passes a connection's requests to the node, one step each. The outcomes that are ready after the last step are
-    /// sent back together.
+    /// Passes a connection's requests to the node, one request per step. The outcomes that are ready after the last
+    /// step are sent back together.
     fn begin(&mut self, Batch { requests, replies }: Batch) -> Option<Ended> {
         let (now, usage) = (self.clock.now(), self.gauges.read());
         let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
@@ -291,8 +291,8 @@ impl Owner {
         if adopted {
             self.follow_layout();
         }
-        // Errors are ignored here. They mean that the sync thread or all job threads have panicked, and the resulting
-        // alarm is already in the inbox.
+        // A send fails only if the sync thread or all job threads have panicked. The resulting alarm is already in the
+        // inbox, so the error can be ignored.
         for request in self.out.syncs.drain(..) {
             self.counters.syncs += 1;
             let _died = self.syncs.send(request);

@@ -37,7 +37,7 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 /// others stop too.
 ///
 /// A failed startup leaves all data untouched. The process opens its ports before accessing any directory, locks a
-/// directory before opening any data file, and checks who owns the data before writing.
+/// directory before opening any data file, and checks which node owns the data before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
@@ -169,7 +169,7 @@ fn server(config: &NodeConfig, members: &[Member], port: u16) -> Server {
 }
 
 /// Asks peers to stop forwarding writes, then completes the writes already received. A peer cannot retry a forwarded
-/// write elsewhere, so abandoning it would give the client an `UNKNOWN` error.
+/// write elsewhere, so the client would get an `UNKNOWN` error if this node abandoned the write.
 async fn finish_forwards(inbox: Inbox) {
     inbox.deliver(Event::Stopping);
     tokio::time::sleep(NOTICE).await;

@@ -78,8 +78,8 @@ impl Strangers {
         expel.is_some_and(|expel| expel.send(()).is_ok())
     }
 
-    /// Locks the list, even if another thread panicked while holding the lock. The list is consistent after every
-    /// statement.
+    /// Locks the list, even if another thread panicked while holding the lock. This is safe because the list is
+    /// consistent after every statement.
     fn lock(&self) -> MutexGuard<'_, List> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -145,7 +145,7 @@ mod tests {
         assert!(leaves(&mut second).await && !leaves(&mut first).await);
         assert!(!leaves(&mut single).await && !leaves(&mut third).await);
         drop((single, third));
-        assert!(!strangers.make_room(), "only authenticated connections are left");
+        assert!(!strangers.make_room(), "only authenticated connections should remain");
         assert!(strangers.lock().networks.is_empty());
     }
 }

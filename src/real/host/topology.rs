@@ -73,8 +73,8 @@ impl Topology {
     }
 }
 
-/// Keeps one of the `ends` per address, preferring a responsive one, because clients identify nodes by address. Returns
-/// the retained ends and, for each node, the index of the end that represents it.
+/// Deduplicates `ends` by address, because clients identify nodes by address. A responsive endpoint takes precedence.
+/// Returns the remaining endpoints and, for each node, the index of the endpoint that represents it.
 fn merged(ends: Vec<ClientEnd>) -> (Vec<ClientEnd>, BTreeMap<NodeId, usize>) {
     let (mut kept, mut places) = (Vec::<ClientEnd>::new(), BTreeMap::new());
     for end in ends {

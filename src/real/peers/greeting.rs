@@ -22,7 +22,7 @@ use crate::real::peers::record::{EMPTY, Keys, TAG};
 use crate::real::peers::secret::{Secret, Secrets};
 
 const MAGIC: [u8; 3] = *b"kvp";
-/// The newest version of the protocol for the greeting and subsequent records. Two nodes use the newest version that
+/// The newest protocol version, which covers the greeting and subsequent records. Two nodes use the newest version that
 /// both support.
 const VERSION: u8 = 1;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
@@ -50,7 +50,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The refusal reasons that can be sent to the peer, ordered by wire code, starting at 1.
+    /// The refusal reasons that can be sent to the peer, in the order of their wire codes. The codes start at 1.
     const SENT: [Refusal; 5] =
         [Refusal::Version, Refusal::OneSecret, Refusal::Secrets, Refusal::OneCertificate, Refusal::Name];
 }

@@ -177,8 +177,8 @@ impl Link {
 
 /// Waits until frames are queued, then connects to `address` and sends them.
 async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
-    // `refusals` determines which proof is tried next. Two counters, both reset on success, determine when a warning is
-    // logged: `in_a_row` for refusals and `failures` for other failures.
+    // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
+    // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
     loop {
         let frames = queue.take(Vec::new()).await;
@@ -195,9 +195,9 @@ async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
                 refusals += usize::from(is_refusal);
                 in_a_row += usize::from(is_refusal);
                 failures += usize::from(!is_refusal);
-                // If the peer refuses every proof, only an operator can fix the problem, so a single warning is logged.
-                // A node that has just started may not be listening yet, so other failures are logged only if they
-                // persist.
+                // If the peer refuses every credential, only an operator can fix the problem, so a single warning is
+                // logged. Other failures cause a warning only if they persist, because a node that has just started may
+                // not be listening yet.
                 let is_lasting = !is_refusal && failures == FAILURES;
                 match is_lasting || is_refusal && in_a_row == trust.proofs().max(1) {
                     true => warn!("cannot connect to {address}: {error}; will keep retrying"),
@@ -269,7 +269,7 @@ mod tests {
         let to = Target::Address(Address("127.0.0.1:1".into()));
         assert!(
             !links.send(SENDER, &Target::Node(NodeId(9)), &Message::LayoutWanted),
-            "the node has no address"
+            "sending to a node with no address should fail"
         );
         // The link never runs during this test, so nothing is written.
         let frames = (0..).take_while(|_| links.send(SENDER, &to, &Message::LayoutWanted)).count();
@@ -287,7 +287,7 @@ mod tests {
                 () = tokio::time::sleep(Duration::from_millis(5)) => {}
             }
         }
-        panic!("no connection within ten seconds");
+        panic!("the link did not connect within ten seconds");
     }
 
     /// The peer is initially down. It starts, closes the connection, and finally moves to a different address.
@@ -319,7 +319,7 @@ mod tests {
         let second = TcpListener::bind(local).await.expect("a port is available");
         let moved = second.local_addr().expect("the listener has an address");
         links.learn(NodeId(3), &Address(moved.to_string().into()));
-        assert!(links.links.is_empty(), "the link to the old address is closed");
+        assert!(links.links.is_empty(), "the link to the old address should be closed");
         accepted(&second, &mut links, &to).await;
     }
 }

@@ -88,8 +88,8 @@ impl Serve for Peers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refused {
     Wire(WireError),
-    /// A frame from a node other than the one the connection is bound to. (A node may change its generation
-    /// mid-connection on learning that it has already used a higher one.)
+    /// The connection is bound to one node, but a frame came from another. (Only node IDs are compared: a node may
+    /// change its generation mid-connection on learning that it has already used a higher one.)
     Sender {
         first: NodeId,
         then: NodeId,
@@ -123,9 +123,9 @@ impl fmt::Display for Refused {
 }
 
 impl Peers {
-    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers are allowed to
-    /// send longer frames, because their limit may be higher. Without authentication, anyone could send such frames, so
-    /// the node's own limit applies.
+    /// Creates the server for a node that allows values of up to `value_max` bytes. Authenticated peers may exceed the
+    /// node's frame limit, because their `value_max` may be higher. Without authentication, anyone could send oversized
+    /// frames, so the node's own limit applies.
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, inbox: Inbox) -> Peers {
         let frame_max = if trust.proofs() == 0 { frame_max(value_max as usize) } else { FRAME_MAX };
         Peers { cluster, trust, frame_max, inbox }
@@ -251,7 +251,7 @@ mod tests {
         let (peers, mut outlet) = peers();
         let mut both = [frame(CLUSTER), frame(ClusterId(8))].concat();
         assert_eq!(peers.take(&mut both, &mut None), Err(Refused::Wire(WireError::Cluster)));
-        assert_eq!(received(&mut outlet), 1, "the preceding frame is accepted");
+        assert_eq!(received(&mut outlet), 1, "the preceding frame should be accepted");
     }
 
     fn frame_of(node: u64, generation: u32) -> Vec<u8> {
@@ -284,7 +284,7 @@ mod tests {
         assert_eq!(taken.collect::<Vec<_>>(), [(1, 2), (1, 3), (1, 2)]);
     }
 
-    /// If a node with no secret accepted frames over its own limit, anyone could force it to buffer oversized frames.
+    /// If a node with no secret did not enforce its own frame limit, anyone could make it buffer oversized frames.
     #[test]
     fn frames_over_the_nodes_own_limit_are_accepted_only_with_a_secret() {
         let secret = Secrets::from([Secret::random().expect("random numbers are available")].to_vec());
@@ -337,7 +337,7 @@ mod tests {
             }
             () = drip => panic!("the whole frame was accepted"),
         }
-        assert!(begun.elapsed() >= patience * 3, "idle time between frames is allowed");
+        assert!(begun.elapsed() >= patience * 3, "idle time between frames should be allowed");
         assert_eq!(received(&mut outlet), 1);
     }
 

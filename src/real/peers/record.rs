@@ -153,7 +153,7 @@ mod tests {
         let (records, keys) = sent(&texts).await;
         assert!(
             !records.windows(100).any(|some| some.iter().all(|&byte| byte == some[0])),
-            "the records are encrypted"
+            "the records should be encrypted"
         );
         assert!(opened(&records, keys).await.expect("nothing was changed") == texts.concat());
     }

@@ -36,7 +36,7 @@ impl Secret {
     }
 }
 
-/// Redacts the secret, because the output may end up in a log.
+/// Redacts the secret, because debug output may end up in a log.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret")

@@ -54,8 +54,8 @@ fn name_of(spec: &Spec) -> Value {
     Value::bulk(&spec.name.to_ascii_lowercase())
 }
 
-/// Describes a command in `COMMAND` format: name, arity, flags and key positions. The remaining elements are always
-/// empty: ACL categories, tips, key specifications and subcommands.
+/// Describes a command in `COMMAND` format: name, arity, flags and key positions. The remaining elements (ACL
+/// categories, tips, key specifications and subcommands) are always empty.
 fn row(spec: &Spec) -> Value {
     let flags = spec.flags.split_whitespace().map(simple).collect();
     let (first, last, step) = spec.keys;

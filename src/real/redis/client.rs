@@ -38,7 +38,7 @@ const DISCARDING: Duration = Duration::from_secs(1);
 pub struct Clients(pub Server);
 
 impl Clients {
-    /// Returns `proof` if the client must authenticate. Without users or TLS, no authentication is required.
+    /// Returns `proof` if the client must authenticate. Authentication is required only if users or TLS are configured.
     pub fn demand(&self, proof: Proof) -> Option<Proof> {
         if self.0.users.is_empty() && !self.0.entrance.supports_tls() {
             proof.accept();
@@ -108,7 +108,7 @@ async fn discard(transport: &mut Transport) -> io::Result<()> {
 }
 
 /// Completes when a client has left its replies unread for too long. (The timer is set up lazily on the first poll,
-/// because each read creates such a future but rarely polls it.)
+/// because this future is created for every read but rarely polled.)
 async fn stall() {
     tokio::time::sleep(WRITE_STALL).await;
 }
@@ -122,7 +122,7 @@ async fn sleep_until(deadline: Option<Instant>) {
 struct Connection {
     traffic: Arc<Traffic>,
     session: Session,
-    /// The proof to accept once the client has logged in, or `None` if the proof has already been accepted.
+    /// The handle for reporting that the client has logged in, or `None` once the connection is authenticated.
     proof: Option<Proof>,
     answers: UnboundedReceiver<Answers>,
     transport: Transport,
@@ -159,8 +159,7 @@ impl Connection {
                 let is_stopping = *stop.borrow();
                 return if self.ended || is_stopping { Ok(()) } else { discard(&mut self.transport).await };
             }
-            // A session can always receive the rest of a partial request, because the parser rejects oversized
-            // requests.
+            // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
             let wanted = AHEAD_MAX.max(self.session.needed());
             let room = self.input.len() < wanted && !over && self.rests_until.is_none();
             self.input.reserve(if room { READ } else { 0 });
@@ -313,7 +312,7 @@ mod tests {
         writer.write_all(b"SET c v\r\n").await.expect("the connection is open");
         for _ in 0..5 {
             reader.write_all(b"GET r\r\n").await.expect("the connection is open");
-            assert_eq!(&*next(&mut outlet).await, b"r", "the reader does not wait for the writer");
+            assert_eq!(&*next(&mut outlet).await, b"r", "the reader should not wait for the writer");
         }
         assert_eq!(&*next(&mut outlet).await, b"c");
         assert!(begun.elapsed() >= rest * 2, "two writes must cause two delays: {:?}", begun.elapsed());

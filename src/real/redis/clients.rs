@@ -126,7 +126,7 @@ impl Roll {
         self.lock().connections.len()
     }
 
-    /// Processes `about`, which arrived on connection `number`, and returns the reply.
+    /// Processes the request `about` from connection `number` and returns the reply.
     pub fn answer(&self, number: u64, about: About) -> Value {
         let mut open = self.lock();
         let shown = |open: &Open, number: &u64| open.connections.get(number).map(|known| known.line(*number));

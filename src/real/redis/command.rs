@@ -34,7 +34,7 @@ use crate::ring::strong::StrongPrefixes;
 /// Returns the action for `args`, which contains the command name and arguments. If `user` may not run the command, the
 /// action is an error reply. `strong` contains the strong-key prefixes.
 pub fn interpret(args: &[&[u8]], user: &User, strong: &StrongPrefixes) -> Action {
-    assert!(!args.is_empty(), "empty requests are skipped");
+    assert!(!args.is_empty(), "the caller should skip empty requests");
     // Every command name is shorter than 32 bytes, so a long first word need not be copied in full.
     let name = || upper(args[0].get(..32).unwrap_or(args[0]));
     // Most clients send names in upper case, so usually no copy is needed.
@@ -85,7 +85,7 @@ fn subcommand(spec: &Spec, args: &[&[u8]]) -> Option<Result<Action, String>> {
 
 fn unknown(name: &str, args: &[&[u8]]) -> Result<Action, String> {
     // A web page can make a browser send an HTTP request to this port. Such a request contains the words `POST` and
-    // `Host:`. As in Redis, a line starting with either word closes the connection.
+    // `Host:`. As in Redis, the server closes the connection if a line starts with either word.
     if name == "POST" || name == "HOST:" {
         return Ok(Action::Quit(Value::error("ERR this port speaks the Redis protocol, not HTTP")));
     }
@@ -135,15 +135,19 @@ pub(super) mod tests {
         assert_eq!(request.options, Options::default());
         assert_eq!(single("GET k").0.command, Command::Get { context: None });
         let Action::Ask { requests, shape: Shape::Del, .. } = of("DEL a b c a") else {
-            panic!("not a delete")
+            panic!("expected a delete")
         };
         assert_eq!(requests.len(), 3);
-        let Action::Ask { requests, .. } = of("MSET a 1 b 2 a 3") else { panic!("not a write") };
+        let Action::Ask { requests, .. } = of("MSET a 1 b 2 a 3") else { panic!("expected a write") };
         let values = requests.into_iter().map(|request| match request.command {
             Command::Put { value, .. } => value,
             other => panic!("{other:?}"),
         });
-        assert_eq!(values.collect::<Vec<_>>(), [Bytes::from("2"), Bytes::from("3")], "the last value wins");
+        assert_eq!(
+            values.collect::<Vec<_>>(),
+            [Bytes::from("2"), Bytes::from("3")],
+            "the last value should win"
+        );
     }
 
     #[test]

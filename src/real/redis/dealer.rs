@@ -23,7 +23,7 @@ pub struct Dealer {
 
 impl Dealer {
     pub fn new(members: Vec<(Handle, Clients)>) -> Dealer {
-        assert!(!members.is_empty(), "a process has at least one member");
+        assert!(!members.is_empty(), "a process must have at least one member");
         Dealer { members: members.into(), dealt: Arc::default() }
     }
 }
@@ -41,8 +41,7 @@ impl Serve for Dealer {
     ) -> impl Future<Output = ()> + Send {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
-        // This call precedes the first `await`, so a connection that needs no authentication is never evicted by a new
-        // one.
+        // This call precedes the first `await`, so a new connection can never evict one that needs no authentication.
         let proof = clients.demand(proof);
         async move {
             let Ok(stream) = stream.into_std() else { return };

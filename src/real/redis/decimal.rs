@@ -47,7 +47,7 @@ impl Decimal {
     }
 }
 
-/// Returns whether Redis parses this text as infinity. Redis has a separate error for that case.
+/// Returns whether Redis would parse `text` as infinity. Redis reports a separate error for infinite values.
 pub fn is_infinite(text: &[u8]) -> bool {
     let text = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
     text.eq_ignore_ascii_case(b"inf") || text.eq_ignore_ascii_case(b"infinity")

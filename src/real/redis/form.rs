@@ -21,8 +21,8 @@ impl Form {
         self.full || matches!(self.shape, Shape::KvGet | Shape::KvWrite)
     }
 
-    /// Returns the reply for these `outcomes`. If an inherited option caused an error, the message indicates where the
-    /// option was set.
+    /// Builds the reply from `outcomes`. If an inherited option caused an error, the message indicates where the option
+    /// was set.
     pub fn reply(&self, outcomes: impl Outcomes) -> Value {
         let blamed =
             outcomes.as_ref().iter().find(|outcome| reply::is_caused_by(outcome, &self.inherited)).cloned();

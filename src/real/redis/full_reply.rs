@@ -23,7 +23,7 @@ use crate::real::redis::{reply, view};
 
 /// Returns the full reply to a single-key command. `shape` is the format of the command's normal reply.
 pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
-    assert!(outcomes.as_ref().len() == 1, "options::parse accepts FULL only for single-key commands");
+    assert!(outcomes.as_ref().len() == 1, "options::parse should reject FULL for multi-key commands");
     let has_result = matches!(shape, Shape::Result | Shape::Count(..) | Shape::Old);
     match (&outcomes.as_ref()[0].without_old_value(), shape) {
         (Outcome::Written { dot, acks, hints, durable, rounds, context, .. }, _) => {

@@ -34,7 +34,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 enum Element<'a> {
     Any,
     Byte(u8),
-    /// The text between the brackets, without `^`, and whether the class is negated (matches any byte *not* listed).
+    /// A character class: the text between the brackets, without `^`, and whether the class is negated.
     Class(&'a [u8], bool),
 }
 

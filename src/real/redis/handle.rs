@@ -21,8 +21,8 @@ use crate::real::redis::users::User;
 use crate::real::redis::{options, reply};
 use crate::repair::refetch::Place;
 
-/// The maximum number of attempts per write. A write is retried if the coordinator was missing data covered by the
-/// write's context.
+/// The maximum number of attempts per write. A write is retried if its context covers data that the coordinator does
+/// not have.
 const ATTEMPTS: usize = 3;
 /// The maximum number of requests that a multi-step command may have in flight.
 const TOGETHER: usize = 64;
@@ -170,13 +170,13 @@ impl Handle {
             .collect()
     }
 
-    /// Executes the write `command` on a key and returns its result.
+    /// Executes `command`, a write to `key`, and returns the result.
     pub async fn write(&self, key: &Bytes, command: Command) -> Result<i64, String> {
         let changed = || self.error(&Outcome::Rejected(Rejection::Changed));
         self.write_if(key, command).await?.ok_or_else(changed)
     }
 
-    /// Executes the write `command` on a key and returns its result. Returns `None` if the key is a register that has
+    /// Executes `command`, a write to `key`, and returns the result. Returns `None` if the key is a register that has
     /// changed since the write's context was issued.
     pub async fn write_if(&self, key: &Bytes, command: Command) -> Result<Option<i64>, String> {
         let request = self.request(key, command);
@@ -187,7 +187,7 @@ impl Handle {
                 Some(Outcome::Rejected(Rejection::Changed)) => return Ok(None),
                 Some(Outcome::Rejected(Rejection::Unseen)) if attempts < ATTEMPTS => attempts += 1,
                 Some(failure) => return Err(self.error(&failure)),
-                None => unreachable!("one request has one outcome"),
+                None => unreachable!("every request must have an outcome"),
             }
         }
     }
@@ -206,8 +206,8 @@ impl Handle {
     }
 }
 
-/// Returns the memory footprint of a read outcome, in bytes. Writes are not counted, because `FLUSHDB` may delete any
-/// number of keys.
+/// Returns the memory footprint of a read outcome, in bytes. Writes do not count towards the read limit, because
+/// `FLUSHDB` may delete any number of keys.
 fn read_bytes(outcome: &Outcome) -> usize {
     match outcome {
         Outcome::Found { values, .. } => {

@@ -17,7 +17,7 @@ pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wron
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
     pub content: Content,
-    /// The context that covers the versions that were read. It may be empty if the request did not ask for one.
+    /// The context covering the versions that were read. It may be empty if the request did not ask for a context.
     pub context: Bytes,
     /// The write timestamp, or `None` if the key does not exist or its value combines several writes.
     pub stamp: Option<WallTime>,

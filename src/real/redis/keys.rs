@@ -42,7 +42,7 @@ impl Touch {
     }
 }
 
-/// An access that stores a hash of its key instead of a copy. A hash collision merely makes a command wait
+/// An access that identifies its key by a hash instead of storing a copy. A hash collision merely makes a command wait
 /// unnecessarily.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
@@ -91,8 +91,8 @@ impl Keys {
         touches.iter().map(|touch| self.claim(touch.key(), touch.writes)).collect()
     }
 
-    /// Returns whether a command with these claims must wait, either because one of its keys is being written or
-    /// because the command would write one that is being read.
+    /// Returns whether a command with the given `claims` must wait, either because one of its keys is being written or
+    /// because it would write a key that is being read.
     pub fn conflict(&self, claims: &[Claim]) -> bool {
         claims.iter().any(|&Claim { hash, writes }| match hash {
             _ if !self.any.conflicts(writes) => false,

@@ -47,7 +47,7 @@ pub fn cad(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     compared(args[0], Command::Delete { context }, "KV.CAD", &args[2..])
 }
 
-/// Returns the context that covers this revision of a register.
+/// Returns the context that covers the given `revision` of a register.
 fn condition(key: &[u8], revision: &[u8], strong: &StrongPrefixes, name: &str) -> Result<Bytes, String> {
     if !strong.cover(key) {
         return Err(format!("UNSUPPORTED {name} needs a key that begins with {strong}"));
@@ -122,7 +122,7 @@ fn grant(shape: Shape, mut requests: Requests, wishes: Wishes) -> Result<Action,
                 *context = wishes.context.clone();
             }
             Command::Edit { .. } | Command::Alter(_) => {
-                assert!(wishes.context.is_none(), "an edit takes no context");
+                assert!(wishes.context.is_none(), "an edit must not have a context");
             }
         }
     }

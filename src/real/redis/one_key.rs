@@ -1,4 +1,5 @@
-//! [`OneKey`]: the working copy of a register in a script or a transaction. It supports the Redis string commands.
+//! [`OneKey`]: the working copy of a register in a script or a transaction. The copy supports the Redis string
+//! commands.
 
 use std::borrow::ToOwned;
 use std::format;

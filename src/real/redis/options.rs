@@ -322,7 +322,7 @@ mod tests {
                 let effect = [BOTH, &with.concat()].concat().contains(option) && !but.contains(option);
                 let line = format!("KV.WITH {option} DO {command}");
                 match of(&line) {
-                    Action::Ask { .. } => assert!(effect, "{line} is accepted"),
+                    Action::Ask { .. } => assert!(effect, "{line} should have been rejected"),
                     Action::Reply(Value::Error(error)) => {
                         let word = option.split(' ').next().expect("a word");
                         let start = format!("ERR option '{word}' has no effect on {name}");

@@ -40,14 +40,14 @@ pub struct Waiting {
     claims: Claims,
     /// The reply format, or `None` for a [`Task`](crate::real::redis::task::Task), which builds its own reply.
     form: Option<Form>,
-    /// One entry per request: the response, or `None` if it has not arrived yet. Empty for a command with only one
-    /// request, whose response never has to wait for another.
+    /// One entry per request: the response, or `None` if it has not arrived yet. Empty if the command has only one
+    /// request, because a single response needs no buffering.
     answers: Vec<Option<Answer>>,
 }
 
 impl Waiting {
     pub fn new(claims: Claims, form: Option<Form>, requests: usize) -> Waiting {
-        assert!(requests > 0, "only a command with requests has to wait");
+        assert!(requests > 0, "a waiting command must have at least one request");
         let answers = if requests == 1 { Vec::new() } else { vec![None; requests] };
         Waiting { claims, form, answers }
     }
@@ -56,7 +56,7 @@ impl Waiting {
     fn answer(&mut self, part: u16, answer: Answer) -> Option<Value> {
         match (&self.form, answer) {
             (None, Answer::Reply(value)) => Some(value),
-            (None, other) => unreachable!("a task produces its own reply, not {other:?}"),
+            (None, other) => unreachable!("a task should produce its own reply, but it produced {other:?}"),
             (Some(form), Answer::Outcome(outcome)) if self.answers.is_empty() => Some(form.reply([outcome])),
             (Some(form), answer) => {
                 let before = self.answers[usize::from(part)].replace(answer);
@@ -100,8 +100,7 @@ impl Pending {
         self.first + self.slots.len() as u64 - 1
     }
 
-    /// Records the response to a request. If the request's command now has all its responses, returns the command's
-    /// claims.
+    /// Records the response to a request. If the response completes a command, returns that command's claims.
     pub fn answer(&mut self, Origin { seq, part }: Origin, answer: Answer) -> Option<Claims> {
         let at = seq.checked_sub(self.first).and_then(|at| usize::try_from(at).ok());
         let slot = at.and_then(|at| self.slots.get_mut(at)).expect("the node answers each request once");

@@ -11,15 +11,15 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Met, Shape, Show};
 use crate::real::redis::{options, view};
 
-/// The outcomes of a command's requests. Most commands have one request and pass its outcome in an array to save an
-/// allocation.
+/// The outcomes of a command's requests. Most commands have only one request, so they pass the outcome in an array to
+/// avoid an allocation.
 pub trait Outcomes: AsRef<[Outcome]> + IntoIterator<Item = Outcome> {}
 
 impl<T: AsRef<[Outcome]> + IntoIterator<Item = Outcome>> Outcomes for T {}
 
 /// Builds a command's reply from the `outcomes` of its requests. `shape` is the format of the reply.
 pub fn reply(shape: &Shape, outcomes: impl Outcomes) -> Value {
-    assert!(!outcomes.as_ref().is_empty(), "each command has at least one request");
+    assert!(!outcomes.as_ref().is_empty(), "each command must have at least one request");
     match shape {
         Shape::KvGet => one(outcomes, siblings),
         Shape::Get => one(outcomes, |outcome| text_of(Held::of(outcome).map_err(|failure| error(&failure))?)),
@@ -84,7 +84,7 @@ fn conditional(met: Met, outcome: Outcome) -> Result<Value, String> {
     }
 }
 
-/// Builds the reply to a command that replaces a register's value and returns the previous one.
+/// Builds the reply to a command that swaps a register's value. The reply is the previous value.
 fn old_value(outcome: Outcome) -> Result<Value, String> {
     match outcome {
         Outcome::Swapped { old, .. } => Ok(Value::Bulk(old)),
@@ -146,8 +146,8 @@ pub fn blame(error: String, outcome: &Outcome, inherited: &Options) -> String {
     }
 }
 
-/// Returns the error for a command that sent `parts` requests, only `written` of which were applied. The error is
-/// `REJECTED` only if `written` is zero.
+/// Returns the error for a failed write command. `parts` is the number of requests sent, and `written` is the number
+/// applied. The error is `REJECTED` only if `written` is zero.
 fn failed(outcome: &Outcome, written: usize, parts: usize) -> String {
     let error = error(outcome);
     if written == 0 {
@@ -300,7 +300,7 @@ mod tests {
         let text = "UNKNOWN 1 of 2 keys were written; for the rest: REJECTED the node is stopping";
         assert_eq!(half, Value::error(text));
         let grave = reply(&Shape::Del, vec![unknown(0, None), rejected(Rejection::Stopping)]);
-        let Value::Error(grave) = grave else { panic!("an error") };
+        let Value::Error(grave) = grave else { panic!("expected an error") };
         assert!(grave.starts_with("UNKNOWN"), "{grave}");
     }
 }

@@ -22,10 +22,11 @@ const ARGS_MAX: usize = 1 << 16;
 const ITEM: usize = 8;
 /// The minimum encoded length of an argument, including its header and line endings.
 const ARG_MIN: usize = 6;
-/// The maximum length of an argument, in bytes. This is higher than the limits for values and context tokens, so a
+/// The maximum length of an argument, in bytes. This limit is higher than those for values and context tokens, so a
 /// client that sends a slightly oversized value or token gets a specific error instead of being disconnected.
 pub const BULK_MAX: usize = VALUE_MAX + (64 << 10);
-/// The maximum length of a request, in bytes. Caching libraries write thousands of values in one request.
+/// The maximum length of a request, in bytes. The limit is generous because caching libraries write thousands of values
+/// in one request.
 pub const REQUEST_MAX: usize = 16 << 20;
 /// The maximum length of an inline request, in bytes. Redis has the same limit.
 const INLINE_MAX: usize = 64 << 10;
@@ -114,7 +115,7 @@ fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, Pr
     unusual_header(input, at, sigil)
 }
 
-/// Like [`header`], but for a line that is incomplete, negative or invalid.
+/// Like [`header`], but for a line that is incomplete, is invalid or contains a negative number.
 #[cold]
 fn unusual_header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, ProtocolError> {
     let Some(line) = input.get(at..).filter(|line| !line.is_empty()) else { return Ok(None) };
@@ -254,7 +255,7 @@ pub fn write(value: &Value, dialect: Dialect, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a length line. Unlike `to_string`, this function does not allocate.
+/// Appends a header line containing `count`. Unlike `to_string`, this function does not allocate.
 fn counted(sigil: u8, count: usize, out: &mut Vec<u8>) {
     fn digits(number: usize, out: &mut Vec<u8>) {
         if number >= 10 {
@@ -402,7 +403,7 @@ mod tests {
             let cut = cut.index(whole.len());
             match parse(&whole[..cut], &mut Vec::new()) {
                 Ok(Parsed::Incomplete { needed }) => prop_assert!(needed > cut && needed <= whole.len()),
-                other => prop_assert!(false, "{other:?} of {cut} bytes"),
+                other => prop_assert!(false, "parsing the first {cut} bytes returned {other:?}"),
             }
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             let mut text = Vec::new();

@@ -2,8 +2,8 @@
 //!
 //! A cursor is a number that any node can interpret, so nodes keep no state between calls. The cursor encodes the slot
 //! where the next call starts and how much of that slot has already been returned. A call normally returns whole slots.
-//! However, all keys with the same hash tag map to one slot, which may therefore be too large for a single call. Such a
-//! slot is returned in hash order, and the cursor holds the lowest hash whose keys have not been returned yet.
+//! However, a slot may be too large for a single call, because all keys with the same hash tag map to the same slot.
+//! Such a slot is returned in hash order, and the cursor holds the lowest hash whose keys have not been returned yet.
 
 use std::collections::BTreeMap;
 use std::string::String;
@@ -27,8 +27,8 @@ pub type Entry = (Bytes, Holds);
 const HASH_BITS: u32 = 53 - SLOTS.ilog2();
 /// Slots with up to this many keys are never split, even if the client asked for fewer keys.
 const WHOLE_MAX: usize = 5000;
-/// The minimum page size that a call requests, in keys. With the Redis default of 10 keys per page, a scan would need
-/// many requests to other nodes.
+/// The minimum number of keys that a call requests per page. With the Redis default of 10 keys per page, a scan would
+/// need many requests to other nodes.
 const PAGE_MIN: u16 = 100;
 /// The maximum number of pages fetched per call, regardless of how few keys they contain.
 const PAGES_MAX: u32 = 16;
@@ -119,7 +119,7 @@ pub async fn all(
     Ok((found, is_all))
 }
 
-/// Returns the next cursor and the keys in the current slot, in hash order, starting at the position in `cursor`.
+/// Returns keys from the current slot in hash order, starting at `cursor`, along with the next cursor.
 async fn part_of_slot(
     node: &Handle,
     cursor: Cursor,

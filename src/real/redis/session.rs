@@ -2,10 +2,10 @@
 //! node, and responses from the node into replies.
 //!
 //! Replies are sent in command order, although the node may respond in any order. Commands on a connection run
-//! concurrently, but two commands on the same key run in order if either is a write. As in Redis, a `GET k` pipelined
-//! after a `SET k` therefore returns the new value. Pipelined writes to the same key are serialised.
+//! concurrently, but two commands on the same key run in order if either is a write. Thus, as in Redis, a `GET k`
+//! pipelined after a `SET k` returns the new value, and pipelined writes to the same key are serialised.
 //!
-//! The requests that can start together travel to the node as one [`Batch`](crate::real::host::inbox::Batch).
+//! Requests that can start together are sent to the node as one [`Batch`](crate::real::host::inbox::Batch).
 //!
 //! The number of commands that run concurrently depends on the total load across all connections
 //! ([`depth`](crate::real::host::inbox::Inbox::depth)). A deep pipeline advances as its own responses arrive, so its
@@ -43,8 +43,8 @@ use crate::real::redis::{info, options};
 /// The per-connection limit on both in-flight commands and in-flight requests. At this limit, the session stops reading
 /// commands. (A `DEL` of a hundred keys may start below the limit and then exceed it.)
 const OPEN_MAX: usize = 128;
-/// The number of input bytes after which the session sends its batch of requests. The inbox refuses a batch as a whole,
-/// so a batch must be small compared with the inbox.
+/// The number of input bytes after which the session sends its batch of requests. The inbox accepts or rejects a batch
+/// as a whole, so a batch must be small relative to the inbox's capacity.
 const BATCH_BYTES: usize = 64 << 10;
 /// The maximum size of the output buffer for a slow client, in bytes. At this limit, the session stops reading the
 /// client's commands.
@@ -139,7 +139,7 @@ impl Session {
                     self.closing = true;
                 }
                 Ok(Parsed::Incomplete { needed }) => {
-                    assert!(needed > rest.len(), "an incomplete request needs more input");
+                    assert!(needed > rest.len(), "an incomplete request should need more input");
                     self.needed = needed;
                 }
                 Ok(Parsed::Request { args, used: bytes }) => {
@@ -201,8 +201,8 @@ impl Session {
         self.closing = true;
     }
 
-    /// Returns how long to wait before reading more input from this client. The delay is proportional to the number of
-    /// writes started since the last call. It is zero unless the node's disk cannot keep up.
+    /// Returns how long to wait before reading more input from this client. The delay is zero as long as the node's
+    /// disk keeps up. Otherwise, it is proportional to the number of writes started since the last call.
     pub fn rest(&mut self) -> Duration {
         let writes = core::mem::take(&mut self.writes);
         if writes == 0 { Duration::ZERO } else { self.server.rest().saturating_mul(writes).min(REST_MAX) }
@@ -322,7 +322,8 @@ impl Session {
         Ok(())
     }
 
-    /// Executes `HELLO`. If the password is wrong, nothing changes. If the name is invalid, the dialect stays the same.
+    /// Executes `HELLO`. If the password is wrong, nothing changes. If the client name is invalid, the dialect stays
+    /// the same.
     fn greet(
         &mut self,
         login: Option<Login>,
@@ -370,7 +371,7 @@ impl Session {
     /// Starts or ends a transaction. Returns false if the transaction must wait for an earlier command.
     fn transact(&mut self, step: Step) -> bool {
         let is_refused = self.server.settings.transactions == Transactions::Refused;
-        // Ending a transaction also clears `WATCH`.
+        // Ending a transaction also unwatches all keys.
         let ends = step != Step::Multi && self.transaction.is_some();
         let reply = match (step, &self.transaction) {
             (Step::Multi, Some(_)) => Value::error("ERR MULTI calls can not be nested"),
@@ -378,7 +379,7 @@ impl Session {
             (Step::Discard, None) => Value::error("ERR DISCARD without MULTI"),
             // `EXEC` is rejected rather than `MULTI`, because a client may pipeline a whole transaction. If `MULTI`
             // were rejected, the subsequent commands would run immediately, yet the error from `EXEC` would suggest
-            // that they had not.
+            // that they had not run.
             (Step::Exec, Some(_)) if is_refused => {
                 self.transaction = None;
                 Value::error(

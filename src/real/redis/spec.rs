@@ -29,7 +29,7 @@ pub struct Spec {
     /// The space-separated flags reported by `COMMAND`.
     pub flags: &'static str,
     pub keys: Positions,
-    /// The permission level required to run the command. By default, it is derived from the flags.
+    /// The permission level required to run the command. By default, the level is derived from the flags.
     pub right: Right,
     pub run: Run,
     pub likeness: Likeness,

@@ -20,7 +20,7 @@ type Running = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 /// same key unless both are reads.
 pub struct Task {
     pub touches: Vec<Touch>,
-    /// The kind of command, which determines the accepted options, or `None` if the command accepts no options.
+    /// The kind of command, or `None` if the command takes no options. The kind determines which options are accepted.
     pub taker: Option<Taker>,
     pub options: Options,
     pub steps: Steps,

@@ -34,7 +34,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Starts watching these registers. Returns the task that reads them.
+    /// Starts watching the registers in `keys`. Returns the task that reads them.
     pub fn add(&mut self, keys: Vec<Bytes>) -> Task {
         self.keys.extend_from_slice(&keys);
         let (contexts, touches) = (self.contexts.clone(), keys.iter().map(Touch::read).collect());
@@ -66,7 +66,7 @@ pub struct Transaction {
     queue: Vec<Queued>,
     /// The total size of the requests, in bytes.
     bytes: usize,
-    /// Whether one of the commands was rejected. If so, `EXEC` runs none of them.
+    /// Whether any command was rejected. If so, `EXEC` runs no commands.
     is_wrong: bool,
 }
 
@@ -162,7 +162,7 @@ impl Step {
     }
 }
 
-/// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in such an
+/// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in a register
 /// update.
 fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), String> {
     let mut replies = Vec::with_capacity(commands.len());

@@ -70,7 +70,7 @@ impl User {
         ))
     }
 
-    /// Describes the user in the format of `ACL LIST`, but without the password hash.
+    /// Describes the user in `ACL LIST` format, without the password hash.
     fn line(&self) -> String {
         let rights = match self.right {
             Right::Greet => "-@all",
@@ -131,8 +131,8 @@ impl Users {
         self.newcomer.clone()
     }
 
-    /// Returns the user with this name and password. The function's running time reveals neither how much of the
-    /// password is correct nor whether the user exists.
+    /// Returns the user whose name and password match `login`. The function's running time reveals neither how much of
+    /// the password is correct nor whether the user exists.
     pub fn find(&self, login: &Login) -> Result<Arc<User>, String> {
         if self.is_empty() {
             // Silently accepting a password would give the client a false sense of security.

@@ -24,7 +24,7 @@ pub fn integer(word: &[u8]) -> Result<i64, String> {
         .ok_or_else(|| "ERR value is not an integer or out of range".to_owned())
 }
 
-/// Returns whether the word matches this keyword, ignoring case.
+/// Returns whether the word matches `keyword`, ignoring case.
 pub fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())
 }

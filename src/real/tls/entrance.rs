@@ -58,8 +58,8 @@ impl Entrance {
         tls.accept(stream).await
     }
 
-    /// Returns the reason for rejecting requests on this connection, or `None` if requests are allowed. Local
-    /// connections are always accepted.
+    /// Returns the reason for rejecting requests on this connection, or `None` if requests are allowed. Requests on
+    /// local connections are always allowed.
     pub fn objection(&self, transport: &Transport) -> Option<&'static str> {
         if !self.0.is_strict || transport.is_local() {
             return None;

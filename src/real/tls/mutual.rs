@@ -77,7 +77,7 @@ impl Certificates {
     }
 
     /// Performs the handshake on an incoming connection. Also returns whether the other end is a peer, so that the
-    /// caller can explain the rejection to a non-peer.
+    /// caller can tell a non-peer why it is being rejected.
     pub async fn accept(&self, stream: Stream) -> io::Result<(Transport, bool)> {
         let transport = self.settings.accept(stream).await.map_err(explained)?;
         let is_peer = transport.certificate().is_some_and(|certificate| has_name(certificate, &self.name));
@@ -85,8 +85,8 @@ impl Certificates {
     }
 }
 
-/// Converts a TLS error into a message that says whose certificate is at fault and how to fix it. Other errors are
-/// returned unchanged.
+/// Converts a TLS error into a message that says whose certificate is at fault and how to fix the problem. Other errors
+/// are returned unchanged.
 pub fn explained(error: io::Error) -> io::Error {
     const TIME: &str = "has expired or is not yet valid: renew it, and check the clocks on both nodes";
     const AUTHORITY: &str = "was issued by an unknown CA: add that CA to `peer_tls.ca` on all nodes";

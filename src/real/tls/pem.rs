@@ -99,7 +99,7 @@ impl Pem {
         Ok(roots.into())
     }
 
-    /// Returns a builder for a verifier that checks incoming connections against the CAs in this file.
+    /// Returns a builder for a client certificate verifier that trusts the CAs in this file.
     fn verifier(&self) -> Result<ClientCertVerifierBuilder, PemError> {
         Ok(WebPkiClientVerifier::builder_with_provider(self.authorities()?, provider()))
     }
@@ -236,8 +236,8 @@ pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<Cli
 /// Describes why `certificate` is not valid at `now`, or returns `None` if it is valid.
 fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static str> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    // Verification checks the validity period first. It then fails because there are no trust anchors, but that failure
-    // is ignored here.
+    // Verification checks the validity period first. If that check passes, verification still fails because there are
+    // no trust anchors, but this function ignores that error.
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {

@@ -21,7 +21,7 @@ const RELOAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The TLS settings of a port.
 pub trait Settings: Sized + Send + 'static {
-    /// The name that log messages use for the parties that connect to the port.
+    /// The name used in log messages for the parties that connect to the port.
     const OTHERS: &str;
 
     /// Returns new settings that reflect the changed files.

@@ -39,7 +39,8 @@ pub enum Exchanged {
 }
 
 impl Transport {
-    /// Returns the certificate presented by the other end. The handshake has verified its signature.
+    /// Returns the certificate presented by the other end. The certificate's signature was verified during the
+    /// handshake.
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         match self {
             Transport::Plain(_) => None,

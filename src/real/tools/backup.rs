@@ -1,9 +1,9 @@
 //! `kvnode backup`: copies the data directory of a running node.
 //!
 //! The node provides a point-in-time description of its directory ([`Moment`]) and keeps running. This tool then copies
-//! the files as of that moment. If the node deletes a file that is still needed, the tool requests a newer description
-//! and copies what has changed. Tables make up most of the data and are immutable, so they are hard-linked if the copy
-//! is on the same file system.
+//! the files as of that moment. If the node deletes a file before it has been copied, the tool requests a newer
+//! description and copies what has changed. Tables make up most of the data and are immutable, so they are hard-linked
+//! if the copy is on the same file system.
 //!
 //! By the time the copy is used, the node will have acknowledged more writes, so the copy's identity file records that
 //! writes are missing. A node started from the copy first fetches those writes from the other replicas.
@@ -102,7 +102,7 @@ fn clear_member(partial: &Path) -> io::Result<()> {
     fs::remove_dir(partial).map_err(|cause| error(cause.kind(), partial, cause))
 }
 
-/// Asks the node to describe the current files of each member in its process.
+/// Asks the node to describe the current files of each member running in its process.
 fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let reply = runtime.block_on(ask(node, "KV.BACKUP"));
@@ -179,8 +179,8 @@ fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Copies the tables listed in the manifest in `partial` and deletes those that are no longer listed. Returns false if
-/// any tables are still missing.
+/// Copies the tables listed in `partial`'s manifest and deletes any copied tables that are no longer listed. Returns
+/// false if any tables are still missing.
 fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
     let live: BTreeSet<FileName> = look(partial, false)?.tables.iter().map(|table| table.file).collect();
     let copied: BTreeSet<FileName> = files(partial)?.into_iter().collect();

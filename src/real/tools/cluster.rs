@@ -14,7 +14,7 @@ use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
 const STATUS: &str = "KV.CLUSTER STATUS";
-/// How long a command waits for the members to agree on its change.
+/// How long a command waits for the members to agree on the requested change.
 const DECISION: Duration = Duration::from_secs(10);
 const PENDING: &str = "the members have not agreed on the requested change yet; this node keeps trying until it stops, \
                        or until you send it `kvnode cluster abort`";

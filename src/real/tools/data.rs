@@ -1,5 +1,5 @@
-//! `kvnode data`: lists and verifies the files in a data directory without modifying them. It works even on directories
-//! that a node refuses to open.
+//! `kvnode data`: lists and verifies the files in a data directory without modifying them. The command works even on
+//! directories that a node refuses to open.
 
 use std::fmt::Write;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::real::host::folder;
 use crate::storage::inspect::{self, Finding, Inspection};
 
-/// Read-only access to a data directory. Each read reopens its file, which is fast enough for a tool.
+/// Read-only access to a data directory. Each read reopens the file; this is fast enough for a command-line tool.
 #[derive(Debug)]
 pub struct ReadOnly(PathBuf);
 

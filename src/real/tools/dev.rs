@@ -1,7 +1,7 @@
 //! `kvnode dev`: a small local cluster to experiment with.
 //!
 //! As in production, each node is a separate process, so that it can be killed and restarted manually. A node exits
-//! when its standard input is closed. That happens whenever `kvnode dev` exits or is killed, so no node is orphaned.
+//! when its standard input is closed. The pipe closes whenever `kvnode dev` exits or is killed, so no node is orphaned.
 
 use std::format;
 use std::fs::{self, File, OpenOptions};
@@ -48,7 +48,7 @@ pub enum DevError {
         what: String,
         error: io::Error,
     },
-    /// A node exited or did not become ready. `last` contains the last lines of its `log`.
+    /// A node exited or did not become ready. `last` contains the last lines of the node's log.
     Node {
         name: String,
         log: PathBuf,
@@ -139,8 +139,8 @@ pub fn run(plan: &Plan) -> Result<(), DevError> {
     })
 }
 
-/// Writes any missing configuration files. Existing files are left untouched to preserve their ports and any manual
-/// edits.
+/// Writes any missing configuration files. Existing files are left untouched to preserve their port settings and any
+/// manual edits.
 async fn write_configs(plan: &Plan, root: &Path) -> Result<(), DevError> {
     // All ports stay bound until the last one has been chosen, so that none is chosen twice.
     let mut held = Vec::new();

@@ -13,16 +13,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::real::redis::users::DEFAULT;
 use crate::real::tools::remote::Remote;
 
-/// The timeout for connecting to a node. The same timeout applies separately to the reply.
+/// The timeout for connecting to a node and, separately, for receiving its reply.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The environment variable that holds the node's password, or `file:` followed by the path to a password file. A
 /// password on the command line would be visible to every user on the machine.
 const PASSWORD: &str = "KVNODE_PASSWORD";
-/// The environment variable that holds the username. It is not needed for the `default` user.
+/// The environment variable that holds the username. The `default` user can leave this variable unset.
 const USER: &str = "KVNODE_USER";
 
 /// Sends the command in `line` and returns the reply text. Fails if the node replies with an error. The error kind is
-/// `PermissionDenied` if the node requires different credentials, and `Other` if it rejects the command.
+/// `PermissionDenied` if the node requires different credentials, and `Other` if the node rejects the command.
 pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     let mut stream = node.connect(PATIENCE).await?;
     let mut request = Vec::new();

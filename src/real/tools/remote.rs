@@ -1,4 +1,4 @@
-//! [`Remote`]: a node's client port, which the `kvnode` tools connect to.
+//! [`Remote`]: a handle that the `kvnode` tools use to connect to a node's client port.
 
 use std::boxed::Box;
 use std::fmt;

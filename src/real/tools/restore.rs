@@ -34,15 +34,15 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
         copy(backup, target, |file| file.kind != FileKind::Identity)?;
         verify(target)?;
     }
-    // The identities are copied last, ending with the first member's. A process cannot start without that identity, so
-    // it can never start from an incomplete copy.
+    // The identities are copied last, ending with the first member's. A process cannot start without the first member's
+    // identity, so it can never start from an incomplete copy.
     for (backup, target) in targets().rev() {
         copy(backup, target, |file| file.kind == FileKind::Identity)?;
     }
     report(&config.data, as_json)
 }
 
-/// Checks that `backup` matches this member's configuration, then locks the member's empty directory.
+/// Checks that `backup` matches the member's configuration, then locks the member's empty directory.
 fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     let invalid = |cause: IdentityError| error(ErrorKind::InvalidData, backup, OpenError::from(cause));
     let identity = identity::read(&mut ReadOnly::new(backup)).map_err(invalid)?;

@@ -42,7 +42,7 @@ struct Sample {
     at: Instant,
     /// The reply to `KV.CLUSTER STATUS`.
     cluster: Value,
-    /// The `INFO` output of each member that responded, keyed by ID.
+    /// The `INFO` output of each member that responded, keyed by node ID.
     infos: BTreeMap<String, Info>,
 }
 
@@ -54,7 +54,7 @@ pub fn run(node: &Remote, show: Show) -> io::Result<()> {
     let mut out = io::stdout();
     loop {
         thread::sleep(EVERY.saturating_sub(before.at.elapsed()));
-        // If the node goes down, any other member can report the cluster state.
+        // If `node` goes down, any other member can report the cluster state.
         let known = members(&before.cluster).filter_map(|member| member["clients"].as_str());
         let known: Vec<Remote> =
             [node.clone()].into_iter().chain(known.map(|other| node.at(other))).collect();
@@ -76,7 +76,7 @@ fn members(cluster: &Value) -> impl Iterator<Item = &Value> {
     cluster["members"].as_array().into_iter().flatten()
 }
 
-/// Takes a sample via the first of the `known` nodes to respond.
+/// Takes a sample via the first node in `known` that responds.
 fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
     runtime.block_on(async {
         let mut cluster = Err(io::ErrorKind::NotFound.into());
@@ -250,6 +250,6 @@ mod tests {
         counts[2] = 2;
         assert_eq!(percentile(&counts, 99), Some(0.256));
         counts[BOUNDS] = 100;
-        assert_eq!(percentile(&counts, 99), None, "the percentile exceeds the highest bound");
+        assert_eq!(percentile(&counts, 99), None, "a percentile above the highest bound should be `None`");
     }
 }

@@ -1,8 +1,8 @@
 //! An address identifies a moment in a run, for example `19; omit; 40:5be1c07a`.
 //!
-//! An address lists each change to the run, together with the moment at which it was made, and ends with the target
-//! moment. The fingerprint after the colon is derived from the trace hash. Without the fingerprint, the same address
-//! could silently open a different moment in another build or after the scenario has been edited.
+//! An address lists each change to the run and the moment of that change, and ends with the target moment. The
+//! fingerprint after the colon is derived from the trace hash. Without the fingerprint, the same address could silently
+//! open a different moment in another build or after the scenario has been edited.
 
 use std::format;
 use std::string::String;

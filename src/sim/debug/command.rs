@@ -43,7 +43,7 @@ pub const COMMANDS: [(&str, &str); 28] = [
     ("delay 10ms", "delay the next event"),
     ("fault KIND = { ... }", "inject a fault, such as: fault crash = { node = \"n2\", on = \"now\" }"),
     ("reseed 7", "generate different latencies and operations from now on"),
-    ("reboot NODE", "cut the power of a running node and restart it at once"),
+    ("reboot NODE", "cut power to a running node and restart it immediately"),
     ("calm", "stop the clients and end all faults, as in a healed copy"),
     ("undo", "undo the last change and rewind to where it was made"),
     ("verdict", "show how the run ends with and without the changes"),

@@ -1,4 +1,4 @@
-//! [`Condition`]: something that happens or becomes true during a run.
+//! [`Condition`]: a predicate on the events or the state of a run.
 
 use std::format;
 use std::string::String;
@@ -87,7 +87,7 @@ impl Condition {
         self.was = self.is_met(world);
     }
 
-    /// Returns a condition that is met by any event on this node. Nodes are numbered from 0.
+    /// Returns a condition that is met by any event on `node`. Nodes are numbered from 0.
     pub fn on(node: usize) -> Condition {
         Condition { what: What::On(node), watched: None, was: false }
     }

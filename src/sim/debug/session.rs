@@ -24,7 +24,7 @@ use crate::sim::world::{Bookmark, Change, World};
 /// The initial number of events between snapshots. The interval doubles whenever there are too many snapshots.
 const COPY_EVERY: u64 = 2_000;
 const COPIES_MAX: usize = 256;
-/// The number of events between the nearby snapshot and the target of a jump.
+/// The number of events between the `nearby` snapshot and the target of a jump.
 const NEARBY: u64 = 500;
 
 /// A change to the rest of a run.
@@ -32,7 +32,7 @@ const NEARBY: u64 = 500;
 pub enum Edit {
     /// Changes the next event.
     Next(Change),
-    /// Reseeds the random streams with this value for the rest of the run.
+    /// Reseeds the random streams with the given value for the rest of the run.
     Reseed(u64),
     /// Stops the clients and ends all faults, as in a healed copy.
     Calm,
@@ -42,7 +42,7 @@ pub enum Edit {
     Faults { typed: String, faults: Vec<Fault> },
 }
 
-/// An earlier moment of the run. When restored, a snapshot takes its history from the current moment.
+/// An earlier moment of the run. A snapshot omits the history, which is rebuilt from the current world on restore.
 struct Snapshot {
     simulation: Simulation,
     history: Bookmark,
@@ -240,8 +240,8 @@ impl Session {
     }
 }
 
-/// Returns the start of a run. Audits are disabled to save time, because verdicts come from separate runs
-/// ([`Session::end_with`]).
+/// Returns a simulation in its initial state. Audits are disabled to save time, because verdicts come from separate
+/// runs ([`Session::end_with`]).
 fn begin(scenario: Arc<Scenario>, seed: u64) -> Simulation {
     let mut simulation = Simulation::new(scenario, seed);
     simulation.judge.stop_audits();
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn seeking_past_the_end_stops_at_the_end_of_the_run() {
-        // This duration is not a multiple of the check interval.
+        // The 9100 ms duration is not a multiple of the check interval.
         let text = include_str!("../../../tests/sim/light.toml");
         let scenario = Scenario::read(&text.replace("duration = \"10s\"", "duration = \"9100ms\""), "light");
         let mut session = Session::new(Arc::new(scenario.expect("a scenario")), 42);
@@ -323,7 +323,8 @@ mod tests {
     #[test]
     fn an_earlier_change_invalidates_the_nearby_snapshot() {
         let mut session = session();
-        // Stepping does not take a new nearby snapshot, so going back would use a stale one.
+        // Stepping does not take a new nearby snapshot, so going back would use a stale one unless it had been
+        // discarded.
         let revisit = |session: &mut Session| {
             while session.events() < 2 * NEARBY && session.step() {}
             let there = session.world().trace_hash();

@@ -56,7 +56,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(expect::absent(&scenario.expect, world.facts()));
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);
-    // Damage caused by a fault must be repaired in time. If no fault caused damage, there must be none at all.
+    // Damage caused by a fault must be repaired in time. If no fault caused damage, the disks must be intact.
     let storage = check::storage::check(world.hosts().iter().map(|host| &host.disk));
     if judge.ghost().is_quiet() { &mut checks } else { &mut recovery }.push(storage);
     recovery.extend(

@@ -74,14 +74,14 @@ impl Walk<'_> {
         }
     }
 
-    /// Returns the map key that spans these lines, joined into one line.
+    /// Returns the map key that spans lines `from` to `to`, joined into one line.
     fn text(&self, from: usize, to: usize) -> String {
         let mut text: String = self.lines[from..to].iter().map(|line| line.trim()).collect();
         text.truncate(text.trim_end_matches(',').len());
         text + ")"
     }
 
-    /// Returns the name, key or index of the element on this line.
+    /// Returns the name, key or index of the element on `line`.
     fn label(&self, line: &str) -> Option<String> {
         let key = if line.starts_with('"') {
             line.split_once("\": ").map(|(key, _)| key.trim_start_matches('"'))
@@ -95,7 +95,7 @@ impl Walk<'_> {
         key.or(name).map(ToString::to_string).or(number)
     }
 
-    /// Returns the path to the element on this line.
+    /// Returns the path to the element on `line`.
     fn path(&self, line: &str) -> String {
         let labels = self.frames.iter().filter_map(|frame| frame.label.clone());
         let last = if line.trim().starts_with(['}', ')', ']']) { None } else { self.label(line.trim()) };

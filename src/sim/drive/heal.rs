@@ -1,9 +1,9 @@
 //! Fork and heal: checks whether the cluster would recover if all faults ended now.
 //!
 //! Recovery at the end of a run proves little: the cluster may have been stuck earlier, until a later write, crash or
-//! restart unblocked it. The simulation is therefore cloned periodically and whenever a fault starts or ends. In the
-//! clone, clients stop, all faults end, and all stopped nodes are restarted. The clone must recover within the
-//! scenario's `settle` time without losing an acknowledged write. It is then discarded. A test compares hashes to
+//! restart unblocked it. To catch such cases, the simulation is cloned periodically and whenever a fault starts or
+//! ends. In the clone, clients stop, all faults end, and all stopped nodes are restarted. The clone must recover within
+//! the scenario's `settle` time without losing an acknowledged write. It is then discarded. A test compares hashes to
 //! verify that the original is unaffected.
 
 use std::format;
@@ -46,7 +46,7 @@ pub struct Heals {
     clones: u64,
     events: u64,
     slowest: Duration,
-    /// When the clone currently being healed was created.
+    /// The creation time of the clone that is being healed.
     underway: Option<Instant>,
 }
 
@@ -125,8 +125,8 @@ impl Heals {
     }
 }
 
-/// Repeats the healing on a clone of `simulation` and calls `tell` before each event and after the last one. The first
-/// event ends the faults.
+/// Heals a fresh clone of `simulation` and calls `tell` before each event and after the last one. The first event ends
+/// the faults.
 pub fn retell(simulation: &Simulation, tell: &mut dyn FnMut(&World)) {
     let mut clone = simulation.clone();
     clone.judge.stop_audits();
@@ -326,9 +326,9 @@ mod tests {
                 due.push(simulation.world.now().0 / 1_000_000_000);
             }
         }
-        // The partition starts at 4 s. The crash at 5 s comes too soon after the first clone, so the second clone, at 6
-        // s, covers both the crash and the restart. The end of the partition at 7 s comes too soon after the second
-        // clone, so the third clone is made at 8 s.
+        // The partition at 4 s triggers the first clone. The crash at 5 s comes too soon after that clone, so the
+        // second clone, at 6 s, covers both the crash and the restart. The end of the partition at 7 s comes too soon
+        // after the second clone, so the third clone is made at 8 s.
         assert_eq!(due, [4, 6, 8]);
         assert!(!Heals::new(HealPlan { every: Duration::ZERO }).is_due(&simulation.world));
     }

@@ -1,4 +1,4 @@
-//! The simulated operator, who reads the nodes' status and gives the orders that a scenario contains.
+//! The simulated operator, who reads each node's status and issues the scenario's orders.
 
 use crate::base::id::NodeId;
 use crate::node::cluster::plan::{Order, Orders};
@@ -7,7 +7,7 @@ use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
 
-/// Gives the order in the fault at `index`.
+/// Issues the order specified by the fault at `index`.
 pub fn act(world: &mut World, index: usize) {
     match world.faults()[index].action {
         Action::Abort { node } => intervene(world, index, node, Core::abort),
@@ -33,7 +33,7 @@ fn change(world: &mut World, index: usize, leaver: Option<usize>, orders: Orders
     };
     let is_needed = leaver.is_none_or(|node| lists(by, node));
     // An order is lost if its recipient leaves or its cluster yields to another. Another node may also apply an earlier
-    // order after this one. Once all faults have ended, the operator therefore keeps checking the result.
+    // order after this one. Once all faults have ended, the operator therefore checks the result repeatedly.
     if world.is_calm() {
         world.repeat_order(index);
     }

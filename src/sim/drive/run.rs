@@ -42,7 +42,7 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Returns whether the run ended because a healed copy of its last moment failed a check.
+    /// Returns whether the run ended because a healed copy of its final state failed a check.
     pub fn failed_in_copy(&self) -> bool {
         self.checks.iter().any(|check| check.name == "heal" && !check.ok)
     }
@@ -53,7 +53,7 @@ struct Driver<'a> {
     simulation: Simulation,
     twins: Option<Twins>,
     heals: Heals,
-    /// A callback that runs before each event and may modify it.
+    /// A callback that runs before each event and may modify the event.
     tell: Option<&'a mut dyn FnMut(&mut World)>,
 }
 
@@ -174,7 +174,7 @@ impl<'a> Driver<'a> {
             if let Some(tell) = &mut self.tell {
                 tell(&mut self.simulation.world);
                 if self.simulation.world.next_at().is_none_or(|at| at > until) {
-                    break; // The event was left out or delayed.
+                    break; // The event was omitted or delayed.
                 }
             }
             let Some(twins) = &mut self.twins else {

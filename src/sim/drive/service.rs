@@ -1,8 +1,9 @@
 //! Checks that a recovered cluster serves clients again.
 //!
 //! Identical replicas prove only that the nodes can talk to each other. A cluster that fails every request could still
-//! recover, and its history would show no broken promise. New clients therefore send requests to a copy of the
-//! recovered world. Each node gets its own client, which must successfully complete at least one read and one write.
+//! recover, and its history would show no broken promise. To detect such a cluster, new clients send requests to a copy
+//! of the recovered world. Each node gets its own client, which must successfully complete at least one read and one
+//! write.
 //!
 //! If the run used registers, the clients must also be able to change the first few of them. A register can be stuck
 //! even if its replicas agree, for example because of a promise that no proposer can outbid.

@@ -40,7 +40,7 @@ impl Simulation {
         step
     }
 
-    /// Acts on the observations that call for a look at a node, then shows all observations to the judge.
+    /// Handles the observations that require inspecting a node, then passes all observations to the judge.
     fn react(&mut self) {
         // A reaction can cause further observations.
         let mut seen = 0;
@@ -67,7 +67,7 @@ impl Simulation {
         self.judge.observe(&self.world);
     }
 
-    /// Lets the judge's adversary choose targets for faults that have none yet.
+    /// Lets the judge's adversary choose a target for each fault that lacks one.
     fn aim(&mut self) {
         if self.world.waiting_aims().is_empty() || self.world.strikes_next() {
             return;

@@ -1,5 +1,5 @@
-//! Explains why a calm cluster does not recover: outstanding requests, undelivered hints, slots whose replicas differ,
-//! and what the nodes involved believe.
+//! Explains why a calm cluster does not recover. The explanation lists outstanding requests, undelivered hints, slots
+//! whose replicas differ, and each affected node's view of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;

@@ -111,7 +111,7 @@ fn field(one: &Simulation, other: &Simulation) -> String {
     let differing = parts.into_iter().find(|(ours, theirs)| ours.1.state_hash() != theirs.1.state_hash());
     let told = differing.and_then(|((name, ours), (_, theirs))| {
         difference::first(&name, &ours, &theirs)
-            .or(Some(format!("{name}, in state that its `Debug` output does not show")))
+            .or(Some(format!("{name}, in a field that its `Debug` output omits")))
     });
     told.unwrap_or_else(|| "an unnamed field".into())
 }
@@ -165,8 +165,8 @@ mod tests {
         told(&parting, "client 1 / latency / drawn: ");
     }
 
-    /// In one world, a node processes an extra write. The traces do not diverge until the node sends something that
-    /// depends on this write.
+    /// In one world, a node processes an extra write. The traces do not diverge until the node sends a message that
+    /// depends on the write.
     #[test]
     fn an_extra_write_is_traced_to_its_node() {
         let parting = parting(|Simulation { world, .. }| {

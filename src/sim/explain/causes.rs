@@ -1,8 +1,8 @@
 //! [`Causes`]: the cause of each event in a run.
 //!
 //! The cause of an event is the event during which it was scheduled. There is one exception: if a node's CPU is busy
-//! when an input arrives, the input is queued. Its effects are then attributed to the event that delivered it, not to
-//! the event that kept the CPU busy.
+//! when an input arrives, the input is queued. The input's effects are then attributed to the event that delivered it,
+//! not to the event that kept the CPU busy.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::vec::Vec;
@@ -68,7 +68,7 @@ impl Causes {
     }
 
     /// Returns the causal chain from `event` back to a client request or a node deadline: the event itself, its cause,
-    /// and so on. Earlier events are unrelated to `event`.
+    /// and so on. Events before that request or deadline are unrelated to `event`.
     pub fn chain(&self, event: u64) -> impl Iterator<Item = u64> {
         std::iter::successors(
             Some(event),

@@ -1,7 +1,7 @@
 //! Missed chances: the steps in which the nodes of a stuck cluster could have made progress but did nothing.
 //!
 //! If a cluster does not recover because a node fails to act, omitting an event changes nothing, so no event is
-//! [needed](super::needed). What can be shown instead is where the action was due.
+//! [needed](super::needed). Instead, the explanation shows where the node should have acted.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,16 +14,16 @@ use super::record::{Kind, Lane, Row};
 /// The maximum number of missed chances in an explanation.
 const CHANCES_MAX: usize = 4;
 
-/// The last of several equal steps, in none of which the node sent or wrote anything.
+/// The last of several identical steps in which the node neither sent nor wrote anything.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Chance {
     pub event: u64,
-    /// The number of these steps since the last request or fault.
+    /// The number of identical steps since the last request or fault.
     pub times: usize,
 }
 
 /// Returns the chances that were missed every time since the last request or fault, in order. Only steps that involve
-/// one of the `stuck` nodes count. If there are too many, those that recurred most often are kept.
+/// one of the `stuck` nodes count. If there are too many missed chances, only the most frequent are kept.
 pub fn missed(rows: &[Row], stuck: &BTreeSet<Lane>) -> Vec<Chance> {
     let calm = rows.iter().rposition(|row| matches!(row.kind, Kind::Request | Kind::Fault));
     let is_involved = |row: &Row| [row.from, row.to].iter().flatten().any(|lane| stuck.contains(lane));

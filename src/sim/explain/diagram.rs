@@ -29,7 +29,7 @@ pub struct Diagram<'a> {
 
 impl<'a> Diagram<'a> {
     /// Selects the faults, the rows that involve the key, and the rows that the failure depends on. If there are more
-    /// than `most` rows, only the last `most` and those that the failure depends on are kept.
+    /// than `most` rows, only the last `most` rows and those that the failure depends on are kept.
     pub fn new(rows: &'a [Row], marks: &'a BTreeMap<u64, char>, most: usize) -> Diagram<'a> {
         let is_shown = |row: &Row| row.concerns_key || marks.contains_key(&row.event);
         let surplus = rows.iter().filter(|row| is_shown(row)).count().saturating_sub(most);

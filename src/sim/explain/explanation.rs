@@ -27,7 +27,7 @@ use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
 
-/// The total event budget for the reruns of one kind, which limits their number.
+/// The total event budget for each kind of rerun. The budget limits the number of reruns.
 const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
@@ -43,8 +43,8 @@ pub struct Explanation<'a> {
     key: Option<String>,
     rows: Vec<Row>,
     needed: Needed,
-    /// If the rows continue in a copy of the world: the last event before the copy, and the debugger commands that turn
-    /// the world into that copy.
+    /// The last event before the world was copied, and the debugger commands that reproduce the copy. `None` unless the
+    /// rows continue in a copy.
     copy: Option<(u64, Vec<String>)>,
     /// The frames that nodes receive while the cluster fails to recover.
     last_frames: Option<String>,
@@ -134,7 +134,7 @@ impl<'a> Explanation<'a> {
         stuck.chain(self.last_frames.as_deref()).collect()
     }
 
-    /// Returns the address at which the debugger opens the last event of the diagram.
+    /// Returns the debugger address of the last event in the diagram.
     fn last_address(&self) -> String {
         let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
         match self.copy.as_ref().filter(|(after, _)| *after < last) {
@@ -251,7 +251,7 @@ impl<'a> Explanation<'a> {
     }
 }
 
-/// Returns the address at which the debugger opens this run.
+/// Returns the debugger address of the nearest passing run.
 fn address(nearest: &Nearest) -> String {
     match nearest.change {
         Change::Omit => format!("{}; omit", nearest.event - 1),
@@ -276,8 +276,8 @@ fn causes(needed: &Needed) -> String {
         ),
         (
             LOSS,
-            "The audit assumes a power failure, so a copy of the world suffers one. In an event marked with !, a node \
-             of that copy restarts without data that it had before.",
+            "The audit assumes a power failure, so one is simulated in a copy of the world. In an event marked with !, \
+             a node in that copy restarts and loses data.",
         ),
     ];
     let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
@@ -299,14 +299,14 @@ fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
 }
 
-/// Returns the nodes that the failed checks refer to, other than just to report their beliefs.
+/// Returns the nodes named by the failed checks, ignoring findings that only report a node's beliefs.
 fn stuck_nodes(ended: &Ended) -> BTreeSet<Lane> {
     let findings = ended.checks.iter().filter(|check| !check.ok).flat_map(|check| &check.findings);
     let nodes = findings.filter(|finding| finding.kind != "beliefs").flat_map(|finding| &finding.nodes);
     nodes.map(|node| Lane::Node(node.0 as u32)).collect()
 }
 
-/// Adds the absence of any effect to the rows of missed chances.
+/// Annotates the row of each missed chance to say that the node did nothing.
 fn show_chances(rows: &mut [Row], chances: &[Chance]) {
     for Chance { event, times } in chances {
         if let Some(Row { to: Some(node), changes, .. }) = rows.iter_mut().find(|row| row.event == *event) {
@@ -316,7 +316,7 @@ fn show_chances(rows: &mut [Row], chances: &[Chance]) {
     }
 }
 
-/// Lists what the nodes send to each other after the last request or fault. If a cluster does not recover because a
+/// Lists the frames that the nodes exchange after the last request or fault. If a cluster does not recover because a
 /// node fails to act, no event is to blame, but this list shows what is missing.
 fn last_frames(rows: &[Row]) -> String {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();

@@ -2,7 +2,7 @@
 //!
 //! A failure depends on an event if the run no longer fails in the same way without that event. This is Lewis's
 //! counterfactual definition of causation ("Causation", 1973). On its own, this definition misses most frames, because
-//! nodes resend frames or send them to several replicas. Similar frames are therefore also omitted as a group.
+//! nodes resend frames or send them to several replicas. To compensate, the trials also omit similar frames as a group.
 
 use core::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,12 +52,13 @@ pub struct Needed {
     pub alike: Vec<Vec<u64>>,
     /// The steps in which the nodes of a stuck cluster could have made progress but did nothing.
     pub chances: Vec<Chance>,
-    /// The restarts in which a node loses data if the power fails when an audit assumes it does.
+    /// The restarts in which a node loses data after the power failure assumed by an audit.
     pub losses: Vec<u64>,
     /// The diagram marks for the events listed above, for other events belonging to the same faults, and for the causes
     /// of all these events.
     pub marks: BTreeMap<u64, char>,
-    /// For each marked event, the event in which a node processed its input. The two differ if the node was busy.
+    /// For each marked event, the event in which a node processed the delivered input. The two differ if the node was
+    /// busy.
     pub steps: Vec<u64>,
 }
 
@@ -131,7 +132,8 @@ impl Needed {
         self.alike = groups.into_iter().map(|(_, events)| events).collect();
     }
 
-    /// An event may qualify for several marks. The mark for the most severe change takes precedence.
+    /// Assigns the diagram marks. If an event qualifies for several marks, the mark for the most severe change takes
+    /// precedence.
     pub fn mark(&mut self, rows: &[Row], causes: &Causes) {
         let (rows, marks) = (after_startup(rows), &mut self.marks);
         marks.extend(self.alike.iter().flatten().map(|event| (*event, ALIKE)));
@@ -151,7 +153,7 @@ impl Needed {
     }
 
     /// Finds the passing run that shares the longest prefix with the failing run. Omitting a request or a fault says
-    /// little about the cause, so these changes are tried last.
+    /// little about the cause, so such omissions are tried last.
     pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
@@ -169,9 +171,9 @@ fn after_startup(rows: &[Row]) -> &[Row] {
     &rows[rows.iter().position(|row| matches!(row.kind, Kind::Request | Kind::Fault)).unwrap_or_default()..]
 }
 
-/// Returns at most `most` events of these kinds, in order. For a fault, only its start counts. Requests and faults rank
-/// highest, followed by events that involve the key; routine frames rank lowest. Ties are broken in favour of events
-/// closer to the failure.
+/// Returns at most `most` events of the given kinds, in order. For a fault, only its start counts. Requests and faults
+/// rank highest, followed by events that involve the key; routine frames rank lowest. Ties are broken in favour of
+/// events closer to the failure.
 fn candidates<'a>(rows: &'a [Row], kinds: &[Kind], most: usize) -> Vec<&'a Row> {
     let mut begun = BTreeSet::new();
     let mut rank = |row: &Row| match row.kind {

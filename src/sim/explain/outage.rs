@@ -1,7 +1,7 @@
-//! [`Outage`]: the power failure that an audit only imagines, acted out in a copy of the world.
+//! [`Outage`]: simulates an audit's hypothetical power failure in a copy of the world.
 //!
 //! An [audit](crate::sim::judge::audit) recovers copies of the disks outside any event, so the run itself never shows
-//! the loss that the audit reports. In the copy, the nodes really lose power and restart.
+//! the loss that the audit reports. In the copied world, the nodes actually lose power and restart.
 
 use std::format;
 use std::string::String;
@@ -20,13 +20,13 @@ pub struct Outage {
     pub after: u64,
     /// The debugger commands that cause the power failure.
     pub commands: Vec<String>,
-    /// The record of the run up to the audit, followed by that of the copy.
+    /// The record of the run up to the audit, followed by the record of the copy.
     pub recorder: Recorder,
 }
 
 impl Outage {
-    /// Reruns the simulation up to the audit that failed at `at`, then cuts and restores the power of all running
-    /// nodes. Returns `None` if no audit fails at that time.
+    /// Reruns the simulation up to the audit that failed at `at`, then power-cycles all running nodes. Returns `None`
+    /// if no audit fails at that time.
     pub fn act_out(trial: &Trial, key: Option<Bytes>, at: Instant) -> Option<Outage> {
         let mut simulation = Simulation::new(trial.scenario.clone(), trial.seed);
         let mut recorder = Recorder::new(key);
@@ -49,7 +49,7 @@ impl Outage {
         Some(Outage { after, commands, recorder })
     }
 
-    /// Returns the restarts in which a node loses data for the key, or writes that it believed to be durable.
+    /// Returns the restarts in which a node loses either its data for the key or writes that it considered durable.
     pub fn losses(&self, finding: &Finding) -> Vec<u64> {
         let mistaken = finding.nodes.first().filter(|_| finding.kind == "not-on-disk");
         let mistaken = mistaken.map(|node| Lane::Node(node.0 as u32));
@@ -60,7 +60,7 @@ impl Outage {
     }
 }
 
-/// Returns whether an audit has failed. Some audits follow an event, and others precede the next one.
+/// Returns whether an audit has failed. An audit runs either just after an event or just before the next one.
 fn has_failed(Simulation { world, judge }: &Simulation, at: Instant) -> bool {
     if world.next_at() != Some(at) {
         return world.now() == at && !judge.audit().check().ok;

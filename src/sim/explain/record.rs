@@ -62,7 +62,7 @@ pub enum Kind {
     Sync,
     /// A job, such as a flush or a compaction, made progress.
     Job,
-    /// Something else happened on a node: for example, a timer expired.
+    /// Another kind of event occurred on a node, such as a timer expiry.
     Change,
 }
 
@@ -271,8 +271,8 @@ impl Recorder {
         row
     }
 
-    /// Returns the row for event `by`, which the diagram will then show. If that event has no row or belongs to a
-    /// different host, creates a row for the last event.
+    /// Returns the row for event `by` and marks the row for display in the diagram. If that event has no row or belongs
+    /// to a different host, creates a row for the last event.
     fn row_for(&mut self, world: &World, host: usize, by: u64) -> &mut Row {
         let to = Some(Lane::Node(host as u32 + 1));
         let is_here = |place: &usize| self.rows[*place].to.is_none_or(|lane| Some(lane) == to);
@@ -397,7 +397,7 @@ impl Recorder {
     }
 }
 
-/// Describes a wake-up at `at`, and returns whether it is a chance to repair something.
+/// Describes a wake-up at `at`, and returns whether it gives the node a chance to make a repair.
 fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
     let is_due = host.wake_at == Some(at) && host.next_wake().is_some_and(|next| next <= at);
     let Some(node) = host.node.as_ref().filter(|_| is_due && host.busy_until <= at && host.inbox.is_empty())

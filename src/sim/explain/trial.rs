@@ -51,8 +51,8 @@ impl Trial {
         Seen::of(&ended, &self.failure).is_some()
     }
 
-    /// Reruns the simulation with at most one event changed and records the result. If a healed copy fails, its events
-    /// follow those of the run.
+    /// Reruns the simulation with at most one event changed and records the result. If the failure occurs in a healed
+    /// copy, the copy's events are recorded after those of the run.
     pub fn record(&self, key: Option<Bytes>, mut change: Option<(u64, Change)>) -> (Ended, Recorder) {
         let (mut recorder, mut noted) = (Recorder::new(key), None);
         let ended = self.run(&mut |world| {

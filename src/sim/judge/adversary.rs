@@ -30,7 +30,7 @@ use crate::sim::world::operation::Operation;
 /// this time, the fault is dropped.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The most recent response from any coordinator to a client.
+/// The most recent response that any coordinator sent to a client.
 #[derive(Clone, Debug, Hash)]
 struct Told {
     at: Instant,
@@ -157,8 +157,8 @@ fn flushing(world: &World) -> Vec<usize> {
     running(world).map(|(host, _)| host).filter(|&host| world.hosts()[host].syncs_manifest()).collect()
 }
 
-/// Returns the running nodes that other running nodes believe to be down. For a wipe, returns the nodes that hold this
-/// belief instead, because a wiped node needs data from the peers that it believes to be down.
+/// Returns the running nodes that other running nodes believe to be down. For a wipe, it instead returns the mistaken
+/// nodes, because a wiped node needs data from the peers that it believes to be down.
 fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     let pairs = running(world).flat_map(|(by, node)| {
         node.down().filter_map(|id| (id.0 as usize).checked_sub(1)).map(move |dead| (by, dead))
@@ -232,7 +232,7 @@ mod tests {
         };
         let hosts = simulation.world.hosts();
         assert!(has(&hosts[target]));
-        assert!(hosts.iter().filter(|host| has(host)).count() < 3, "the write is fully replicated");
+        assert!(hosts.iter().filter(|host| has(host)).count() < 3, "the write should be under-replicated");
     }
 
     #[test]
@@ -240,13 +240,13 @@ mod tests {
         let (simulation, told, target) = struck(Aim::OnlyHint, FaultKind::Crash);
         let keepers = running(&simulation.world).filter(|(_, node)| node.keeps_hint(&told.key));
         assert_eq!(keepers.map(|(host, _)| host).collect::<Vec<_>>(), [target]);
-        assert!(told.is_scarce, "the write is on more disks than requested");
+        assert!(told.is_scarce, "the write should be on no more disks than requested");
     }
 
     #[test]
     fn the_only_hint_aim_finds_a_target_at_the_available_level() {
         let (_, told, _) = struck_at("available", Aim::OnlyHint, FaultKind::Crash);
-        assert!(told.is_scarce, "the write is on more disks than requested");
+        assert!(told.is_scarce, "the write should be on no more disks than requested");
     }
 
     #[test]
@@ -289,7 +289,7 @@ mod tests {
         let now = simulation.world.now();
         assert_eq!(decide(&simulation, now, &[]), Decision::Strike(target));
         assert_eq!(decide(&simulation, now, &[target]), Decision::Wait);
-        // The clients stop before this time, so they receive no more responses.
+        // Run until after the clients have stopped, when no more responses arrive.
         simulation.run_until(Instant::ZERO + PATIENCE.saturating_mul(2) + Duration::from_secs(2));
         assert_eq!(decide(&simulation, Instant::ZERO, &[]), Decision::Drop);
     }

@@ -1,18 +1,18 @@
 //! The audit: if the power failed everywhere right now, would every acknowledged write still be on as many disks as its
 //! acknowledgement reported, and spread across zones as its client requested?
 //!
-//! The answer must always be yes. A check at the end of the run would miss most violations. A write is visibly lost
-//! only if every copy is gone, which rarely happens after a single crash: if a node acknowledges a write before syncing
-//! it, the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few milliseconds, so
-//! the timing of audits matters:
+//! The answer must always be yes. A check at the end of the run would miss most violations, because a write is visibly
+//! lost only if every copy is gone, which rarely happens after a single crash: if a node acknowledges a write before
+//! syncing it, the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few
+//! milliseconds, so the timing of audits matters:
 //!
 //! - When a coordinator sends an acknowledgement, the judge compares it with the synced part of the replicas' logs
 //!   ([`stable`](crate::sim::judge::stable)).
 //! - Every few seconds, all promises made since the last full audit are checked against the disks themselves: every
 //!   disk is cloned, unsynced data is discarded, and a store is opened on each clone to see which writes survive. The
-//!   seed determines when such an audit falls due. It then runs just before the next sync completes, when the amount of
-//!   unsynced data is largest. An audit also precedes every targeted fault and every fault that may modify disks, and
-//!   callers can request one at any time with [`Judge::audit_now`](crate::sim::judge::Judge::audit_now).
+//!   seed determines when a full audit falls due. The audit then runs just before the next sync completes, when the
+//!   amount of unsynced data is largest. An audit also precedes every targeted fault and every fault that may modify
+//!   disks, and callers can request one at any time with [`Judge::audit_now`](crate::sim::judge::Judge::audit_now).
 //!
 //! Audits do not affect the simulated world.
 //!
@@ -56,7 +56,7 @@ const BROKEN_MAX: u32 = 8;
 /// The promises made since the last audit, and the findings of all audits.
 #[derive(Clone, Debug, Hash)]
 pub struct Audit {
-    /// The promises made since the last audit. Clones share this list until one of them appends to it.
+    /// The promises made since the last audit. Clones share this list until one of them adds a promise.
     promises: Arc<Vec<Promise>>,
     moments: Stream,
     next: Instant,
@@ -206,7 +206,7 @@ impl Audit {
     }
 }
 
-/// Returns any problem with the disk in `host`, whose node has just shut down. `appended` is the node's last log
+/// Describes any problem with the disk of a host whose node has just shut down. `appended` is the node's last log
 /// position. After a clean shutdown, the entire log must survive a power failure, and the next startup must have
 /// nothing to repair.
 pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
@@ -236,8 +236,8 @@ fn mistaken(node: &Core, left: Position, now: Instant) -> Finding {
 }
 
 /// Returns the replicas for which hints count as copies. If the node that received the client's request has since
-/// joined a different cluster, it has converted its data into hints for that cluster's replicas. Those hints count as
-/// well.
+/// joined a different cluster, the node has converted its data into hints for that cluster's replicas. Those hints
+/// count as well.
 fn hinted(promise: &Promise, hosts: &[Host]) -> Vec<NodeId> {
     let is_other = |node: &&Core| ![0, promise.founding].contains(&node.sender().layout.founding);
     let joined = hosts[promise.asked].node.as_ref().filter(is_other);
@@ -397,7 +397,7 @@ mod tests {
         audit.audit(&hosts, simulation.world.now());
         let check = audit.check();
         assert!(!check.ok && check.detail.contains("n1 believes its first"), "{check:?}");
-        assert!(!check.detail.contains("was promised"), "the other disks hold the writes: {check:?}");
+        assert!(!check.detail.contains("was promised"), "no promise should be broken: {check:?}");
     }
 
     #[test]

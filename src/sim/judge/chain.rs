@@ -2,8 +2,8 @@
 //! chosen one.
 //!
 //! The check sees every proposal on the network, so it detects a fork even if no client happens to read both branches.
-//! A proposal counts as chosen once a client receives an acknowledgement for its value, so deletes, increments and
-//! retries are not examined. If one node proposes two states in a row, a fork shows up only as a repeated revision.
+//! A proposal counts as chosen once a client receives an acknowledgement for the proposed value, so deletes, increments
+//! and retries are not examined. If one node proposes two states in a row, a fork shows up only as a repeated revision.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -79,7 +79,7 @@ fn follows(earlier: &Siblings, later: &Siblings) -> bool {
 }
 
 impl Chain {
-    /// Returns the state that holds this version, or `None` if several proposals created such a state.
+    /// Returns the proposed state that holds `value` at `dot`, or `None` if no unique proposal created such a state.
     fn proposal_of(&self, dot: Dot, value: &Bytes) -> Option<Arc<Siblings>> {
         let holds = |state: &&Arc<Siblings>| {
             state.versions().iter().any(|version| version.dot == dot && version.value.as_ref() == Some(value))

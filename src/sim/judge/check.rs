@@ -1,4 +1,4 @@
-//! The checks. Each verifies one promise and identifies any operation, node or key that violates it.
+//! Each check verifies one promise and identifies any operation, node or key that violates it.
 //!
 //! Every run must pass the following checks:
 //!
@@ -6,7 +6,7 @@
 //!   [`provenance`] examine the history. Like [`durable`], the last three also compare the history with the nodes'
 //!   final data.
 //! - [`converge`], [`placement`], [`hints`] and [`actors`] examine only the nodes' final data, and [`storage`] examines
-//!   their disks.
+//!   the nodes' disks.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
 //!
 //! Whether a [`guarantee`] holds depends on the quorums and on client behaviour; [`linear`] and [`session`] judge the
@@ -157,8 +157,8 @@ fn comparable<'a>(history: &'a [Operation], ghost: &Ghost) -> &'a [Operation] {
 /// Returns the history without the reads that quorum overlap does not protect. A node may silently lose data when its
 /// disk is replaced with an old copy, or it may lose the last copy of a version. In either case, that node may be the
 /// only overlap between a read quorum and a write quorum, so only reads that completed before the first such loss are
-/// kept. A node with an empty disk detects the loss and does not serve reads until it has rebuilt its data. However, it
-/// does not wait for hints, so reads may miss a version that survives only in hints.
+/// kept. A node with an empty disk detects the loss and does not serve reads until it has rebuilt its data. However,
+/// the rebuild does not wait for hints, so reads may miss a version that survives only in hints.
 fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     without(history, |operation| !ghost.is_quiet() && !operation.is_write() && ghost.excuses(operation))
 }

@@ -244,7 +244,7 @@ mod tests {
         assert!(check(500_000).ok && !check(500_001).ok);
         let detail = "2 operations succeeded in the second starting at 2s (usually 4): less than 60%";
         assert!(check(600_000).detail.contains(detail), "{}", check(600_000).detail);
-        assert!(!super::throughput(Ppm(1), &sample.history[..1]).ok, "nothing was measured");
+        assert!(!super::throughput(Ppm(1), &sample.history[..1]).ok, "a run with no full second should fail");
     }
 
     #[test]

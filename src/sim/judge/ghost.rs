@@ -3,13 +3,13 @@
 //! Before a fault destroys data, the ghost clones all disks, applies the fault to the clones, simulates a cluster-wide
 //! power failure, and opens a store on what is left of each disk. The fault would destroy any acknowledged version that
 //! none of these stores contains. The fault is not injected if the [`budget`](crate::sim::judge::budget) forbids this
-//! loss. Without a budget, the ghost records the lost versions, and their absence at the end of the run is merely
-//! counted. If any other acknowledged version is missing, a promise has been broken.
+//! loss. Without a budget, the ghost records the lost versions, and the judge merely counts them as missing at the end
+//! of the run. If any other acknowledged version is missing, a promise has been broken.
 //!
-//! A hint counts as a copy, just as a replica's data does. However, if a version survives only in a hint, no replica
-//! has it until the hint is delivered. Also, a read may have returned a version that has not been acknowledged to any
-//! client, and the budget does not protect such a version. If a fault makes the replicas forget a version of either
-//! kind, the ghost records the version's key.
+//! A hint counts as a copy, just as a replica's data does. Even within the budget, a fault can therefore make the
+//! replicas forget a version: if the version survives only in a hint, no replica has it until the hint is delivered.
+//! The replicas can also forget a version that has been read but never acknowledged, because the budget does not
+//! protect such versions. In both cases, the ghost records the version's key.
 //!
 //! The ghost also records the other events that weaken a promise: table repairs, acknowledgements from replicas with
 //! incomplete data, and the founding of a second cluster.
@@ -78,7 +78,7 @@ pub struct Ghost {
     /// The acknowledgements still in flight to their clients. Each entry holds the write's index in the history, its
     /// dot, and the number of replicas that have the write on disk.
     underway: Vec<(usize, Dot, u8)>,
-    /// The number of disks that were replaced with empty ones because they were too badly damaged for a node to start.
+    /// The number of disks that were too badly damaged for a node to start and were replaced with empty ones.
     pub replaced: u64,
     pub steady: SteadyPeriods,
 }
@@ -114,7 +114,7 @@ impl Ghost {
         self.harms.first().is_some_and(|harm| harm.at <= until)
     }
 
-    /// Returns whether a fault has damaged this node's disk.
+    /// Returns whether a fault has damaged the disk of `node`.
     pub fn was_harmed(&self, node: usize) -> bool {
         self.harms.iter().any(|harm| harm.node == node)
     }
@@ -154,7 +154,7 @@ impl Ghost {
         self.blind_acks.push(now);
     }
 
-    /// Returns whether a replica with incomplete data acknowledged any write while this operation was in progress.
+    /// Returns whether a replica with incomplete data acknowledged any write while `operation` was in progress.
     pub fn overlaps_blind_ack(&self, operation: &Operation) -> bool {
         let first = self.blind_acks.partition_point(|&at| at < operation.start);
         self.blind_acks.get(first).is_some_and(|&at| operation.end.is_none_or(|end| at <= end))
@@ -179,7 +179,7 @@ impl Ghost {
         self.forgets() || self.forgotten.contains_key(key)
     }
 
-    /// Returns whether replicas lost data before this operation completed, in which case overlapping quorums guarantee
+    /// Returns whether replicas lost data before `operation` completed, in which case overlapping quorums guarantee
     /// nothing for the operation.
     pub fn excuses(&self, operation: &Operation) -> bool {
         let end = operation.end.unwrap_or(operation.start);
@@ -191,8 +191,8 @@ impl Ghost {
         self.harms.is_empty()
     }
 
-    /// Returns whether the loss of this write was expected: either a fault removed it from the last disk that had it,
-    /// or faults during the write damaged at least as many disks as there were acknowledging nodes.
+    /// Returns whether the loss of `write` was expected: either a fault destroyed its last copy, or faults during the
+    /// write damaged at least as many disks as there were acknowledging nodes.
     pub fn predicted(&self, write: &Operation) -> bool {
         let End::Written { dot, acks, .. } = write.result else { return false };
         let on_its_way = |harm: &&Harm| harm.at >= write.start && write.end.is_none_or(|end| harm.at <= end);
@@ -202,7 +202,7 @@ impl Ghost {
 
     /// Returns the history, with the outcome of each predictably lost write changed to unknown. This is necessary
     /// because a clock that covers a later write by the same actor may also cover the lost write, even though no node
-    /// holds it.
+    /// holds the lost version.
     pub fn without_lost<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
         if self.is_quiet() {
             return Cow::Borrowed(history);
@@ -292,15 +292,16 @@ impl Ghost {
     }
 }
 
-/// Returns whether a node whose disk has reverted to the clock `held` could discard the write `dot` from all replicas.
-/// The node has to continue its spare actor if the other replicas do not respond, and its next write then covers `dot`.
+/// Returns whether a node whose disk has reverted to the clock `held` could cause all replicas to discard the write
+/// `dot`. If the other replicas do not respond, the node must keep using its spare actor, and its next write then
+/// covers `dot`.
 fn is_exposed(dot: Dot, host: usize, held: &Clock) -> bool {
     let is_own_spare = dot.actor.is_spare() && !dot.actor.is_guest() && host_of(dot.actor.node) == Some(host);
     is_own_spare && held.names(dot.actor) && !held.covers(dot)
 }
 
-/// Returns the nodes that have been ordered to leave. If one of them is down when it leaves, the cluster abandons its
-/// data.
+/// Returns the nodes that have been ordered to leave. If such a node is down when it leaves, the cluster abandons that
+/// node's data.
 fn leavers(world: &World) -> Vec<usize> {
     let faults = world.faults().iter().zip(world.effects());
     let leavers = faults.filter_map(|(fault, effect)| match fault.action {
@@ -311,7 +312,7 @@ fn leavers(world: &World) -> Vec<usize> {
 }
 
 /// Opens each damaged disk in its current state. A pending sync may still replace the files that would survive a power
-/// failure, so a copy on such a disk counts only if it is readable in both states.
+/// failure, so a copy on a damaged disk counts only if it is readable both now and after a power failure.
 fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap<usize, Option<Remains>> {
     let stores = world.hosts().iter().enumerate().filter_map(|(number, host)| {
         let disk = instead.filter(|(other, _)| *other == number).map(|(_, disk)| disk);
@@ -319,7 +320,7 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
         let disk = disk.without_unreadable();
         let damaged = disk.damaged_tables();
         // Recovery discards a table that a job is still writing, but the running node will rely on that table and
-        // delete the intact files that it replaces.
+        // delete the intact files that the table replaces.
         let is_lasting = |store: &Remains| !host.is_up() || store.damaged_tables() == damaged;
         Some((number, remains::after_kill(host, disk).filter(is_lasting)))
     });
@@ -344,7 +345,7 @@ struct Told {
     seen: Clock,
 }
 
-/// Returns whether the cluster might not recover if `disk` replaced the disk in host `harmed`. This can happen in two
+/// Returns whether the cluster might not recover if `disk` replaced the disk in host `harmed`. Recovery can fail in two
 /// ways. First, if no node knows the layout, no node can serve requests. Second, if the disk contains a superseded
 /// layout and a majority of that layout's members know of no newer one, those members would accept writes as a second
 /// cluster.

@@ -1,7 +1,7 @@
 //! The hint ledger accounts for every hint on a node's disk until the hint has served its purpose.
 //!
-//! Even if a hint is lost, the Merkle exchange delivers the write to the replica that lacks it. A lost hint is
-//! therefore invisible in the final data and can be detected only by tracking the hints themselves. The rules are:
+//! Even if a hint is lost, the Merkle exchange delivers the write to the hint's target. A lost hint is therefore
+//! invisible in the final data and can be detected only by tracking the hints themselves. The rules are:
 //!
 //! - A hint may be deleted only after all of its data is on the target's own disk.
 //! - If the target gains or loses the key in a layout change, it is enough for the target or any replica to have the
@@ -161,9 +161,9 @@ impl HintLedger {
     }
 }
 
-/// Returns whether `target` gains or loses the key in a layout change. Also returns a list of nodes: when `keeper`
-/// deletes a hint for `target`, at least one of them must have the hint's data. The keeper might not have seen the
-/// newest layout yet, so every node's layouts are examined.
+/// Returns whether `target` gains or loses the key in a layout change, and a list of nodes. At least one of these nodes
+/// must have the hint's data when `keeper` deletes a hint for `target`. The keeper might not have seen the newest
+/// layout yet, so every node's layouts are examined.
 fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, Vec<NodeId>) {
     let Some(own) = keeper.placement() else { return (false, [target].into()) };
     let all = hosts.iter().filter_map(|host| host.node.as_ref()?.placement());
@@ -262,7 +262,7 @@ mod tests {
             ledger.dropped(bench.keeper, Drops { after: Position(3), upto: Position(4), hints: 7 });
             ledger.dropped(bench.keeper, Drops { after, upto, hints });
             assert_eq!(bench.close(&mut ledger, &bench.deleted).ok, ok, "{after:?} {upto:?} {hints}");
-            assert!(!bench.close(&mut ledger, &bench.deleted).ok, "one fact excuses only one hint");
+            assert!(!bench.close(&mut ledger, &bench.deleted).ok, "one fact should excuse only one hint");
         }
     }
 
@@ -288,7 +288,7 @@ mod tests {
         let key = probe.keys.entry(deleted.key).or_default();
         key.hinted.push(deleted.clock);
         let quiet = Ghost::default();
-        assert!(ledger.check(&probe, &quiet).ok, "another node still holds a hint");
+        assert!(ledger.check(&probe, &quiet).ok, "a hint on another node should count as a copy");
         probe.keys.values_mut().for_each(|key| key.hinted.clear());
         let check = ledger.check(&probe, &quiet);
         assert!(!check.ok && check.detail.contains("no replica has it at the end"), "{check:?}");

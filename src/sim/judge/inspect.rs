@@ -117,13 +117,13 @@ pub trait Inspect {
         self.node().look().abort()
     }
 
-    /// Returns the orders to continue without the missing members, if too few members remain to agree on a layout.
+    /// If too few members remain to agree on a layout, returns orders that exclude the missing members.
     fn force(&self) -> Option<Orders> {
         let gone = self.node().look().missing_majority();
         (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
     }
 
-    /// Returns this node's floor: every replica is known to have all writes in the series below the floor.
+    /// Returns this node's floor: every replica is known to have all writes from every series below the floor.
     fn floor(&self) -> u32 {
         self.node().look().floor()
     }

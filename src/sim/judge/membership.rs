@@ -1,10 +1,10 @@
 //! The membership record shows how news of a node's failure or recovery spreads and which nodes are wrongly declared
 //! down.
 //!
-//! A node is *undisturbed* while it is running and no fault affects the node itself or any link. It is wrong to declare
-//! a node down if it has been undisturbed for longer than news takes to spread. During this grace period, the accuser
-//! (the node that makes the declaration) may be acting on news that was true when it was sent. If the accuser was
-//! itself paused or slow, the grace period is extended by the duration of that fault.
+//! A node is *undisturbed* while it is running and no fault affects the node itself or any link. A node must not be
+//! declared down if it has been undisturbed for longer than a grace period: the time that news takes to spread. During
+//! the grace period, the accuser (the node that makes the declaration) may be acting on news that was true when it was
+//! sent. If a fault paused or slowed the accuser, the grace period is extended by the duration of that fault.
 //!
 //! A node that has never heard of a peer does not depend on that peer and need not learn of its failure.
 
@@ -31,7 +31,7 @@ pub struct News {
     pub first: Option<Instant>,
     /// When the last running node learned of the event.
     pub all: Option<Instant>,
-    /// The other nodes that had still not learned of the failure by the time this node recovered, or of the recovery by
+    /// The other nodes that had still not learned of the failure by the time `node` recovered, or of the recovery by
     /// the time it failed again.
     pub missed: Vec<usize>,
 }
@@ -91,7 +91,7 @@ impl Membership {
         news.push(News { node, failed, at, first: None, all: None, missed: Vec::new() });
     }
 
-    /// Records that `by` now considers exactly the nodes in `down` to be down.
+    /// Records that `down` is now the set of nodes that `by` considers down.
     pub fn heard(&mut self, by: usize, down: &BTreeSet<usize>, world: &World) {
         let (faults, effects, at) = (world.faults(), world.effects(), world.now());
         let well = fault::ill_since(faults, effects, by, world.scenario().news_within(), at);

@@ -101,14 +101,14 @@ pub fn probe(world: &World) -> Probe {
             continue;
         };
         let id = node.id();
-        // The node's own count might miss some hints in its store, so use the higher of the two counts.
+        // The node's own count might miss some hints, so also count the hints in its store and use the higher number.
         let hints = node.reader(&host.disk).hints().max(node.hints());
         probe.hints.insert(id, hints);
         let mut reader = None;
         for (name, key) in &mut probe.keys {
             let mut replicas = node.replicas(name).to_vec();
             if replicas.contains(&id) {
-                // In a large cluster, few nodes hold any of the keys, and the rest do not need a reader.
+                // Create the reader lazily, because most nodes in a large cluster hold none of the keys.
                 let reader = reader.get_or_insert_with(|| node.reader(&host.disk));
                 key.held.push((id, reader.read(name)));
             }

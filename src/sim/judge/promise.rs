@@ -37,7 +37,7 @@ pub struct Promise {
     pub hinted: Vec<NodeId>,
     /// The zero-based index of the host that received the client's request.
     pub asked: usize,
-    /// The ID that distinguishes that host's cluster from other clusters with the same name.
+    /// The ID that distinguishes the cluster of host `asked` from other clusters with the same name.
     pub founding: u32,
 }
 
@@ -123,10 +123,9 @@ impl Promise {
 
     /// Returns the part of the promise that also holds during layout changes.
     ///
-    /// During a layout change, more replicas than usual may have the write, and some of them will later discard
-    /// it. In addition, the coordinator and the node that received the client's request may disagree about the
-    /// replicas. The promise therefore covers at most as many copies as the client requested, or a majority for a
-    /// register.
+    /// During a layout change, more replicas than usual may have the write, and some of them will later discard it. In
+    /// addition, the coordinator and the node that received the client's request may disagree about the replica set.
+    /// The promise therefore covers at most as many copies as the client requested, or a majority for a register.
     pub fn across_changes(self, world: &World, operation: usize) -> Promise {
         let scenario = world.scenario();
         if !scenario.changes_layout() {
@@ -151,8 +150,8 @@ impl Promise {
     }
 
     /// Explains how the promise would be broken if a power failure at `now` left the write only on the hosts in `left`.
-    /// Returns `None` if it would be kept. `site` maps a host to its site. Nodes that share a machine count as one
-    /// disk.
+    /// Returns `None` if the promise would be kept. `site` maps a host to its site. Nodes that share a machine count as
+    /// one disk.
     pub fn broken<'a>(
         &self,
         now: Instant,
@@ -214,7 +213,7 @@ mod tests {
         assert_eq!(
             places("w = \"local-quorum\"", 3).quorums,
             [quorum(&[], 1)],
-            "this zone has no replicas, so none can acknowledge the write"
+            "a local quorum should be unattainable in a zone without replicas"
         );
         assert_eq!(places("pw = \"each-quorum\"", 3).quorums, [quorum(&[0, 1], 2), quorum(&[2], 1)]);
         assert_eq!(places("zones = 2", 0).zones, 2);

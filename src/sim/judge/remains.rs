@@ -1,4 +1,4 @@
-//! [`Remains`]: how the judge reads a disk without asking its node.
+//! [`Remains`]: how the judge reads a disk without querying its node.
 
 use std::vec::Vec;
 
@@ -46,7 +46,7 @@ pub fn is_closed(host: &Host) -> bool {
     opened.is_ok_and(|(_, recovery)| recovery.clean)
 }
 
-/// The judge never writes to a store, so it needs no reserved space.
+/// The judge never writes to a store, so the configuration reserves no space.
 fn config(host: &Host) -> storage::Config {
     storage::Config { reserve_bytes: 0, ..host.config().storage.clone() }
 }

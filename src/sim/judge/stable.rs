@@ -2,8 +2,9 @@
 //!
 //! Opening a store to inspect a disk is slow, so the judge tails the synced part of each node's log instead, reading
 //! each byte only once. The result does not depend on what the node believes to be durable. When a node starts, it
-//! moves the contents of the old log into tables. The judge then reads all hints from the disk immediately. It reads a
-//! key's data on demand, and only if the key has not been logged since the node started.
+//! moves the contents of the old log into tables, so the judge must read that data from the disk. The judge reads all
+//! hints immediately, but it reads a key's data on demand, and only if the key has not been logged since the node
+//! started.
 
 use core::hash::{Hash, Hasher};
 use std::collections::BTreeMap;
@@ -91,7 +92,7 @@ impl StableStorage {
         Arc::make_mut(&mut self.disks)[number] = StableDisk { log, recovered, data: Map::default(), hints };
     }
 
-    /// Discards the cached state of a node's disk and rereads the disk, even if it is now in a different host.
+    /// Discards the cached state of a node's disk and rereads the disk, even if it has moved to another host.
     pub fn read_again(&mut self, number: usize, hosts: &[Host]) {
         self.start(number, &hosts[disk_of(number, hosts)]);
     }
@@ -148,14 +149,14 @@ impl StableStorage {
         })
     }
 
-    /// Returns whether this disk holds the write in a hint for one of `targets`.
+    /// Returns whether disk `number` holds the write `dot` in a hint for one of `targets`.
     pub fn has_hint(&self, number: usize, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         let hints = &self.disks[number].hints;
         let mut kept = targets.iter().filter_map(|target| hints.get(&(*target, key.clone())));
         !hints.is_empty() && kept.any(|clock| clock.covers(dot))
     }
 
-    /// Returns whether any disk holds the write in a hint for one of `targets`.
+    /// Returns whether any disk holds the write `dot` in a hint for one of `targets`.
     pub fn is_hinted(&self, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         (0..self.disks.len()).any(|number| self.has_hint(number, targets, key, dot))
     }

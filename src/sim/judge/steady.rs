@@ -1,7 +1,7 @@
 //! [`SteadyPeriods`]: the parts of a run in which all running nodes use the same single layout.
 //!
-//! During a layout change, a key has old and new replicas, so the replica counts in a reply say little. Within a steady
-//! period, the checks can be as strict as in a cluster that never changes.
+//! During a layout change, a key has old and new replicas, so the replica counts in a reply do not show whether two
+//! quorums overlap. Within a steady period, the checks can be as strict as in a cluster that never changes.
 
 use std::vec::Vec;
 
@@ -23,7 +23,7 @@ pub struct Period {
 }
 
 impl Period {
-    /// Returns whether the operation lies entirely within this period. An open operation counts as ending now.
+    /// Returns whether the operation lies entirely within this period. A pending operation is treated as ending now.
     pub fn contains(&self, operation: &Operation) -> bool {
         self.from < operation.start && self.to.is_none_or(|to| operation.end.is_some_and(|end| end < to))
     }

@@ -7,9 +7,9 @@
 //! because it cross-checks all replies from each replica.
 //!
 //! A replica may forget an accepted state after the layout has changed, or after the register has been deleted and
-//! swept. A replica removes the tombstone as soon as another replica has notified it of the sweep, so the ledger uses
+//! swept. A replica removes the tombstone as soon as it learns of the sweep from another replica, so the ledger uses
 //! the highest floor that any replica has reported. A replica can receive a tombstone through repair without voting for
-//! it, so the ledger considers every proposed tombstone. If a fault causes a replica to lose data silently, the ledger
+//! it, so the ledger tracks every proposed tombstone. If a fault causes a replica to lose data silently, the ledger
 //! disregards that replica's earlier replies.
 
 use std::collections::BTreeMap;
@@ -102,7 +102,7 @@ impl VoteLedger {
         self.words.retain(|(host, _), _| *host != replica);
     }
 
-    /// Discards all replies about registers whose newest state has lost its last copy.
+    /// Discards all replies about the given registers, for which no copy of the newest state remains.
     pub fn excuse_keys(&mut self, keys: &[Bytes]) {
         self.words.retain(|(_, key), _| !keys.contains(key));
     }
@@ -229,7 +229,7 @@ mod tests {
         assert!(after(swept(3), LAYOUT).is_empty());
     }
 
-    /// A replica removes a tombstone as soon as another replica has notified it of the sweep.
+    /// A replica removes a tombstone as soon as it learns of the sweep from another replica.
     #[test]
     fn only_tombstones_below_the_highest_reported_floor_may_be_swept() {
         let forgotten = |accepted: Arc<Siblings>, floor| {

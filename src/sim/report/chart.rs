@@ -1,7 +1,8 @@
 //! Renders a run as an SVG chart: faults, availability, throughput and latency on a shared time axis.
 //!
-//! The chart uses class names instead of colours. The page assigns a colour to each class, so the chart adapts to light
-//! and dark themes. Each fault and time slice has a title, which browsers show as a tooltip. No scripting is required.
+//! The chart uses class names instead of colours. The HTML page assigns a colour to each class, so the chart adapts to
+//! light and dark themes. Each fault and time slice has a title, which browsers show as a tooltip. No scripting is
+//! required.
 
 use core::fmt::{Display, Write};
 use std::format;
@@ -26,7 +27,7 @@ const TITLE: f64 = 22.0;
 const GAP: f64 = 16.0;
 /// The number of colours that the page defines for fault kinds.
 const COLOURS: usize = 6;
-/// The minimum height of the band that shows failed operations, so that even a single failure is visible.
+/// The minimum height of the band that shows failed operations. The minimum keeps even a single failure visible.
 const SEEN: f64 = 1.5;
 
 pub struct Chart<'a> {
@@ -327,8 +328,7 @@ fn log2(value: u64) -> f64 {
     f64::from(whole) + value.max(1) as f64 / (1u64 << whole) as f64 - 1.0
 }
 
-/// Returns round-numbered tick values from `low` to `high`. If there would be too many ticks, returns only the powers
-/// of ten.
+/// Returns round tick values from `low` to `high`. If there would be too many ticks, returns only the powers of ten.
 fn scale(low: u64, high: u64) -> Vec<u64> {
     let mut values = vec![low];
     while let Some(last) = values.last().copied().filter(|last| *last < high) {

@@ -26,7 +26,7 @@ const MANUAL: &str = include_str!("../../manual/simulation.md");
 /// A command line and what it does.
 pub type Suggestion = (String, &'static str);
 
-/// What went wrong in a run. The text, the HTML page and the JSON object all show this summary.
+/// What went wrong in a run. The text, HTML and JSON reports all show this summary.
 #[derive(Default, Serialize)]
 pub struct Summary {
     pub promised: String,
@@ -98,7 +98,8 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
     let with = |command: &str| setting.replay.replacen("kvsim run", command, 1);
     let mut commands = Vec::new();
     if let Some(at) = moment(ended) {
-        // A run with no checks ended in a panic. The debugger cannot step past the event that precedes the panic.
+        // If there are no check results, the run panicked. The debugger cannot step past the event that precedes the
+        // panic.
         let at = match ended.checks.is_empty() {
             true => ended.world.events().saturating_sub(1).to_string(),
             false => format!("{}ns", at.0),
@@ -128,8 +129,8 @@ pub fn headline(ended: &Ended) -> String {
     format!("{verdict}: scenario {}, seed {}\n", ended.world.scenario().name, ended.seed)
 }
 
-/// Formats a list of commands, each with its description if there is room. Commands are never wrapped, so that they can
-/// be copied and pasted.
+/// Formats a list of commands, each with its description if there is room. Commands are never wrapped, so they are easy
+/// to copy and paste.
 pub fn next(commands: &[Suggestion], width: usize) -> String {
     let longest = commands.iter().map(|(command, _)| command.len()).max().unwrap_or_default();
     let line = |(command, what): &Suggestion| {
@@ -171,7 +172,7 @@ fn ends(world: &World) -> impl Iterator<Item = Instant> {
 }
 
 /// Returns the indices of the operations that the finding refers to. If there are fewer than two, adds the most recent
-/// operations on the same key, which may help to explain the finding.
+/// operations on the finding's key for context.
 fn concerned(world: &World, finding: &Finding) -> BTreeSet<usize> {
     let history = world.history();
     let named = finding.operations.iter().filter_map(|one| {

@@ -29,7 +29,7 @@ impl Canvas {
         (column as usize).min(self.columns - 1)
     }
 
-    /// Returns a row with the columns between the given times filled in.
+    /// Returns a row with a bar that spans the given time range.
     fn bar(&self, from: Instant, to: Instant) -> String {
         let (from, to) = (self.column(from), self.column(to));
         (0..self.columns).map(|column| if (from..=to).contains(&column) { '█' } else { '·' }).collect()

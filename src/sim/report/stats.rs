@@ -62,7 +62,7 @@ pub struct SlowestSecond {
 }
 
 impl SlowestSecond {
-    /// Returns the number of successful operations as a percentage of the median.
+    /// Returns the throughput during the slowest second as a percentage of the median.
     pub fn percent(&self) -> u64 {
         (self.succeeded * 100).checked_div(self.usual).unwrap_or(0)
     }
@@ -139,7 +139,7 @@ pub fn by_kind(world: &World) -> Vec<OfKind> {
         });
         OfKind { kind, classes: Classes::of(all()), latency: latency(all()), phases }
     };
-    // The rarer kinds are listed only if clients performed them.
+    // The rarer kinds of operation are listed only if they occur in the history.
     let is_common = |kind: &Kind| matches!(kind, Kind::Get | Kind::Put | Kind::Delete);
     let shown =
         |kind: &Kind| is_common(kind) || world.history().iter().any(|operation| operation.kind == *kind);

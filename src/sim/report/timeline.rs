@@ -22,8 +22,8 @@ pub struct Span {
     pub to: Instant,
     /// The fault's start time, end time and effect, as text.
     pub note: String,
-    /// Whether the fault was generated at random, from a fault rate or by a swarm. There may be many such faults, so
-    /// the text chart uses only one row per kind.
+    /// Whether the fault was generated at random, from a fault rate or by a swarm. Such faults can be numerous, so the
+    /// text chart groups them into one row per kind.
     pub drawn: bool,
 }
 
@@ -86,7 +86,7 @@ fn periods(world: &World) -> Vec<Span> {
     spans
 }
 
-/// Describes a fault: which nodes or links it affected and how.
+/// Describes which nodes or links a fault affected, and how.
 fn told(action: &Action, effect: &Effect) -> String {
     let what = match effect {
         Effect { refused: true, .. } => "refused by the budget".into(),

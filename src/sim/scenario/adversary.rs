@@ -11,6 +11,6 @@ pub struct AdversaryPlan {
     pub every: Duration,
     pub lasts_min: Duration,
     pub lasts_max: Duration,
-    /// The adversary's aims, each with the fault kinds that can serve it.
+    /// The adversary's aims, each with its compatible fault kinds.
     pub aims: Vec<(Aim, Vec<FaultKind>)>,
 }

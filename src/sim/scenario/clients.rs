@@ -182,7 +182,7 @@ fn follow(operations: Vec<Vec<Listed>>, plan: ClientPlan, stage: &Stage) -> Clie
         count: operations.len() as u32,
         start,
         stop: Instant::ZERO + stage.duration,
-        // With this setting, each operation goes to the node specified in the list.
+        // In failover mode, each operation goes to the node specified in the list.
         coordinators: plan::Coordinators::Failover,
         script: Script::new(operations),
         ..plan

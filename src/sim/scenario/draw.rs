@@ -2,7 +2,7 @@
 //!
 //! These faults are generated before the run and then treated like the scenario's explicit faults. Each fault kind has
 //! its own random stream for each node, or a single stream for the whole cluster if the kind affects links or pairs of
-//! nodes. A swarm also randomises which kinds occur at all, because omitting some kinds lets a run reach states that
+//! nodes. A swarm also randomises which kinds are enabled, because omitting some kinds lets a run reach states that
 //! never arise when every kind is enabled (Groce et al., "Swarm testing", 2012).
 
 use std::format;
@@ -60,7 +60,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         };
         plan.drawn.push(Drawn { name: kind.to_string(), value });
     }
-    // The adversary's faults come last so that they do not change the indices of the other faults.
+    // The adversary's faults come last so that they do not shift the indices of the other faults.
     if let Some(adversary) = &scenario.adversary {
         for (aim, kinds) in &adversary.aims {
             let before = plan.faults.len();
@@ -72,7 +72,8 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
     plan
 }
 
-/// Draws the times and kinds of the adversary's faults for one aim. The adversary chooses their targets during the run.
+/// Draws the times and kinds of the adversary's faults for one aim. The adversary chooses each fault's target during
+/// the run.
 fn draw_aimed(
     aim: Aim,
     kinds: &[FaultKind],
@@ -100,7 +101,7 @@ fn draw_aimed(
     }
 }
 
-/// Returns the time window in which faults may be generated. The window excludes the last tenth of the run so that
+/// Returns the time window in which random faults may start. The window excludes the last tenth of the run so that
 /// every fault has time to take effect.
 fn window(scenario: &Scenario) -> (Instant, Instant) {
     let begin = scenario.clients.iter().map(|group| group.start).min().unwrap_or(Instant::ZERO);
@@ -127,7 +128,7 @@ fn draw_rate(rate: &Rate, scenario: &Scenario, seed: u64, faults: &mut Vec<Fault
 }
 
 /// Generates a fault of the given kind. A single-node fault affects `node`; a fault on links or pairs of nodes may
-/// affect any part of the cluster. Returns `None` if the cluster is too small for the fault or if this kind is never
+/// affect any part of the cluster. Returns `None` if the cluster is too small for the fault or if `kind` is never
 /// generated randomly.
 fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) -> Option<Action> {
     let mut number = |low: u64, high: u64| low + stream.below(high - low + 1);

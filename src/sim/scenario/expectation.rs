@@ -15,8 +15,8 @@ pub struct Expect {
     pub never: Vec<Fact>,
     /// Facts that may occur only a limited number of times, with their limits.
     pub at_most: Vec<(Fact, u64)>,
-    /// The number of gossip rounds within which all nodes must learn that a node has failed or recovered, or `None` if
-    /// this is not checked.
+    /// The number of gossip rounds within which all nodes must learn that a node has failed or recovered, or `None` to
+    /// skip this check.
     pub news_rounds: Option<u32>,
     pub holds: Vec<Guarantee>,
     pub breaks: Vec<Guarantee>,

@@ -323,8 +323,8 @@ impl Stage<'_> {
         Ok(Action::Partition { links, sides, flap })
     }
 
-    /// Resolves groups of nodes. `meaning` maps a name to the nodes that it refers to. No node may appear more than
-    /// once.
+    /// Resolves groups of names to groups of nodes. `meaning` returns the nodes for one name. No node may appear more
+    /// than once.
     fn groups(
         &self,
         typed: &[Names],

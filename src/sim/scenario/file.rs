@@ -1,8 +1,7 @@
 //! The structure of a scenario file. The scenario reference in the manual documents each key, and the JSON Schema for
 //! editors (`schema.rs`) is generated from these types.
 //!
-//! A value that must be consistent with other values carries its position in the file (`Spanned`), so that an error
-//! message can point to it.
+//! Values that must be consistent with other values carry their file positions (`Spanned`) for use in error messages.
 
 use std::collections::BTreeMap;
 use std::string::String;

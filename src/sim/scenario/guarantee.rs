@@ -1,8 +1,8 @@
 //! [`Guarantee`]: a property that a history of client operations may or may not have.
 //!
-//! Every run must pass the checks, but whether a guarantee holds depends on the quorums and on client behaviour. A
-//! scenario specifies which guarantees it expects to hold and which it expects to be broken. `kvsim check` evaluates
-//! every guarantee.
+//! Every run must pass the standard checks, but whether a guarantee holds depends on the quorums and on client
+//! behaviour. A scenario specifies which guarantees it expects to hold and which it expects to be broken. `kvsim check`
+//! evaluates every guarantee.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Guarantee {

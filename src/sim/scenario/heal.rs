@@ -10,7 +10,7 @@ pub struct HealPlan {
     pub every: Duration,
 }
 
-/// Contributes nothing to the hash: copies do not affect the original world, so worlds that differ only in this setting
+/// Hashes exclude the heal plan. Copies do not affect the original world, so worlds that differ only in this setting
 /// must have equal hashes.
 impl Hash for HealPlan {
     fn hash<H: Hasher>(&self, _: &mut H) {}

@@ -71,7 +71,7 @@ mod tests {
     use std::string::ToString;
     use std::vec::Vec;
 
-    /// The scenario reference must use the same wording for each limit as the code.
+    /// The scenario reference and the code must describe each limit in the same words.
     #[test]
     fn the_scenario_reference_lists_every_limit_with_its_range() {
         let number = |value: u64| {

@@ -5,7 +5,7 @@ use super::meaning;
 use crate::file::{self, Problem};
 
 impl Scenario {
-    /// Parses the scenario in `text`. `name` is the fallback if the file does not specify one.
+    /// Parses the scenario in `text`. Uses `name` if the file does not specify a name.
     pub fn read(text: &str, name: &str) -> Result<Scenario, Problem> {
         meaning::check(file::read(text)?, name)
     }

@@ -1,4 +1,4 @@
-//! The JSON Schema for scenario files, for use in editors. The schema is generated from the parser's types, so it
+//! The JSON Schema for scenario files, for use in text editors. The schema is generated from the parser's types, so it
 //! always agrees with the parser. It does not express rules that involve several keys (for example, that a fault must
 //! start before the run ends).
 

@@ -9,9 +9,9 @@
 //! reveal the same ones. Each run omits most kinds of fault, which lets it reach states that never arise when every
 //! kind is enabled (Groce et al., "Swarm testing", 2012).
 //!
-//! Each value has its own random stream, named after the value's position in the file, so adding a new kind of value
-//! does not change the other values that a seed produces. Storms are an exception: one stream supplies all their client
-//! settings, and another supplies all their faults.
+//! Each setting has its own random stream, named after the setting's table and key, so adding a setting does not change
+//! the other values that a seed produces. Storms are an exception: one stream supplies all their client settings, and
+//! another supplies all their faults.
 
 mod clients;
 mod cluster;
@@ -56,7 +56,7 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
         storm::faults::draw(&mut draft, duration, &size);
         storm::disks::draw(&mut draft, duration, &size);
     }
-    // A load spike costs many times more to simulate than a storm.
+    // Storms rarely include spares, because a load spike is many times more expensive to simulate than a storm.
     spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
     faults::draw(&mut draft, duration);
     Ok(draft.text())

@@ -19,7 +19,7 @@ pub(super) trait Text: Sized {
     /// The allowed values, as described in error messages.
     const ALLOWED: &str;
 
-    /// A regular expression that editors can use to validate the format, or `None` if there is none.
+    /// An optional regular expression that text editors can use to validate the format.
     const PATTERN: Option<&str> = None;
 
     fn parse(text: &str) -> Option<Self>;

@@ -1,4 +1,4 @@
-//! An attempt runs one plan with different timings until it reproduces the failure being shrunk.
+//! An attempt runs one plan with different timings until a run reproduces the original failure.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -62,7 +62,8 @@ pub struct Tried {
     pub found: Option<(Plan, Seen)>,
 }
 
-/// Returns the seeds and timings to try for a plan, in order: its own, calm timing, and then new draws.
+/// Returns the seeds and timings to try for a plan, in order: the plan's own timing, then calm timing, then new random
+/// timings.
 fn timings(plan: &Plan) -> impl Iterator<Item = (u64, Timing)> {
     let drawn = |seed: u64| match plan.redraw {
         Redraw::Usual => (seed, Timing::recorded()),
@@ -105,7 +106,7 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
             spent += events;
             continue;
         }
-        // A panic during the final checks leaves no verdict.
+        // If the final checks panic, the run has no verdict.
         let Ok(ended) = catch_unwind(AssertUnwindSafe(|| run(seed, timing))) else { break };
         let Some(seen) = Seen::of(&ended, failure) else {
             let events = EVENTS_OF_START + ended.world.events() + ended.heals.effort().1;

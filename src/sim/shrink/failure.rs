@@ -19,8 +19,8 @@ pub struct Failure {
     pub check: String,
     /// The kind of finding or, for a panic, the panic message with digits removed.
     pub kind: String,
-    /// Whether the key was read and only a read could have repaired it. Without this read, the replicas would differ
-    /// even in a correct store.
+    /// Whether a client read the key and only read repair could have fixed it. Without that read, the replicas would
+    /// differ even in a correct store.
     pub despite_read: bool,
 }
 
@@ -31,8 +31,8 @@ impl Failure {
         ["availability", "throughput", "latency", "staleness", "never"].contains(&self.check.as_str())
     }
 
-    /// Returns whether a correct store avoids this failure however many frames are lost or late. Even a correct store
-    /// may miss a limit, or fail to recover if its repair frames are lost.
+    /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a
+    /// correct store may violate a limit, or fail to recover if its repair frames are lost.
     pub fn survives_any_timing(&self) -> bool {
         self.verdict == Verdict::Safety && !self.is_over_limit()
     }
@@ -69,8 +69,8 @@ impl Failure {
     }
 }
 
-/// Returns whether Merkle exchanges are too infrequent to repair a key and the key's last operation was a successful
-/// read. The read must have started long enough after all faults and writes to reach every replica.
+/// Returns whether the last operation on a key was a successful read and Merkle exchanges are too infrequent to repair
+/// the key. The read must have started long enough after all faults and writes to reach every replica.
 fn awaits_read_repair(world: &World, key: &Bytes) -> bool {
     let scenario = world.scenario();
     if scenario.nodes[0].exchange_every <= scenario.settle {

@@ -17,18 +17,18 @@ use crate::base::time::{Duration, Instant};
 
 /// A plan with at most this many operations is also tried with [crowded](rewrite::crowded) memtables.
 const CROWDED_MAX: usize = 64;
-/// The maximum number of operations for which starved timing is also tried. These variants come after all other
+/// The maximum number of operations for which starved timing is also tried. Starved variants come after all other
 /// variants with up to [`CROWDED_MAX`] operations, because a failure that needs no lost frames is easier to understand.
 const STARVED_MAX: usize = 16;
 /// The numbers of operations to keep before a fault or around an operation.
 const NEIGHBOURS: [usize; 3] = [1, 4, 16];
-/// How far past the end of a shortened run the failed run's timing is kept.
+/// A shortened plan keeps the failed run's timing for this long after the cutoff.
 const TIMED_AFTER: Duration = Duration::from_secs(1);
 
 pub struct Focus {
     /// Variants of the plan with healed copies disabled: one truncated at the time of the finding and the other at the
-    /// end of the failed run. If a healed copy failed, the unchanged plan follows, because copies are judged
-    /// differently from runs.
+    /// end of the failed run. If a healed copy failed, the list also includes the unchanged plan, because copies are
+    /// judged differently from runs.
     bases: Vec<Plan>,
     /// The proposals, smallest first.
     proposals: Vec<Proposal>,

@@ -63,7 +63,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
     }
     table.get_mut("run").and_then(Value::as_table_mut).and_then(|run| run.remove("timing"));
     if let Some(network) = table.get_mut("network").and_then(Value::as_table_mut) {
-        // Remove these settings, because the world's list of faults already covers their effects.
+        // The following settings are redundant, because the world's list of faults already covers their effects.
         for fault in ["corruption", "reordering", "bytes_per_second"] {
             network.remove(fault);
         }
@@ -133,8 +133,8 @@ fn operations(world: &World) -> Vec<Vec<Value>> {
     listed
 }
 
-/// Returns the name of the context that an operation carries, and records the context that it returned in `told`, which
-/// holds the latest response context for each client and key.
+/// Returns the name of the context that an operation carries, and updates `told` with the context from the operation's
+/// response. `told` holds the latest response context for each client and key.
 fn context(operation: &Operation, told: &mut BTreeMap<(u32, Bytes), Bytes>) -> Option<&'static str> {
     let place = (operation.client, operation.key.clone());
     let name = match &operation.context {
@@ -199,7 +199,7 @@ mod tests {
             despite_read: false,
         };
         let plan = of(&scenario, &text, &ended, &failure);
-        // The listed timing replaces these settings.
+        // The listed timing replaces the `loss` and `duplication` settings.
         let plan = plan
             .keeping(&|part| !matches!(part, Part::Setting(_, key) if key == "loss" || key == "duplication"));
         let listed = run(&Scenario::read(&plan.text(), "listed").expect("a scenario"));

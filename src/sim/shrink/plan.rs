@@ -14,14 +14,14 @@ use crate::base::time::Duration;
 use crate::sim::scenario::swarm::draws;
 use crate::sim::world::timing::{self, Choice};
 
-/// The order of tables in a file, and of keys on a line. Other keys follow in alphabetical order.
+/// The order of tables in a file, and of keys on a line. Unlisted keys follow in alphabetical order.
 const ORDER: [&str; 23] = [
     "name", "run", "cluster", "limits", "storage", "network", "disk", "clocks", "clients", "fault", "expect",
     "at", "for", "client", "op", "key", "value", "bytes", "what", "node", "to", "takes", "again",
 ];
 
-/// The tables whose settings can be removed. Settings for the cluster and for client requests are kept, because they
-/// determine what the cluster promises.
+/// The tables whose settings can be removed. The cluster settings and the clients' request settings are kept, because
+/// they determine what the cluster promises.
 const REMOVABLE: [&str; 6] = ["limits", "storage", "network", "disk", "clocks", "expect"];
 
 /// A removable part of a plan.
@@ -48,7 +48,7 @@ pub struct Plan {
     pub redraw: Redraw,
 }
 
-/// How attempts draw a new timing for a plan.
+/// The way in which an attempt draws a new timing for a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redraw {
     /// As the scenario specifies.
@@ -220,7 +220,7 @@ fn entry(Choice { subject, at, course }: &Choice) -> Value {
     Value::Table(entries.into_iter().filter_map(|(key, value)| Some((key.into(), value?))).collect())
 }
 
-/// Returns the duration stored under this key.
+/// Returns the duration stored under `key`.
 pub fn span(table: &Table, key: &str) -> Option<Duration> {
     Duration::parse(table.get(key)?.as_str()?)
 }
@@ -229,7 +229,7 @@ pub fn set_span(table: &mut Table, key: &str, span: Duration) {
     table.insert(key.into(), draws::span(span));
 }
 
-/// Returns the array stored under this key, creating it if necessary.
+/// Returns the array stored under `key`, creating the array if necessary.
 fn list<'a>(table: &'a mut Table, key: &str) -> &'a mut Vec<Value> {
     let entry = table.entry(key).or_insert_with(|| Value::Array(Vec::new()));
     if !entry.is_array() {

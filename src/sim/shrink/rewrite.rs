@@ -43,8 +43,8 @@ pub fn without_faults_before(plan: &Plan, start: Duration) -> Plan {
     plan
 }
 
-/// Adds a partition that cuts the link between two nodes from `at` to `end`. If the nodes are the same, it cuts all
-/// links of that node.
+/// Adds a partition that cuts the link between two nodes from `at` to `end`. If the same node is given twice, the
+/// partition isolates that node.
 pub fn with_cut(plan: &Plan, nodes: [usize; 2], at: Duration, end: Duration) -> Plan {
     let nodes = BTreeSet::from(nodes);
     let groups: Vec<Vec<String>> = nodes.iter().map(|node| [format!("n{}", node + 1)].into()).collect();
@@ -57,7 +57,7 @@ pub fn with_cut(plan: &Plan, nodes: [usize; 2], at: Duration, end: Duration) -> 
     plan
 }
 
-/// Makes every crash strike at the given kind of moment.
+/// Makes every crash strike at the given point in the node's execution.
 pub fn with_crashes_on(plan: &Plan, moment: &str) -> Plan {
     let mut plan = plan.clone();
     for crash in plan.faults_mut().iter_mut().filter_map(|fault| fault.get_mut("crash")?.as_table_mut()) {

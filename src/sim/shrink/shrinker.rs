@@ -1,9 +1,9 @@
-//! [`Shrinker`]: tries smaller plans and adopts each one that still fails in the same way.
+//! [`Shrinker`]: tries smaller plans and adopts any that still fail in the same way.
 //!
-//! The search starts with a few operations on the affected key, because small runs are fast. If they do not fail, it
-//! tries to find the failure again in random variants. It then proceeds in rounds. Each round shortens the run, removes
-//! faults and operations, shortens pauses, removes nodes and settings, and makes the plan easier to read. Parts are
-//! removed in progressively smaller chunks, down to a single part (Zeller, Hildebrandt: "Simplifying and Isolating
+//! The search starts with a few operations on the affected key, because small runs are fast. If those operations do not
+//! reproduce the failure, the search tries random variants. It then proceeds in rounds. Each round shortens the run,
+//! removes faults and operations, shortens pauses, removes nodes and settings, and makes the plan easier to read. Parts
+//! are removed in progressively smaller chunks, down to a single part (Zeller, Hildebrandt: "Simplifying and Isolating
 //! Failure-Inducing Input", 2002). The search ends when the plan is 1-minimal: removing any single part makes the
 //! failure disappear.
 //!
@@ -29,8 +29,8 @@ use crate::base::time::Duration;
 const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
-/// The event budgets for finding the failure again in random variants: one for a large plan, for which the only
-/// alternative is a long series of long runs, and one for a plan that has already been reduced.
+/// The event budgets for reproducing the failure in random variants: one for a large plan and one for a plan that has
+/// already been reduced. The only other way to shrink a large plan takes many long runs.
 const EVENTS_TO_FIND: u64 = 3_000_000;
 const EVENTS_TO_FIND_AGAIN: u64 = 400_000;
 /// The number of random candidates between two checks of the budget.
@@ -39,9 +39,10 @@ const BATCH: usize = 128;
 const SMALL: usize = 64;
 /// Above this number of operations, shrinking piece by piece is so slow that the search first retries the variants.
 const LARGE: usize = 256;
-/// If no chunk can be removed from this many chunks of timing choices, the failure depends on most of the timing.
+/// If the timing choices are split into this many chunks and none can be removed, the failure depends on most of the
+/// timing.
 const CHUNKS_MAX: usize = 32;
-/// The search for smaller variants ends once a plan has this many operations.
+/// The search for smaller variants ends once a plan has at most this many operations.
 const TINY: usize = 8;
 /// The maximum number of pauses that are shortened individually.
 const PAUSES_MAX: usize = 40;
@@ -165,8 +166,8 @@ impl<'a> Shrinker<'a> {
         let Shrinker { failure, best, missed, .. } = &*self;
         let results = (self.search)(count, &|number| match candidate(number) {
             Some(plan) if plan.table != best.table => attempt(plan, budget, failure, missed),
-            // The only difference is that the plan lists fewer timing choices. Redrawing them would undo that
-            // reduction.
+            // This plan differs from the best one only in listing fewer timing choices. Redrawing the timing would undo
+            // that reduction.
             Some(plan) if plan.choices().len() < best.choices().len() => attempt(plan, 0, failure, missed),
             Some(plan) if plan.seed != best.seed => attempt(plan, 0, failure, missed),
             _ => Tried::default(),
@@ -194,15 +195,16 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Tries the proposals whose number of operations is within `sizes`. Returns whether any fails in the same way.
+    /// Tries the proposals whose number of operations is within `sizes`. Returns whether any of them fails in the same
+    /// way.
     fn focus(&mut self, focus: &Focus, sizes: impl RangeBounds<usize>) -> Progress<bool> {
         let budget = (EVENTS_TO_FOCUS / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
         let numbers = focus.sized(sizes);
         Ok(self.adopt(numbers.len(), budget, &|place| focus.plan(numbers[place]))?.is_some())
     }
 
-    /// Tries random variants of the plan. Returns whether any fails in the same way. A limit applies only to the
-    /// scenario's own schedule, so a plan that violates one is never varied.
+    /// Tries random variants of the plan. Returns whether any of them fails in the same way. A limit applies only to
+    /// the scenario's own schedule, so a plan that exceeds a limit is never varied.
     fn vary(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
         if self.failure.is_over_limit() {
             return Ok(false);
@@ -211,8 +213,8 @@ impl<'a> Shrinker<'a> {
         self.sample(budget, &|number| variants.plan(number))
     }
 
-    /// Tries to replace a timing that depends on many small differences with a few lost or late frames. Returns whether
-    /// it succeeded.
+    /// Tries to reproduce the failure with a few lost or late frames instead of many small timing deviations. Returns
+    /// true on success.
     fn roughen(&mut self) -> Progress<bool> {
         self.remove_chunks(Plan::choice_parts, CHUNKS_MAX)?;
         let best = self.best.clone();
@@ -275,7 +277,7 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Removes every part that `parts_of` lists and that the failure does not need.
+    /// Removes every part listed by `parts_of` that the failure does not depend on.
     fn remove(&mut self, parts_of: fn(&Plan) -> Vec<Part>) -> Progress<()> {
         self.remove_chunks(parts_of, usize::MAX)
     }

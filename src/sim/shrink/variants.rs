@@ -1,11 +1,11 @@
 //! [`Variants`]: random small plans that resemble a large one.
 //!
-//! If a failure depends on a race, almost any removal changes the schedule and loses the failure. It is then much
-//! cheaper to find the failure again in a small run than to reduce the large run. Each variant keeps a few operations
-//! from around the failure or a fault, and makes races more likely than they were: it may move all operations to one
-//! key, fill memtables faster, crash nodes at other moments, cut a link, or lose and delay more frames. As in swarm
-//! testing (Groce et al., 2012), these choices are made independently, because nothing is known about what the failure
-//! needs. Half of the variants stay close to the original: they keep the last operations on the affected key.
+//! If a failure depends on a race, almost any removal changes the schedule and makes the failure disappear. It is then
+//! much cheaper to reproduce the failure in a small run than to reduce the large run. Each variant keeps a few
+//! operations from around the failure or a fault, and makes races more likely: it may move all operations to one key,
+//! fill memtables faster, crash nodes at other moments, cut a link, or lose and delay more frames. As in swarm testing
+//! (Groce et al., 2012), these choices are made independently, because nothing is known about what the failure needs.
+//! Half of the variants stay close to the original: they keep the last operations on the affected key.
 
 use std::collections::BTreeSet;
 use std::vec::Vec;
@@ -20,25 +20,25 @@ use crate::base::time::Duration;
 
 /// The maximum number of operations in a variant, not counting those that the finding refers to.
 const OPERATIONS_MAX: usize = 128;
-/// The lengths to which a variant may shorten its pauses. The last pause is the time after the last operation.
+/// The lengths to which a variant may shorten its pauses. The time after the last operation also counts as a pause.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
-/// The cost of the largest variants that are never skipped, in events.
+/// Variants that cost at most this many events are never skipped.
 const EVENTS_CHEAP: u64 = 800;
 
 pub struct Variants<'a> {
     /// The plan without its operations and its timing.
     empty: Plan,
     operations: Vec<Timed<'a>>,
-    /// The key of the finding, or else that of the last operation before the failure.
+    /// The key named in the finding or, failing that, the key of the last operation before the failure.
     key: &'a str,
-    /// The indices of the operations on this key, of those on keys of the same type, and of all operations.
+    /// Three pools of operation indices: operations on `key`, operations on keys of the same type, and all operations.
     pools: [Vec<usize>; 3],
     /// The indices of the operations that the finding refers to.
     named: Vec<usize>,
     failed_at: Duration,
     is_in_copy: bool,
-    /// Whether a correct store avoids the failure whatever happens to its frames.
+    /// Whether a correct store avoids the failure regardless of how frames are lost or delayed.
     is_safety: bool,
     most: usize,
 }
@@ -71,7 +71,7 @@ impl<'a> Variants<'a> {
     }
 
     /// Returns the variant with the given number, or `None` if it is skipped. The more a variant costs, the more likely
-    /// it is to be skipped, so that the few long runs do not use up the time for many short ones.
+    /// it is to be skipped, so that a few long runs do not crowd out many short ones.
     pub fn plan(&self, number: u64) -> Option<Plan> {
         let draws = &mut Stream::new(number, "shrink.variant", 0);
         let redraws = [Redraw::Usual, Redraw::Usual, Redraw::Rough, Redraw::Rough, Redraw::Starved];
@@ -113,7 +113,7 @@ impl<'a> Variants<'a> {
         if !is_close && toss(draws) {
             plan = rewrite::with_crashes_on(&plan, draws.pick(&["sync", "event", "disk", "job"])?);
         }
-        // Copies are judged differently from runs, so some failures occur only in a copy.
+        // Healed copies of the world are judged differently from runs, so some failures occur only in a copy.
         let has_copies = self.is_in_copy && toss(draws);
         plan.set("run", "heal_every", if has_copies { "1s" } else { "0s" }.into());
         let crowded = toss(draws).then(|| rewrite::crowded(&plan)).flatten();
@@ -121,9 +121,9 @@ impl<'a> Variants<'a> {
     }
 
     /// Picks evenly spaced operations from `pool`, either before the failure or around the start of a fault. Returns
-    /// them along with that time. The last fault before the failure is picked most often.
+    /// the operations and the time of that failure or fault. The last fault before the failure is picked most often.
     fn window(&self, pool: &[usize], is_close: bool, draws: &mut Stream) -> (BTreeSet<usize>, Duration) {
-        // Each doubling of the operations makes a race several times as likely, so small counts are rarely picked.
+        // Doubling the number of operations makes a race several times as likely, so small counts are rarely picked.
         let [one, other] = [(); 2].map(|()| draws.below(self.most.ilog2().into()));
         let count = 2usize << one.max(other);
         let mut starts = self.empty.fault_starts();
@@ -147,7 +147,7 @@ impl<'a> Variants<'a> {
 }
 
 /// Estimates the cost of running a plan, in events. A fault often involves a recovery, and an idle node still compares
-/// hashes, so both are expensive compared with an operation.
+/// hashes, so faults and idle time are both expensive compared with an operation.
 fn cost(plan: &Plan) -> u64 {
     let idle = plan.nodes() as u64 * plan.duration().0 / Duration::from_millis(50).0;
     EVENTS_OF_START + 4 * plan.operations() as u64 + 200 * plan.faults().len() as u64 + idle
@@ -186,7 +186,8 @@ mod tests {
         variants
     }
 
-    /// Even a correct store may fail to recover if frames are lost that its scenario would have delivered.
+    /// Even a correct store may fail to recover if a variant drops frames that the original scenario would have
+    /// delivered.
     #[test]
     fn only_the_variants_of_a_safety_failure_lose_more_frames() {
         let is_rough = |plan: &Plan| plan.redraw != Redraw::Usual;

@@ -19,7 +19,7 @@ type Kinds = u32;
 pub struct Coverage {
     /// The fault kinds with which each fact has coincided, indexed by [`Fact`].
     met: Vec<Kinds>,
-    /// The kinds of the active and recently ended faults, and the time until which this set is valid.
+    /// The kinds of the active and recently ended faults, and the time at which this cached set expires.
     now: Kinds,
     until: Instant,
 }

@@ -45,7 +45,7 @@ pub struct Cost {
 /// A sync in progress. It covers only what was written to its target before the sync started.
 #[derive(Clone, Debug, Hash)]
 pub struct SyncMark {
-    /// The disk's epoch when the sync began. Each power failure and each disk replacement starts a new epoch.
+    /// The disk's epoch at the start of the sync. Each power failure and each disk replacement starts a new epoch.
     epoch: u64,
     ordinal: u64,
     covers: Covers,
@@ -123,7 +123,7 @@ impl SimDisk {
         std::mem::take(&mut self.cost)
     }
 
-    /// Allows this many more mutating operations (appends, truncations, publications, removals, syncs) to succeed.
+    /// Allows the given number of further mutating operations (appends, truncations, publications, removals, syncs).
     /// After that, every operation fails until the next crash or the next call to this method. If the first operation
     /// to fail is an append, it still writes half of its data. `None` removes the limit.
     pub fn fail_after(&mut self, operations: Option<u64>) {
@@ -386,7 +386,7 @@ impl SimDisk {
         self.name_changes.push(change);
     }
 
-    /// Drops files that have no directory entry and could not regain one in a crash.
+    /// Drops files that have no directory entry, unless a crash could restore one.
     fn forget_unnamed(&mut self) {
         let changes = self.name_changes.iter().flatten().filter_map(|(_, inode)| inode.as_ref());
         let named: std::collections::BTreeSet<u64> =

@@ -9,7 +9,7 @@ use crate::sim::world::trace::Trace;
 use crate::storage::JobId;
 
 /// An event in a world. Nodes, clients and faults are numbered from 0. An event with a `boot` number has no effect if
-/// the node has restarted since that boot.
+/// the node has restarted since the event was scheduled.
 #[derive(Clone, Debug, Hash)]
 pub enum Event {
     /// A host is powered on for the first time.
@@ -53,7 +53,8 @@ pub enum Event {
     Supervise { node: u32, boot: u32 },
     /// Clients stop, all faults end, and all nodes start.
     Calm,
-    /// A running node loses power and restarts at once. Only the debugger and explanations schedule this event.
+    /// A running node loses power and restarts at once. This event is scheduled only for debugging or to explain a
+    /// failure.
     Reboot { node: u32 },
 }
 

@@ -11,7 +11,7 @@ use crate::node::open::OpenError;
 use crate::node::wire::Sender;
 
 /// A node that runs on a simulated host. Each method that fills the outbox also returns the sender details for the
-/// frames in it.
+/// outgoing frames.
 #[derive(Clone, Debug, Hash)]
 pub struct Core(pub(in crate::sim) Node);
 

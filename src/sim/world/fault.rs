@@ -27,8 +27,8 @@ pub struct Fault {
     /// The duration of the fault, or of the downtime that it causes. If unset, the fault lasts until the clients stop.
     pub lasts: Option<Duration>,
     pub action: Action,
-    /// Whether this fault was drawn from the seed for a rate, a swarm or the adversary. All other faults are declared
-    /// in the scenario.
+    /// Whether this fault was drawn from the seed (by a fault rate, swarm testing or the adversary). All other faults
+    /// are declared in the scenario.
     pub drawn: bool,
     /// The kind of target that the adversary is looking for, or `None` if this is not one of the adversary's faults.
     /// Until a targeted fault starts, the target in `action` is meaningless.
@@ -38,7 +38,7 @@ pub struct Fault {
 /// The point in a node's execution at which a crash occurs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Moment {
-    /// Just before a sync of pending data completes. A crash at this moment exposes premature promises.
+    /// Just before a sync of pending data completes. A crash at this moment exposes premature acknowledgements.
     #[default]
     Sync,
     /// Between two steps of the node.
@@ -175,8 +175,8 @@ impl Action {
     }
 
     /// Returns whether the judge audits earlier promises before this fault starts. Always true for a fault that may
-    /// change data on disk. That includes read errors, because a node replaces data that it cannot read, and hints have
-    /// no replicas. Also true for a stop, which makes everything durable and would mask a premature promise.
+    /// change data on disk. Such faults include read errors, because a node replaces data that it cannot read, and
+    /// hints have no replicas. Also true for a stop, which makes everything durable and would mask a premature promise.
     pub fn changes_disks(&self) -> bool {
         !matches!(
             self,
@@ -234,7 +234,7 @@ pub fn disturbed(faults: &[Fault], effects: &[Effect], node: usize, now: Instant
     spans.map(|(_, ended)| ended).max().unwrap_or_default()
 }
 
-/// Returns the time from which `node` may have been too impaired to keep up with events, or `now` if it is healthy.
+/// Returns the time since which `node` may have been too impaired to keep up with events, or `now` if it is healthy.
 /// Successive faults on the node count as one impairment if the gaps between them are at most `close`. The last fault
 /// counts only if it ended at most `close` before `now`.
 pub fn ill_since(
@@ -304,13 +304,13 @@ mod tests {
         assert_eq!(
             ill(spans, 65),
             40,
-            "the last two faults are close together; the first is too old, and the second hit another node"
+            "only the last two faults should count: the first is too old, and the second hit another node"
         );
-        assert_eq!(ill(spans, 66), 66, "the node had time to catch up");
+        assert_eq!(ill(spans, 66), 66, "the node should have had time to catch up");
         assert_eq!(
             ill([(10, Some(20)), (1, None), (40, None), (54, Some(60))], 90),
             40,
-            "the node is still impaired"
+            "the node should still be impaired"
         );
     }
 }

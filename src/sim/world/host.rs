@@ -26,8 +26,7 @@ use crate::storage::{Job, JobId, Progress, SyncRequest, SyncTicket};
 /// The maximum number of queued inputs that a node handles before it starts a sync.
 const BATCH: u8 = 4;
 
-/// Bounds on the CPU time per step. The time is drawn once per host, so the same node stays the slowest throughout a
-/// run.
+/// Bounds on the CPU time per step. The time is drawn once per host, so the same node is the slowest throughout a run.
 const CPU_MIN: Duration = Duration::from_micros(2);
 const CPU_MAX: Duration = Duration::from_micros(6);
 /// The fixed cost of a read or an append. It is low because most calls hit the page cache.
@@ -104,7 +103,7 @@ pub struct Host {
     pub busy_until: Instant,
     /// The inputs waiting for the processor.
     pub inbox: VecDeque<Input>,
-    /// The number of steps in the current batch, at each of which the host told the node that more input would follow.
+    /// The number of steps in the current batch. At each of them, the host told the node that more input would follow.
     batched: u8,
     /// The time of the scheduled wake-up, if any.
     pub wake_at: Option<Instant>,
@@ -126,7 +125,7 @@ pub struct Host {
     /// The time at which the node last started from a newly replaced disk.
     pub replaced: Option<Instant>,
     config: Config,
-    /// The newest placement computed by any node. This node reuses it instead of computing its own.
+    /// The newest placement computed by any node. This host's node reuses it instead of computing its own.
     pub placement: Option<Placement>,
     plan: DiskPlan,
     cpu: Duration,
@@ -191,7 +190,7 @@ impl Host {
         }
     }
 
-    /// Replaces the disk's random streams and the seeds for the node's future restarts.
+    /// Reseeds the random streams used for the disk and for the node's future restarts.
     pub fn reseed(&mut self, seed: u64, number: u64) {
         let stream = |purpose| Stream::new(seed, purpose, number);
         [self.boots, self.sync_latency, self.slow_syncs, self.torn] =
@@ -252,7 +251,7 @@ impl Host {
 
     /// Passes one input to the node.
     pub fn step(&mut self, input: Input, now: Instant, out: &mut Outbox) {
-        debug_assert!(self.busy_until <= now, "the processor is still busy");
+        debug_assert!(self.busy_until <= now, "the processor should be idle before a step");
         let Some(node) = &mut self.node else { return };
         self.impairments.met().extend(self.clock.faults());
         let mut env =
@@ -296,8 +295,8 @@ impl Host {
         self.disk.crash(unsynced, &mut self.torn);
     }
 
-    /// Returns the number of bytes that would be lost if the power failed now. Removed files that would reappear are
-    /// not subtracted.
+    /// Returns the number of bytes that would be lost if the power failed now. The count ignores removed files that
+    /// would reappear.
     pub fn unsynced(&self) -> u64 {
         let mut now = self.disk.clone();
         let mut then = self.disk.clone();

@@ -86,15 +86,15 @@ impl Impairments {
         self.meet(|what| matches!(what, Impairment::Queue(limit) if waiting >= *limit as usize))
     }
 
-    /// Scales `span`, the duration of a computation on a healthy host, to this host. If several impairments slow the
-    /// host down, only the worst applies: compounding three 1000x slowdowns would stall the host for hours.
+    /// Returns how long a computation takes on this host if it takes `span` on a healthy one. If several impairments
+    /// slow the host down, only the worst applies: compounding three 1000x slowdowns would stall the host for hours.
     pub fn computing(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         self.meet(|what| matches!(what, Impairment::Slow(by) if { factor = factor.max(*by); true }));
         span.saturating_mul(factor.into())
     }
 
-    /// Scales `span`, the duration of a disk operation on a healthy host, to this host.
+    /// Returns how long a disk operation takes on this host if it takes `span` on a healthy one.
     pub fn disk(&mut self, span: Duration) -> Duration {
         let mut factor = 1;
         let any = span > Duration::ZERO;

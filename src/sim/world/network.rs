@@ -139,7 +139,8 @@ impl Network {
         self.send_as((from, to), now, len, |drawn| drawn)
     }
 
-    /// Like [`Network::send`], but `choose` may override the frame's randomly chosen course. Faults still apply.
+    /// Like [`Network::send`], but `choose` may override the frame's random latency, loss and duplication. Faults still
+    /// apply.
     pub fn send_as(
         &mut self,
         (from, to): (usize, usize),
@@ -278,7 +279,7 @@ impl Network {
     }
 }
 
-/// Returns the ID used to seed a link's random streams. The ID is independent of the node count, so adding a node does
+/// Returns the ID that seeds a link's random streams. The ID is independent of the node count, so adding a node does
 /// not change the draws for existing links.
 fn entity(from: usize, to: usize) -> u64 {
     ((from as u64) << 32) | to as u64

@@ -21,7 +21,7 @@ pub enum Observation {
     Stepped { host: usize, dropped_hints: u64 },
     /// A node changed its view of which members are down.
     Believes { host: usize },
-    /// It is time for the operator to carry out the order in the fault with this index.
+    /// An operator's order is due. `fault` is the index of the fault that specifies the order.
     OrderDue { fault: usize },
     /// A coordinator acknowledged a write while the client was still waiting for the response.
     Acknowledged {
@@ -44,12 +44,12 @@ pub enum Observation {
     RegisterAnswered { replica: usize, proposer: usize, op: OpId, answer: RegisterAnswer },
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
-    /// A disk was replaced with an empty one because the damage prevented its node from starting.
+    /// A disk was replaced with an empty one because corruption prevented its node from starting.
     Replaced { host: usize },
     /// A node started to rewrite a damaged table and is therefore entitled to new actors.
     RewriteStarted { host: usize },
-    /// A node is repairing a table although another replica is damaged in the same range. Any state that only those two
-    /// replicas had is lost.
+    /// A node is repairing a table even though another replica is damaged in the same range. Any data held only by
+    /// those two replicas is lost.
     DamageShared { host: usize },
     /// A replica acknowledged a write but, because its data was incomplete, could not report what the write replaced.
     BlindAck,
@@ -61,6 +61,6 @@ pub enum Observation {
     SeriesUsed,
     /// A node left its cluster for another one with the same name.
     Yielded,
-    /// An anomaly occurred that no injected fault explains.
+    /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },
 }

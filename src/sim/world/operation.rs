@@ -117,8 +117,8 @@ impl From<Outcome> for End {
     }
 }
 
-/// Returns a value of a convergent type as text: the value of a counter or register, the members of a set, or the
-/// alternating fields and values of a map.
+/// Formats a convergent value as text: the value of a counter or register, the members of a set, or the alternating
+/// fields and values of a map.
 pub fn shown(view: &View) -> Vec<Bytes> {
     let leaf = |leaf: &Leaf| match leaf {
         Leaf::Counter(value) => [Bytes::from(value.to_string().as_str())].into(),
@@ -171,7 +171,7 @@ pub struct Operation {
     /// The operand: the value of a put, the amount of an increment, or a set member.
     pub value: Option<Bytes>,
     /// For a `cas`: the expected value, or `Some(None)` if the key must have no value. For a `getset`: the previous
-    /// value, if the response reported it.
+    /// value, if the response included it.
     pub expected: Option<Option<Bytes>>,
     pub context: Option<Bytes>,
     /// The client's ID for the write, shared by all attempts.

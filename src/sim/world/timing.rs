@@ -13,7 +13,7 @@ use crate::base::checksum::mix;
 use crate::base::time::{Duration, Instant};
 use crate::node::message::Message;
 
-/// The maximum difference between the time of a listed choice and that of the event it applies to.
+/// The maximum difference between the time of a listed choice and the time of the event that it applies to.
 pub const NEAR: Duration = Duration::from_millis(5);
 
 /// The frame kinds, followed by the node-local choice kinds.
@@ -108,11 +108,11 @@ pub struct Timing {
     listed: Option<Arc<[Choice]>>,
     /// Whether each listed choice has been used.
     used: Vec<bool>,
-    /// The choices drawn so far, if recording is enabled, each with whether it is calm.
+    /// The choices drawn so far, if recording is enabled. Each has a flag that indicates whether it is calm.
     drawn: Option<Vec<(Choice, bool)>>,
     /// See [`Timing::starved`].
     is_starved: bool,
-    /// The seed and the percentage of a [rough](Timing::rough) source.
+    /// For a [rough](Timing::rough) source: the seed and the percentage of events to lose or delay.
     rough: Option<(u64, u64)>,
 }
 
@@ -139,7 +139,8 @@ impl Timing {
     }
 
     /// Returns a source that loses or delays `percent` of all frames, syncs, requests and responses, and records its
-    /// choices. Everything else is calm, and so is gossip, because some checks assume that news spreads in time.
+    /// choices. The remaining events are calm. Gossip is always calm, because some checks assume that it spreads
+    /// promptly.
     pub fn rough(seed: u64, percent: u64) -> Timing {
         Timing { rough: Some((seed, percent)), ..Timing::recorded() }
     }
@@ -150,7 +151,7 @@ impl Timing {
         Timing { is_starved: true, ..self }
     }
 
-    /// Returns the course of a frame that is lost because the source is [starved](Timing::starved).
+    /// Returns the frame's course if a [starved](Timing::starved) source drops the frame, and `None` otherwise.
     #[inline]
     pub fn starve(&mut self, subject: Subject, now: Instant, is_idle: impl Fn() -> bool) -> Option<Course> {
         if !(self.is_starved && matches!(subject.kind, "store" | "exchange") && is_idle()) {
@@ -212,7 +213,7 @@ impl Timing {
         let mut made: Vec<(Choice, bool)> = used.map(|choice| (*choice, false)).collect();
         made.extend(self.drawn.iter().flatten());
         made.sort_by_key(|(choice, _)| (choice.subject, choice.at));
-        // A calm choice must be listed only if its event would otherwise take the next choice.
+        // A calm choice must be listed only if its event would otherwise consume the next listed choice.
         let mut kept: Vec<Choice> = Vec::new();
         for (choice, is_calm) in made.into_iter().rev() {
             let is_near = |next: &Choice| next.subject == choice.subject && next.at <= choice.at + NEAR;
@@ -256,7 +257,8 @@ mod tests {
         assert_eq!(lost, [true, false]);
     }
 
-    /// The frames come in bursts, so a calm frame is often close enough to take the choice of a later frame.
+    /// The frames come in bursts, so a calm frame is often close enough to a later frame to consume that frame's
+    /// choice.
     #[test]
     fn the_few_choices_of_a_rough_source_reproduce_all_its_courses() {
         let (subject, calm) = (Subject { kind: "store", from: 0, to: 1 }, Course::taking(Duration(1)));

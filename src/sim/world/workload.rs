@@ -1,7 +1,7 @@
 //! Simulated clients. Each client sends an operation to one node, waits for a response or a timeout, and then starts
 //! the next operation.
 //!
-//! A client draws each operation from its own random streams when the operation starts, so adding a client does not
+//! When a client starts an operation, it draws the operation from its own random streams, so adding a client does not
 //! affect the others. Alternatively, a scenario can list the operations in a [`script`]. No two puts write the same
 //! value, so whenever a client reads a plain value, a checker can identify the put that wrote it. A group's [`plan`]
 //! specifies what its clients do.
@@ -65,7 +65,7 @@ impl Next {
     }
 }
 
-/// A write that will be retried.
+/// The retry state of a write.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Again {
     id: RequestId,
@@ -128,7 +128,7 @@ pub struct Client {
     /// them modifies it.
     seen: Arc<BTreeMap<Bytes, Bytes>>,
     next: Option<Next>,
-    /// For writes with stale contexts: the context of the client's last write to each key.
+    /// The context of the client's last write to each key, used for writes with stale contexts.
     written: Arc<BTreeMap<Bytes, Bytes>>,
     /// One member of each set, as returned by the client's last read of that set.
     members: BTreeMap<Bytes, Bytes>,
@@ -319,7 +319,7 @@ impl Client {
         };
     }
 
-    /// Returns a request ID for a write, or `None` for a read or if the plan allows no retries.
+    /// Returns a new request ID, or `None` if the operation is a read or the plan allows no retries.
     fn name(&mut self, plan: &ClientPlan, kind: Kind) -> Option<RequestId> {
         if plan.retry == 0 || kind == Kind::Get {
             return None;
@@ -345,7 +345,7 @@ impl Client {
         Arc::make_mut(&mut self.seen).insert(key.clone(), token);
     }
 
-    /// Returns the listed operation that is due and switches the client to that operation's node.
+    /// Switches the client to the listed operation's node and returns the operation.
     fn follow(&mut self, plan: &ClientPlan, listed: &Listed) -> Next {
         self.turns += 1;
         self.home = Some(listed.node);
@@ -442,8 +442,8 @@ impl Client {
         Next::first(kind, key, context, then)
     }
 
-    /// Returns the lifetime that the scenario lists for the current operation's value. If none is listed, draws one: 10
-    /// ms times a random power of two, up to about 10 s.
+    /// Returns the lifetime that the scenario lists for the current operation's value. If none is listed, returns 10 ms
+    /// times a random power of two, up to about 10 s.
     fn lifetime(&mut self, plan: &ClientPlan) -> Duration {
         let listed = plan.script.get(self.place, self.turns.saturating_sub(1));
         let lifetime = listed.and_then(|listed| listed.expires);
@@ -542,8 +542,8 @@ fn number(text: &[u8]) -> i64 {
 
 /// Returns an exponentially distributed interval between actions, so that the actions form a Poisson process. Von
 /// Neumann's method ("Various Techniques Used in Connection with Random Digits", 1951) needs only comparisons and so
-/// avoids logarithms, whose rounding may vary between machines. The method works because a descending run of draws has
-/// an odd length with exactly the right probability.
+/// avoids logarithms, whose rounding may vary between machines. The method works because a descending run of draws that
+/// starts at x (as a fraction of the range) has an odd length with probability e^-x.
 fn exponential(draws: &mut Stream, mean: Duration) -> Duration {
     for whole in 0.. {
         let first = draws.next();

@@ -68,7 +68,7 @@ pub struct Merge {
     sources: Vec<MergeSource>,
     /// The source that produced the last entry.
     current: Option<Contender>,
-    /// The other sources that have entries left. The one with the smallest key is last; for equal keys, the newest is.
+    /// The other sources that have entries left, sorted by descending key. On a tie, the newest source comes last.
     waiting: Vec<Contender>,
 }
 
@@ -109,7 +109,7 @@ impl Merge {
         Ok(())
     }
 
-    /// Adds a source to the waiting ones unless it is exhausted.
+    /// Adds a source to `waiting` unless the source is exhausted.
     fn enqueue(&mut self, source: usize) {
         let Some((key, _)) = self.sources[source].head() else { return };
         let new = Contender { prefix: prefix(key), source };

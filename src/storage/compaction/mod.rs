@@ -1,4 +1,4 @@
-//! Compaction: limits the number of tables that a read has to search and drops overwritten and deleted entries. `pick`
+//! Compaction drops overwritten and deleted entries and limits the number of tables that a read has to search. `pick`
 //! contains a pure function that decides what to compact. `merge` combines the entries of several tables. A
 //! [`super::job::Job`] divides this work into short time slices.
 

@@ -28,7 +28,7 @@ const DENSE: u64 = 10;
 pub struct Choice {
     /// The newer tables, sorted newest first if they come from level 0, and by key otherwise.
     pub upper: Vec<Arc<TableMeta>>,
-    /// The tables in the target level that overlap the newer tables, sorted by key.
+    /// The target level's tables that overlap `upper`, sorted by key.
     pub lower: Vec<Arc<TableMeta>>,
     pub from: u8,
     pub into: u8,
@@ -93,9 +93,9 @@ fn scores(levels: &Levels, config: &Config, shape: &Shape) -> Vec<(u64, u8)> {
 
 /// Returns the most urgent compaction, if any is due.
 ///
-/// A table in `damaged` cannot be merged. Newer tables must not move below such a table, because its old values would
-/// then shadow newer ones. A table can therefore leave level 0 only if it is older than all damaged tables in that
-/// level. In addition, no table moves to a level where it would overlap a damaged table. All other compactions
+/// A table in `damaged` cannot be merged. Newer tables must not move below a damaged table, because its old values
+/// would then shadow newer ones. A table can therefore leave level 0 only if it is older than all damaged tables in
+/// that level. In addition, no table moves to a level where it would overlap a damaged table. All other compactions
 /// continue, and tables that cannot leave level 0 are merged with each other. As a result, writes do not stall, and
 /// reads do not have to search a growing number of tables.
 pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option<Choice> {
@@ -148,7 +148,7 @@ fn within_level0(
     is_due.then(|| Choice { upper, lower: Vec::new(), from: 0, into: 0, is_last: false })
 }
 
-/// Returns a compaction of the table in `level` that requires the least rewriting relative to its size.
+/// Returns a compaction of whichever table in `level` requires the least rewriting relative to its size.
 fn least_overlap(
     levels: &Levels,
     level: u8,
@@ -246,7 +246,7 @@ mod tests {
         };
         assert_eq!(pick(3, &[3]), Some((0, alloc::vec![7, 6, 5], 0, alloc::vec![])));
         assert_eq!(pick(1, &[5]), Some((0, alloc::vec![7, 6], 0, alloc::vec![])));
-        assert_eq!(pick(1, &[2, 6]), None, "table 7 is alone");
+        assert_eq!(pick(1, &[2, 6]), None, "table 7 should not be merged on its own");
         let mut large = table(4, "a", "z");
         large.footer.offset = 9_000;
         let tiered = levels(&[
@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(
             numbers(merged),
             Some((0, alloc::vec![7, 6, 5], 0, alloc::vec![])),
-            "table 4 is too large"
+            "table 4 should be too large to merge"
         );
     }
 
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(
             pick(&levels(&tables), &config(4), &BTreeSet::new()),
             None,
-            "2100 bytes is below the target"
+            "a level of 2100 bytes should be below its target size"
         );
     }
 

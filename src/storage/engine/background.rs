@@ -166,8 +166,8 @@ impl Engine {
     }
 
     /// Returns the flush to start, if any. A memtable is flushed only after its log has become durable. Otherwise, the
-    /// log might be removed while still being synced, and a write could become durable through either the log or the
-    /// table.
+    /// log might be removed while still being synced, and a write would have two ways to become durable: through the
+    /// log or through the table.
     fn poll_flush(&mut self) -> Option<(JobId, Job)> {
         let durable = self.wal.durable();
         let frozen = self.frozen.as_ref()?;
@@ -314,8 +314,8 @@ impl Engine {
             }
             Err(JobError::Write { operation, why }) => self.job_failed(operation, why, disk)?,
             Err(JobError::Read(error)) => {
-                // The damage affects only the keys in that block. Discard the compaction's output and keep the old
-                // tables.
+                // The damage affects only the keys in the unreadable block. Discard the compaction's output and keep
+                // the old tables.
                 self.note_damage([error], disk);
                 JobFate::Damaged
             }
@@ -328,8 +328,8 @@ impl Engine {
     }
 
     /// Handles a disk error in a job. If the disk is full, only the job fails: its output is discarded, and its inputs
-    /// are unchanged. The same applies if syncing one of the job's files reports a full disk. Any other error stops the
-    /// engine.
+    /// are unchanged. The same applies if a sync of one of the job's files reports a full disk. Any other error stops
+    /// the engine.
     fn job_failed(
         &mut self,
         operation: Operation,
@@ -343,8 +343,8 @@ impl Engine {
         Ok(JobFate::Full)
     }
 
-    /// Removes the tables with these numbers. Most of the numbers were never used. A file that cannot be removed now is
-    /// removed when the store is next opened.
+    /// Removes the tables with these numbers. Most of the numbers were never assigned to a file. A file that cannot be
+    /// removed now is removed when the store is next opened.
     fn remove_tables(&mut self, numbers: core::ops::Range<u64>, disk: &mut dyn Disk) {
         for number in numbers {
             let _ = disk.remove(FileName::new(FileKind::Table, number));

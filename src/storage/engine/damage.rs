@@ -1,9 +1,9 @@
 //! On-disk damage: which keys it affects and how it is repaired.
 //!
-//! If a block cannot be read or fails its checksum, the engine retries once. If the retry also fails, the keys in the
-//! block become unknown: reads that need the block fail instead of returning "not found". Everything else continues to
-//! work. The engine reports the affected key ranges, and the node supplies the entries for these ranges from other
-//! replicas. A repair then rewrites the table without the damaged blocks.
+//! If a block cannot be read or fails its checksum, the engine retries once. If the retry also fails, the state of the
+//! block's keys becomes unknown: reads that need the block fail instead of returning "not found". Everything else
+//! continues to work. The engine reports the affected key ranges, and the node fetches the entries in these ranges from
+//! other replicas. A repair then rewrites the table without the damaged blocks.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -95,16 +95,16 @@ impl Engine {
         };
         match self.manifest.append(&edit, disk) {
             Ok(_) => self.unrecorded.clear(),
-            // This damage will be recorded with the next damage found, or forgotten if the node restarts first.
+            // The engine will record this damage when it next finds damage, or forget it if the node restarts first.
             Err(DiskError::Full) => {}
             Err(why) => drop(self.poison(Operation::Append(self.manifest.file()), why)),
         }
     }
 
     /// Rereads the damaged blocks and returns how many have become readable. (The cause may have been transient, such
-    /// as a loose cable or a controller reset.) Must be called before the blocks are repaired from other replicas,
-    /// which may lack some of the blocks' data. Skips tables that a repair is about to replace. The manifest continues
-    /// to list the blocks as damaged, so they have to be rechecked after a restart.
+    /// as a loose cable or a controller reset.) Call this function before repairing the blocks from other replicas,
+    /// which may lack some of the blocks' data. The function skips tables that a repair is about to replace. The
+    /// manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages::new(disk, None);
         let is_replaced = |table: u64| {
@@ -148,11 +148,11 @@ impl Engine {
     /// Rewrites the table that `suspect` describes, replacing its damaged blocks with `entries`. The entries must
     /// include all data that the other replicas store for keys in the suspect ranges. After the repair, keys in these
     /// ranges that are missing from `entries` read as absent, even if an older table contains them; otherwise, deleted
-    /// keys could reappear. Newer writes take precedence over the entries.
+    /// keys could reappear. Newer writes take precedence over `entries`.
     ///
     /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The lost data may
-    /// include writes that this node numbered but that no other replica has, so the caller must ensure that the node
-    /// does not reuse their numbers.
+    /// include writes that this node numbered and that no other replica has, so the caller must ensure that the node
+    /// does not reuse those numbers.
     pub fn repair(
         &mut self,
         suspect: &Suspect,
@@ -199,7 +199,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns deletes for all keys in `ranges` that are stored in tables older than `table`. The damaged blocks may
+    /// Returns a delete for every key in `ranges` that is stored in a table older than `table`. The damaged blocks may
     /// have contained newer values or deletes for these keys.
     fn shadows(
         &mut self,

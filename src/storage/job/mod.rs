@@ -1,7 +1,7 @@
 //! Jobs: long-running work, represented as plain values. A driver runs a job in short time slices, either on a thread
 //! pool or, in the simulator, one slice per event. The simulator can therefore crash a node or clone the whole world
 //! between any two slices. A job does not touch the engine's state: it reads tables or a frozen memtable and writes
-//! only to file numbers reserved for it.
+//! only to files whose numbers are reserved for it.
 
 pub mod progress;
 mod scrub;

@@ -48,8 +48,8 @@ pub struct WriteJob {
     keep_deletes: bool,
     table_bytes: u64,
     block_bytes: u32,
-    /// Whether to compress blocks. Tables in level 0 are not compressed, because they will soon be compacted and writes
-    /// may be waiting for the flush.
+    /// Whether to compress blocks. Tables in level 0 are not compressed, because they will soon be compacted and
+    /// because writes may be waiting for the flush.
     compress: bool,
     /// The unused file numbers reserved for this job: `number..number_end`.
     number: u64,

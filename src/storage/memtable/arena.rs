@@ -1,8 +1,8 @@
 //! [`Arena`]: the memory that holds a memtable's records.
 //!
 //! Records are stored back to back in large chunks, so a write normally needs no allocation. A flushed memtable passes
-//! its chunks on to its successors. Returning tens of megabytes to the operating system would stall the node for
-//! milliseconds, and the next memtable would take a page fault for every page.
+//! its chunks on to its successors. Returning tens of megabytes to the operating system instead would stall the node
+//! for milliseconds, and the next memtable would take a page fault for every page.
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -69,7 +69,7 @@ impl Arena {
         record::take(&mut &self.chunks[chunk][at..]).expect("each position points to a record")
     }
 
-    /// Replaces the record at `place` with one that has the same key and is no longer.
+    /// Replaces the record at `place` with one that has the same key and an equal or smaller size.
     pub fn overwrite(&mut self, place: RecordPlace, record: Record) {
         let (chunk, at) = place.split();
         record::overwrite(&mut self.chunks[chunk][at..], record);

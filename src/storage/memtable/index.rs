@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::storage::memtable::arena::RecordPlace;
 
-/// The index has one shard for this many bytes of its memtable's expected size.
+/// The number of bytes of expected memtable size per shard.
 const BYTES_PER_SHARD: u64 = 4 << 20;
 const SHARDS_MAX: u64 = 256;
 const SHARD_ENTRIES_MIN: usize = 16;
@@ -33,8 +33,8 @@ fn entry(hash: u64, place: RecordPlace) -> u64 {
 }
 
 impl IndexShard {
-    /// Returns the position of the first entry in the probe sequence for `like` that is vacant or satisfies `is_match`.
-    /// The position is out of range if the shard has no entries.
+    /// Follows the probe sequence for `like` and returns the position of the first entry that is vacant or satisfies
+    /// `is_match`. The position is out of range if the shard has no entries.
     #[inline]
     fn probe(&self, like: u64, mut is_match: impl FnMut(u64) -> bool) -> usize {
         let len = self.entries.len();
@@ -68,7 +68,7 @@ impl HashIndex {
         ((u64::from(hash as u32) * self.shards.len() as u64) >> 32) as usize
     }
 
-    /// Passes the position of each record whose key may have this hash to `check`, and returns the first result.
+    /// Calls `check` with the position of each record whose key may have the given hash. Returns the first `Some`.
     #[inline]
     pub fn find<T>(&self, hash: u64, mut check: impl FnMut(RecordPlace) -> Option<T>) -> Option<T> {
         let (tag, mut found) = (entry(hash, RecordPlace(0)), None);

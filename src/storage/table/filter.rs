@@ -7,14 +7,14 @@ use alloc::vec::Vec;
 
 use crate::base::checksum::checksum;
 
-/// The usual filter size, which lets 0.8% of absent keys through.
+/// The default filter size, which gives a false positive rate of 0.8%.
 pub const BITS_PER_KEY: usize = 10;
-/// The size of a filter that lets only 0.07% of absent keys through.
+/// The size of a strict filter, which has a false positive rate of only 0.07%.
 pub const BITS_PER_KEY_STRICT: usize = 16;
 /// The number of probes per key: [`BITS_PER_KEY`] multiplied by ln 2, then rounded.
 const PROBES: u8 = 7;
-/// The number of probes that a lookup makes before it checks their results. Their cache misses overlap, and together
-/// they rule out most keys.
+/// The number of probes that a lookup makes before it checks their results. These probes rule out most keys, and their
+/// cache misses overlap.
 const PROBES_AT_ONCE: usize = 3;
 /// The hash seed. It is part of the on-disk format, because a different seed would set different bits.
 const SEED: u64 = 0x6b76_666c_7472;

@@ -1,20 +1,20 @@
 //! A decoder for the LZ4 block format.
 //!
-//! `lz4_flex` does the compressing. Its safe decoder, however, copies a match that overlaps its own output one byte at
-//! a time. Runs of repeated bytes, such as padding, produce those matches, which then dominate the decoding time.
+//! `lz4_flex` handles compression, but its safe decoder copies overlapping matches one byte at a time. Runs of repeated
+//! bytes, such as padding, produce overlapping matches, which then dominate the decoding time.
 //!
 //! ```text
 //! sequence: token u8 | more literal length | literals | offset u16 | more match length
 //! ```
 //!
-//! The token holds the number of literals in its upper half and the match length in its lower half. The last sequence
+//! The token holds the number of literals in its high nibble and the match length in its low nibble. The last sequence
 //! ends after its literals.
 
-/// The value of half a token that indicates that more length bytes follow.
+/// A token nibble with this value indicates that more length bytes follow.
 const CONTINUED: u8 = 15;
 const MATCH_MIN: usize = 4;
-/// Literals and matches of up to this many bytes are copied with a fixed length, which is faster. Later sequences
-/// overwrite the excess.
+/// Literals and matches of up to this many bytes use a faster, fixed-length copy. Later sequences overwrite the excess
+/// bytes.
 const SHORT: usize = 32;
 
 /// Decodes `input` into `output`. Returns `None` if the input is malformed or does not fill the output exactly.
@@ -51,7 +51,7 @@ pub fn decompress(mut input: &[u8], output: &mut [u8]) -> Option<()> {
     }
 }
 
-/// Returns the length that starts with `first` and may continue in `input`.
+/// Decodes a length from the nibble `first` and any continuation bytes in `input`.
 #[inline]
 fn length(first: u8, input: &mut &[u8]) -> Option<usize> {
     let (mut len, mut continues) = (usize::from(first), first == CONTINUED);

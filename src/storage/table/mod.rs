@@ -4,11 +4,11 @@
 //! data block ... data block | filter | index block | footer
 //! ```
 //!
-//! Each part has a [`Handle`], which is stored in another part or in the manifest. The manifest points to the footer,
-//! the footer to the filter and the index, and the index to the data blocks. A handle also contains the checksum of its
-//! target. Lost writes, misdirected writes and stale blocks from older files are therefore detected as reliably as bit
-//! flips. (For the same reason, ZFS stores a block's checksum in the block pointer; see Bonwick and Moore, "ZFS: The
-//! Last Word in File Systems".) The trade-off is that a table cannot be read without the manifest.
+//! Each part is identified by a [`Handle`], which is stored in another part or in the manifest. The manifest points to
+//! the footer, the footer to the filter and the index, and the index to the data blocks. A handle also contains the
+//! checksum of its target. Lost writes, misdirected writes and stale blocks from older files are therefore detected as
+//! reliably as bit flips. (For the same reason, ZFS stores a block's checksum in the block pointer; see Bonwick and
+//! Moore, "ZFS: The Last Word in File Systems".) The trade-off is that a table cannot be read without the manifest.
 
 pub mod block;
 pub mod filter;

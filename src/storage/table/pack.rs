@@ -14,10 +14,11 @@ use crate::storage::table::{BLOCK_MAX, lz4};
 const PLAIN: u8 = 0;
 const LZ4: u8 = 1;
 
-/// Returns the on-disk form of `bytes`, which is stored in either `bytes` or `scratch`.
+/// Returns the on-disk form of `bytes`. The result is stored in either `bytes` or `scratch`.
 pub fn pack<'a>(bytes: &'a mut Vec<u8>, compress: bool, scratch: &'a mut Vec<u8>) -> &'a [u8] {
     if compress {
-        // The worst case is longer than the input, so any worthwhile result leaves room for the trailer.
+        // The buffer is sized for the worst case and is longer than the input, so any worthwhile result leaves room for
+        // the trailer.
         let scratch = room(scratch, lz4_flex::block::get_maximum_output_size(bytes.len()));
         if let Ok(len) = lz4_flex::block::compress_into(bytes, scratch)
             && len + 4 <= bytes.len() - bytes.len() / 8
@@ -31,8 +32,8 @@ pub fn pack<'a>(bytes: &'a mut Vec<u8>, compress: bool, scratch: &'a mut Vec<u8>
     bytes
 }
 
-/// Decodes a table part from its on-disk form. The result is stored in either `stored` or `scratch`, which grows to at
-/// most [`BLOCK_MAX`] bytes.
+/// Decodes a table part from its on-disk form. The result is stored in either `stored` or `scratch`. The scratch buffer
+/// grows to at most [`BLOCK_MAX`] bytes.
 pub fn unpack<'a>(stored: &'a [u8], scratch: &'a mut Vec<u8>) -> Result<&'a [u8], Malformed> {
     match stored.split_last() {
         Some((&PLAIN, bytes)) => Ok(bytes),
@@ -50,7 +51,7 @@ pub fn unpack<'a>(stored: &'a [u8], scratch: &'a mut Vec<u8>) -> Result<&'a [u8]
     }
 }
 
-/// Returns `len` bytes of a reusable buffer, with arbitrary contents.
+/// Returns `len` bytes of a reusable buffer. Their contents are unspecified.
 pub fn room(scratch: &mut Vec<u8>, len: usize) -> &mut [u8] {
     if scratch.len() < len {
         // Blocks differ slightly in size, so the buffer gets some slack.

@@ -103,7 +103,7 @@ impl<'a> Pages<'a> {
         Ok(footer)
     }
 
-    /// Returns whether the table may contain a key with this [`filter::hash`]. There are no false negatives.
+    /// Returns whether the table may contain a key with the given [`filter::hash`]. There are no false negatives.
     pub fn may_contain(&mut self, table: &TableMeta, hash: u64) -> Result<bool, ReadError> {
         if let Some(kept) = self.cache.as_deref().and_then(|cache| cache.filter(table.number)) {
             return Ok(filter::may_contain(kept, hash));
@@ -112,9 +112,9 @@ impl<'a> Pages<'a> {
         Ok(filter::may_contain(&self.filter(table.file(), footer.filter), hash))
     }
 
-    /// Returns the filter that a handle points to. Replaces a damaged filter with one that matches every key. Reads
-    /// from the table are then slower but still correct. The replacement is cached, so the damage is reported only
-    /// once.
+    /// Returns the filter that a handle points to. If the filter is damaged, returns a replacement that matches every
+    /// key. Reads from the table are then slower but still correct. The replacement is cached, so the damage is
+    /// reported only once.
     fn filter(&mut self, file: FileName, handle: Handle) -> Bytes {
         let id = (file.number, handle.offset);
         if let Some(filter) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {

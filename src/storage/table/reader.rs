@@ -162,7 +162,7 @@ impl Run {
     }
 
     /// Returns an iterator that skips the damaged blocks listed in `skipped`. If a table's index or footer is listed,
-    /// the whole table is skipped. The tables must be a single table or a whole level.
+    /// the whole table is skipped. `tables` must contain either a single table or a whole level.
     pub fn around(tables: Arc<[Arc<TableMeta>]>, skipped: Vec<BlockId>) -> Run {
         Run { tables, at: 0, cursor: None, skipped }
     }

@@ -13,7 +13,7 @@ use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta,
 /// The block size doubles each time the index grows by this many bytes. An index is read and cached in one piece, so it
 /// must stay small even if a large table has long keys.
 const INDEX_STEP: usize = 1 << 20;
-/// The limit for such growth, in bytes.
+/// The maximum target size of a block after doubling, in bytes.
 const GROWN_BLOCK_MAX: usize = 4 << 20;
 /// A table with at least this many bytes of data gets a stricter filter. Only level 0 has tables of this size. There
 /// are few of them, so the extra bits take little memory, but nearly every lookup has to check all their filters.
@@ -31,7 +31,7 @@ pub struct Writer {
     hashes: Vec<u64>,
     deletes: u64,
     first: Option<Bytes>,
-    /// The next part to write. This buffer and the next are reused for every block.
+    /// The next part to write. This buffer and `scratch` are reused for every block.
     part: Vec<u8>,
     scratch: Vec<u8>,
 }

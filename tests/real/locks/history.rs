@@ -74,8 +74,8 @@ pub fn is_linearizable(mut records: Vec<Record>, horizon: impl Fn(Instant) -> In
         let part = &known[std::mem::replace(&mut first, at)..=at];
         let open =
             unknown.iter().filter(|one| Some(one.start) <= latest && horizon(one.start) >= part[0].start);
-        // Each operation with an unknown outcome can double the search space, and those that take effect usually leave
-        // a trace.
+        // Each operation with an unknown outcome can double the search space, so first try only those whose token
+        // appears in this part. An operation that takes effect usually leaves such a trace.
         let seen = open.clone().filter(|one| part.iter().any(|other| other.act.holder() == one.act.holder()));
         is_part_linearizable(part.iter().chain(seen)) || is_part_linearizable(part.iter().chain(open))
     })

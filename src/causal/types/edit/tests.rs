@@ -60,7 +60,7 @@ fn all_concurrent_increments_are_counted() {
     assert_eq!(edit(&mut a, by(1), &top(Update::Count(-2))), 3);
     assert_eq!(edit(&mut b, by(2), &top(Update::Count(10))), 15);
     assert_eq!(shown(&merged(&a, &b)), counter(13));
-    assert_eq!(merged(&a, &b).parts().len(), 2, "one part per actor, however many increments it made");
+    assert_eq!(merged(&a, &b).parts().len(), 2, "each actor should have exactly one part");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn an_add_wins_over_a_concurrent_removal_and_a_removal_leaves_no_part() {
     let mut a = Siblings::default();
     let three = ["x", "y", "z"].map(|m| Edit { field: None, update: Update::Add(Bytes::from(m)) });
     assert_eq!(edit(&mut a, by(1), &three), 3);
-    assert_eq!(edit(&mut a, by(1), &three[..1]), 0, "already a member");
+    assert_eq!(edit(&mut a, by(1), &three[..1]), 0, "an existing member should not count as added");
     let mut b = a.clone();
     assert_eq!(edit(&mut b, by(2), &top(Update::TakeOut(Bytes::from("x")))), 1);
     assert_eq!(edit(&mut b, by(2), &top(Update::TakeOut(Bytes::from("y")))), 1);
@@ -143,7 +143,7 @@ fn map_fields_of_all_three_types_can_be_added_and_deleted() {
         assert_eq!(edit(&mut map, by(2), &at(field, Update::Clear)), 0);
     }
     assert_eq!(shown(&map), None);
-    assert_eq!(edit(&mut map, by(1), &at("hits", Update::Count(1))), 1, "the counter starts at zero");
+    assert_eq!(edit(&mut map, by(1), &at("hits", Update::Count(1))), 1, "the counter should start at zero");
 }
 
 #[test]
@@ -158,13 +158,13 @@ fn an_edit_of_a_different_type_is_rejected() {
     let holds = Holds::Plain;
     assert_eq!(plain.edit(by(2), &top(Update::Count(1))), Err(EditError::Type { holds }));
     let mut mixed = merged(&a, &plain);
-    assert_eq!(mixed.holds_all().into_iter().collect::<Vec<_>>(), [Holds::Plain], "text is not a number");
+    assert_eq!(mixed.holds_all().into_iter().collect::<Vec<_>>(), [Holds::Plain], "the text should win");
     assert!(mixed.edit(by(3), &top(Update::Count(1))).is_err());
     mixed.put(by(3), None, Some(Bytes::from("w")));
     assert_eq!(
         mixed.holds_all().into_iter().collect::<Vec<_>>(),
         [Holds::Plain],
-        "a plain write replaces everything"
+        "a plain write should replace everything"
     );
     let mut map = Siblings::default();
     edit(&mut map, by(1), &at("f", Update::Add(Bytes::from("m"))));
@@ -179,9 +179,9 @@ fn a_counter_starts_from_an_assigned_integer() {
     let mut other = plain.clone();
     assert_eq!(edit(&mut plain, by(1), &top(Update::Count(1))), 6);
     assert_eq!(edit(&mut other, by(2), &top(Update::Count(10))), 15);
-    assert_eq!(shown(&merged(&plain, &other)), counter(16), "the integer is counted once");
+    assert_eq!(shown(&merged(&plain, &other)), counter(16), "the integer should be counted once");
     plain.put(by(1), None, Some(Bytes::from("0")));
-    assert_eq!(edit(&mut plain, by(1), &top(Update::Count(-1))), -1, "the assignment replaced the counter");
+    assert_eq!(edit(&mut plain, by(1), &top(Update::Count(-1))), -1, "the put should replace the counter");
     plain.put(by(1), None, Some(Bytes::from(i64::MAX.to_string().as_str())));
     assert_eq!(plain.edit(by(1), &top(Update::Count(1))), Err(EditError::Overflow));
 
@@ -189,11 +189,11 @@ fn a_counter_starts_from_an_assigned_integer() {
     let hits = |update: Update| at("hits", update);
     assert_eq!(edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("7")))), 1);
     assert_eq!(edit(&mut map, by(2), &hits(Update::Count(1))), 8);
-    assert_eq!(edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("text")))), 0, "no field was added");
+    assert_eq!(edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("text")))), 0, "a new field was added");
     assert_eq!(
         shown(&map),
         Some(View::Map(vec![("hits".into(), Leaf::Register("text".into()))])),
-        "the assignment replaced the counter"
+        "the assignment should replace the counter"
     );
     let holds = Holds::Leaf(Kind::Register);
     assert_eq!(map.edit(by(2), &hits(Update::Count(1))), Err(EditError::Type { holds }));
@@ -218,12 +218,12 @@ fn a_member_added_by_two_attempts_does_not_reappear_after_its_removal() {
     assert_eq!(shown(&merged(&alone, &others)), set(&["x", "y", "z"]));
     assert_eq!(edit(&mut others, by(2), &top(Update::TakeOut(Bytes::from("y")))), 1);
     let both = merged(&alone, &others);
-    assert_eq!(shown(&both), set(&["x", "z"]), "each edit is paired with its own duplicate");
+    assert_eq!(shown(&both), set(&["x", "z"]), "each edit should be paired with its own duplicate");
     assert_eq!(both, merged(&others, &alone));
 }
 
 /// The first attempt replaced an earlier addition of the same member. The replica that coordinated the second attempt
-/// and the removal had not seen that addition, so the removal did not cover it, and the member remains.
+/// and the removal had not seen the earlier addition, so the removal did not cover it. The member therefore remains.
 #[test]
 fn an_attempt_that_replaced_an_unseen_addition_is_kept() {
     let mut alone = Siblings::default();
@@ -245,7 +245,7 @@ fn an_increment_applied_by_two_actors_is_counted_once() {
     edit(&mut b, request(by(2), 2), &top(Update::Count(100)));
     let both = merged(&a, &b);
     assert_eq!(shown(&both), counter(105));
-    // The actor with the larger identifier subtracts the increment from its total. The other actor keeps it.
+    // The actor with the larger identifier subtracts the increment from its total. The other actor keeps the increment.
     let (mut larger, mut smaller) = (both.clone(), both.clone());
     assert_eq!(edit(&mut larger, by(2), &top(Update::Count(1))), 106);
     assert_eq!(edit(&mut smaller, by(1), &top(Update::Count(1000))), 1105);
@@ -371,7 +371,7 @@ proptest! {
     }
 
     /// A member remains as long as at least one request that added it has not been undone. A removal undoes a request
-    /// if the removal's coordinator had seen either the request's part or a part that replaced it.
+    /// if the removal's coordinator has seen either the request's part or a part that replaced it.
     #[test]
     fn no_member_disappears_unless_it_was_removed(
         acts in proptest::collection::vec((0usize..3, 0u64..5, any::<bool>(), 0usize..3), 0..40),

@@ -1,6 +1,6 @@
 //! Selects the replicas from which a read requests a full copy. The other replicas send only a fingerprint.
 //!
-//! Replicas usually agree, so one full copy is enough, and the other replicas confirm it with a 16-byte fingerprint. A
+//! Replicas usually agree, so one full copy is enough. The other replicas confirm it with a 16-byte fingerprint. A
 //! coordinator that is itself a replica already has a full copy. Any other coordinator requests one from the first
 //! replica in preference order. If no copy arrives within the 99th percentile of recent response times, the coordinator
 //! also requests one from the next replica, so that a single slow replica does not delay the read ("speculative retry",

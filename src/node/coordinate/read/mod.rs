@@ -9,13 +9,13 @@
 //! is gone. (CASSANDRA-2494 reports quorum reads that went back in time.)
 //!
 //! Writing the result back to stale replicas is called **read repair**. Read repair is based on causality, not on a
-//! majority vote: one replica with newer versions overrules two replicas that agree. If a later reply shows that a
-//! replica is stale, that replica is repaired after the client has received the result. Nodes that only keep hints are
-//! never repaired; otherwise, their disks would fill up with copies of every key that clients read.
+//! majority vote: one replica with newer versions overrules two replicas that agree. If a later reply reveals a stale
+//! replica, the coordinator repairs that replica after answering the client. Nodes that merely keep hints are never
+//! repaired; otherwise, their disks would fill up with copies of every key that clients read.
 //!
 //! A read with a **sloppy** quorum also involves the nodes that keep hints for the key's replicas, because the hints
 //! may contain acknowledged writes that the replicas lack. If too few replicas respond in time, other nodes stand in
-//! for the absent replicas ([`ReadTally`]). In that case, the read may miss a write held only by the absent replicas.
+//! for the absent replicas ([`ReadTally`]). In that case, the read may miss a write that only the absent replicas hold.
 //!
 //! Every replica receives the request, but if the replicas agree, at most one full copy has to cross the network
 //! ([`copies`]). A replica whose data differs sends its full copy one round trip later.
@@ -83,7 +83,7 @@ impl Reads {
         self.open(asker, route, (request.key, floor), consistency, deadline, replica, ctx)
     }
 
-    /// Restarts every read whose key's replica set has changed, so that it queries the current replicas.
+    /// Restarts each read against the current replicas if its key's replica set has changed.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let has_moved = |read: &Read| {
@@ -207,8 +207,8 @@ impl Reads {
                 early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
-            // The sender has stopped replicating the slot, under a layout that this node has not seen yet. The read
-            // restarts once this node learns of that layout.
+            // The sender has a layout that this node has not seen yet, in which the sender does not replicate the slot.
+            // The read restarts once this node learns of that layout.
             Held::Hints(_) => return ctx.fact(Fact::FetchLate),
         }
         self.advance(op, replica, ctx);
@@ -267,7 +267,7 @@ impl Reads {
         let Some(read) = self.open.get_mut(&op) else { return };
         let behind = read.set_goal();
         if let Some(outcome) = read.outcome(ctx) {
-            assert!(!read.replied, "a read is answered only once");
+            assert!(!read.replied, "a read must be answered only once");
             let mixed = matches!(outcome, Outcome::Rejected(Rejection::Type { .. }));
             ctx.out.facts.extend(mixed.then_some(Fact::TypesMixed));
             read.replied = true;
@@ -346,15 +346,15 @@ impl Reads {
         self.open.is_empty()
     }
 
-    /// Checks the invariants that hold between steps. Only the oldest read is checked: a finished read that lingers
-    /// will soon become the oldest, so the leak is still caught.
+    /// Checks the invariants that hold between steps. Only the oldest read is checked: a leaked read soon becomes the
+    /// oldest, so the check still catches it.
     pub fn invariants(&self) -> Result<(), Broken> {
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, read)| read.is_open()), "finished reads are removed")
     }
 }
 
-/// Returns the clock in the request's context, which the read's result must cover.
+/// Returns the clock in the request's context. The read's result must cover this clock.
 fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
     match &request.command {
         Command::Get { context: Some(token) } => ctx.open_token(&request.key, token),
@@ -362,8 +362,8 @@ fn floor(request: &Request, ctx: &Context) -> Result<Clock, Rejection> {
     }
 }
 
-/// Returns the outcome of a read in a single-node cluster, which needs neither a tally nor timers. Returns `None` for
-/// any other cluster, or if the read has to wait or may fail.
+/// Returns the outcome of a read in a single-node cluster, where reads need neither a tally nor timers. Returns `None`
+/// for any other cluster, or if the read has to wait or may fail.
 fn read_alone(
     asker: Asker,
     route: &Route,
@@ -475,8 +475,8 @@ fn bring_to_goal(read: &Read, op: OpId, node: NodeId, replica: &mut Replica, ctx
     }
 }
 
-/// Resends the result to each replica that has not stored it in time. Marks the silent replicas so that other nodes can
-/// stand in for them.
+/// Resends the result to each replica that has not stored it in time. Marks the silent replicas as stalled so that
+/// other nodes can stand in for them.
 fn store_again(read: &mut Read, op: OpId, replica: &mut Replica, ctx: &mut Context) {
     let Some(goal) = &read.goal else { return };
     for node in goal.unstored().filter(|&node| node != ctx.me()).collect::<PerReplica<NodeId>>() {

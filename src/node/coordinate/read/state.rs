@@ -1,5 +1,4 @@
-//! The state of one read: the nodes' replies, the result for the client, and the replicas that have this result on
-//! disk.
+//! The state of one read: the nodes' replies, the result for the client, and the replicas that have the result on disk.
 
 use alloc::sync::Arc;
 
@@ -18,7 +17,7 @@ use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
 
-/// A read with a sloppy quorum gives up on a replica that has been silent for the timeout divided by this number. The
+/// The timeout divided by this number is how long a replica may be silent before a sloppy read gives up on it. The
 /// delay allows for replicas that are only briefly paused. The rest of the timeout leaves the client time to try
 /// another node, which may be able to reach the replica.
 const PARTS_OF_TIMEOUT: u64 = 4;
@@ -37,7 +36,7 @@ pub struct Read {
     /// The time at which the read stops waiting for nodes that have not responded.
     pub late: Instant,
     pub key: Bytes,
-    /// A clock that covers everything the client has already seen. The result must cover this clock.
+    /// Everything that the client has already seen. The result must cover this clock.
     pub floor: Clock,
     pub tally: ReadTally,
     /// All replicas except this node, in preference order.

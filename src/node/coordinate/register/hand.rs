@@ -9,7 +9,7 @@ use crate::causal::siblings::Siblings;
 
 /// Recently chosen states that this node proposed. For each cached register, a majority of the replicas have promised
 /// this node the next ballot. Unless another node proposes a change in the meantime, this node's next change can build
-/// on the state without requesting promises.
+/// on the cached state without requesting promises.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Hand(Recent<Bytes, Arc<Siblings>>);
 
@@ -46,7 +46,7 @@ mod tests {
         keys.iter().for_each(|key| hand.put(key, state.clone(), 2));
         assert_eq!(hand.take(&keys[0]), None);
         assert_eq!(hand.take(&keys[1]).map(|held| held.0), Some(ballot.next()));
-        assert_eq!(hand.take(&keys[1]), None, "each promise is used only once");
+        assert_eq!(hand.take(&keys[1]), None, "each promise must be used only once");
         hand.clear();
         hand.put(&keys[2], state, 0);
         assert_eq!(hand.take(&keys[2]), None);

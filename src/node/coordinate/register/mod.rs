@@ -107,7 +107,7 @@ impl Registers {
         }
         match self.apply(key, &state, replica, ctx) {
             Some(next) => self.propose(key, &state, next, ctx),
-            // The cached state may be stale, so it cannot prove that a condition is not met.
+            // The cached state may be stale, so it cannot prove that a request's precondition has failed.
             None => self.ask(key, RoundPhase::Look, ctx),
         }
     }
@@ -134,8 +134,8 @@ impl Registers {
 
     fn ask_for_promises(&mut self, key: &Bytes, ctx: &mut Context) {
         let (Some(placement), Some(round)) = (ctx.placement, self.rounds.get_mut(key)) else { return };
-        // A round of reads leaves the cached state in place. The new ballot may be the one that was promised along with
-        // that state, and no ballot may be used twice.
+        // A read-only round leaves the cached state in place. The new ballot may be the one that was promised along
+        // with that state, and no ballot may be used twice.
         self.hand.take(key);
         // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
         // ballot must outrank those ballots, so it adopts their versions.
@@ -305,7 +305,7 @@ impl Registers {
                 let replicas = round.poll.acks();
                 self.finish(key, replicas, replica, ctx);
             }
-            // An earlier proposal may still be chosen if there is no state to propose in its place.
+            // An earlier proposal could still be chosen, and there is no state to propose in its place.
             None if !is_settled && base.ballot().is_none() => {
                 self.give_up_changes(key, base, ctx);
                 self.promised(key, base, replica, ctx);
@@ -411,7 +411,7 @@ impl Registers {
         }
     }
 
-    /// Resends every round's query after a layout change, which invalidates promises made under the old layout.
+    /// Resends every round's query after a layout change, because promises made under the old layout are invalid.
     pub fn relocate(&mut self, ctx: &mut Context) {
         self.hand.clear();
         for key in self.rounds.keys().cloned().collect::<Vec<_>>() {
@@ -453,7 +453,7 @@ impl Registers {
     }
 }
 
-/// Returns whether a ballot predates the last change to the layouts in force. Replicas reject such ballots.
+/// Returns whether a ballot predates the latest change to the layouts in force. Replicas reject such ballots.
 fn is_outdated(ballot: RegisterBallot, ctx: &Context) -> bool {
     ctx.placement.is_some_and(|placement| ballot.is_outdated(placement.history().versions()))
 }

@@ -23,17 +23,17 @@ pub struct RegisterTask {
     pub request: Request,
     pub started: Instant,
     pub deadline: Instant,
-    /// Whether a state containing the change has been sent to the replicas. If so, the outcome is unknown until a state
-    /// is chosen.
+    /// Whether a state containing the requested change has been sent to the replicas. If so, the outcome is unknown
+    /// until a state is chosen.
     pub is_sent: bool,
 }
 
 /// The current phase of a round.
 #[derive(Clone, Debug, Hash)]
 pub enum RoundPhase {
-    /// Queries the replicas for their accepted states, which is enough if the round changes nothing.
+    /// Queries the replicas for their accepted states. This phase is sufficient if the round changes nothing.
     Look,
-    /// Asks the replicas to accept the newest state again, because they disagree.
+    /// Resolves a disagreement among the replicas by asking them to accept the newest state again.
     Repeat(Arc<Siblings>),
     /// Asks the replicas to ignore lower ballots.
     Promise,
@@ -60,8 +60,8 @@ pub struct Round {
     pub ballot: RegisterBallot,
     /// The changes that the round has proposed. At most one of them ever takes effect.
     pub proposed: Vec<ProposedChange>,
-    /// The outcomes that apply if the tasks change nothing or if a state that already includes their changes is chosen.
-    /// A new proposal carries its own outcomes.
+    /// The tasks' outcomes if the tasks change nothing or if the chosen state already includes their changes. A new
+    /// proposal carries its own outcomes.
     pub outcomes: Vec<(OpId, Outcome)>,
     /// The number of times other proposers have outbid the round.
     pub disturbed: u32,
@@ -81,7 +81,7 @@ pub struct ProposedChange {
 
 /// What a later state of the register reveals about the changes that a round has proposed.
 pub enum Fate {
-    /// The state includes one of the changes, with the given outcomes.
+    /// The state includes one of the changes. The payload holds the tasks' outcomes.
     Included(Vec<(OpId, Outcome)>),
     /// The state includes none of the changes. None of them can take effect once a new change based on this state is
     /// chosen.

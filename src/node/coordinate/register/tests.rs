@@ -99,7 +99,7 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
 }
 
-/// The read has to delete the expired value. It times out after its proposal has been sent.
+/// The read has to delete the expired value but times out after its proposal has been sent.
 #[test]
 fn a_change_does_not_reuse_the_ballot_of_a_read() {
     let mut proposer = Proposer::new();
@@ -196,8 +196,8 @@ fn a_proposal_that_another_node_has_built_on_is_recognised() {
     assert_eq!(proposer.results(), [1]);
 }
 
-/// Node 1 leaves the cluster before any other replica has accepted its proposal. The other replicas still agree on the
-/// state that preceded the proposal and form a majority under both layouts.
+/// Node 1 leaves the cluster before any other replica has accepted its proposal. The other replicas form a majority
+/// under both layouts and still agree on the state that preceded the proposal.
 #[test]
 fn a_proposal_is_retried_if_a_majority_agrees_on_an_earlier_state() {
     let mut proposer = Proposer::new();
@@ -258,8 +258,8 @@ fn a_condition_is_checked_against_a_majority() {
     assert_eq!(proposer.results(), [2], "the promise must still be valid");
 }
 
-/// Replicas reject the ballot of a state that predates a layout change. If the proposer merely asked them to accept
-/// that state again, the request would time out.
+/// If a state predates a layout change, replicas reject its ballot. If the proposer merely asked them to accept that
+/// state again, the request would time out.
 #[test]
 fn a_read_reproposes_a_state_from_before_a_layout_change() {
     let (mut proposer, _, newer) = outdated();
@@ -288,7 +288,7 @@ fn a_read_reproposes_a_state_from_before_a_layout_change() {
 
 /// A single proposal contains both a delete and a put-if-absent. Only replica 3 accepts the proposal. The delete then
 /// times out, so the put has to fail. However, the proposal could still be chosen, in which case the put would succeed
-/// after all. The proposer therefore first asks the replicas to accept an older state again.
+/// after all. To rule this out, the proposer first asks the replicas to accept an older state again.
 #[test]
 fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     let mut proposer = Proposer::new();

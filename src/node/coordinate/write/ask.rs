@@ -58,7 +58,7 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
 pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
-    /// Asks a key's responsive replicas for their data, and their keepers for their hints.
+    /// Requests a key's data from its responsive replicas, and its hints from the nodes that keep hints for replicas.
     pub fn ask(
         &mut self,
         asker: Asker,
@@ -107,7 +107,7 @@ impl Questions {
         // The answer confirms that the replica knows of no later incarnation of this node; otherwise, the replica would
         // have ignored the request.
         replica.numbering.confirm(node);
-        // A replica that replies with hints has a different layout and has not looked at its data.
+        // A replica that replies with hints has a different layout and has not read its own copy of the key.
         let is_replica =
             ctx.placement.is_some_and(|placement| placement.owns(node, slot_of(&question.request.key)));
         question.is_complete &= match held {
@@ -183,9 +183,9 @@ mod tests {
         let held = Held::Siblings(Arc::new(written("own write that was lost")));
         bench.act(|replica, ctx| {
             for (node, why) in [
-                (NodeId(77), "only replicas count"),
-                (first, "one answer is still missing"),
-                (first, "each replica counts only once"),
+                (NodeId(77), "only replicas should count"),
+                (first, "one answer should still be missing"),
+                (first, "each replica should count only once"),
             ] {
                 assert!(questions.on_fetched(op, node, &held, replica, ctx).is_none(), "{why}");
             }
@@ -206,7 +206,7 @@ mod tests {
         let mut answer = |node, held: Held| {
             bench.act(|replica, ctx| questions.on_fetched(op, node, &held, replica, ctx)).map(|ended| ended.1)
         };
-        assert_eq!(answer(first, Held::Refused), None, "the other replica may know of an earlier write");
+        assert_eq!(answer(first, Held::Refused), None, "the query should wait for the other replica");
         assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Certainty::Alone));
         let (mut bench, mut questions, op, ..) = asked();
         let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("the query was open");

@@ -2,16 +2,16 @@
 //! replies to the client once W is met, and keeps hints for the replicas that missed the write.
 //!
 //! **Who takes part.** With a *sloppy* quorum, the first N responsive nodes on the ring take part (Dynamo, section
-//! 4.6): another node stands in for each unresponsive replica and counts towards W once it has the write on disk as a
-//! hint. If no replica of the key can be reached, the node that the client contacted coordinates the write as one of
-//! the stand-ins and derives the write's dot from its own hints.
+//! 4.6): each unresponsive replica gets a stand-in, which counts towards W once it has the write on disk as a hint. If
+//! no replica of the key can be reached, the node that the client contacted coordinates the write as one of the
+//! stand-ins and derives the write's dot from its own hints.
 //!
 //! **What a plain write replaces.** Like `SET` in Redis, a write without a context replaces every version that was
 //! acknowledged before the write began. The coordinator may be missing some of these versions, but each of them is
 //! stored on at least one node that also stores the new write. When such a node acknowledges the new write, it reports
 //! the versions that the new write does not cover ([`Siblings::beside`]). Before replying to the client, the
-//! coordinator therefore writes the value a second time, with a new dot, to replace these versions too. This second
-//! round replaces only versions reported in the first round. Any version that is first reported later had not been
+//! coordinator writes the value a second time, with a new dot, to replace the reported versions too. This second round
+//! replaces only versions reported in the first round. Any version that is first reported later had not been
 //! acknowledged when the write began, so it remains a sibling.
 
 pub mod ask;
@@ -232,8 +232,8 @@ impl Writes {
         op
     }
 
-    /// Sends a write to the other nodes, unless it may contain a write that the replica [withholds](Replica::withholds).
-    /// In that case, the write must reach this node's own disk first.
+    /// Sends a write to the other nodes, unless its siblings may include a version that the replica
+    /// [withholds](Replica::withholds). In that case, the write must reach this node's own disk first.
     fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, replica: &Replica, ctx: &mut Context) {
         let has_spare = || write.siblings.clock().of_life(replica.numbering.life().spare()).next().is_some();
         if !(write.source == Source::Data && replica.withholds() && has_spare()) {
@@ -295,7 +295,7 @@ impl Writes {
         self.open.insert(op, write);
     }
 
-    /// Redirects open writes to their keys' current replicas if the replica sets have changed. Acknowledgements
+    /// Redirects each open write to the current replicas if its key's replica set has changed. Acknowledgements
     /// received before the change no longer count. A replica that already has the write simply acknowledges it again.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
@@ -472,7 +472,7 @@ impl Writes {
         let numbered = number_again(&first, replica, ctx);
         let Ok(Some((numbered, position))) = numbered else {
             // If a later write has overwritten the value, this write counts as successful. If this node cannot store
-            // the second round, the outcome is unknown.
+            // the value a second time, the outcome is unknown.
             let outcome = if numbered.is_ok() {
                 first.written(ctx.identity.cluster)
             } else {
@@ -507,7 +507,7 @@ impl Writes {
         }
     }
 
-    /// Returns whether a write's second round may still need this node's copy of a key that has moved elsewhere.
+    /// Returns whether a write's second round may still need this node's copy of a key that has moved to other nodes.
     pub fn needs_surplus(&self, ctx: &Context) -> bool {
         self.open
             .values()
@@ -564,8 +564,8 @@ impl Writes {
         self.len() == 0
     }
 
-    /// Checks the invariants that hold between steps. Only the oldest write is checked: a finished write that lingers
-    /// will soon become the oldest, so the leak is still caught.
+    /// Checks the invariants that hold between steps. Only the oldest write is checked: a leaked write soon becomes the
+    /// oldest, so the check still catches it.
     pub fn invariants(&self) -> Result<(), Broken> {
         let oldest = self.open.first_key_value();
         holds(oldest.is_none_or(|(_, write)| write.is_open()), "finished writes are removed")
@@ -587,7 +587,7 @@ fn kind(command: &Command) -> WriteKind {
 
 /// Sends the outcome to the client or to the node that forwarded the write.
 fn reply(op: OpId, write: &mut WriteOp, outcome: Outcome, ctx: &mut Context) {
-    assert!(!write.replied, "a write is answered only once");
+    assert!(!write.replied, "a write must be answered only once");
     write.replied = true;
     ctx.end_wait(op, write.late);
     answer(write.asker, outcome, ctx);
@@ -655,7 +655,7 @@ mod tests {
     use crate::ring::placement::Placement;
 
     /// Starts a plain write to a key while no replica is responding, and stores this node's hint for the write. Returns
-    /// the operation and the dot of the write.
+    /// the write's operation number and dot.
     fn stand_in(bench: &mut Bench, writes: &mut Writes, hints: &mut Hints, key: &Bytes) -> (OpId, Dot) {
         let (command, replicas) = (Command::put(Bytes::from("new"), None), bench.others(key));
         let request = Request { key: key.clone(), command, options: Options::default(), id: None };
@@ -710,7 +710,7 @@ mod tests {
         let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
         let key = bench.key(false);
         let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        // All replicas are now responding again and report that they had already stored a different value.
+        // All replicas respond again and report that they already hold a different value.
         let replicas = bench.others(&key);
         bench.act(|replica, ctx| {
             replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));

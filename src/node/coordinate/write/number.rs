@@ -43,8 +43,8 @@ enum Basis<'a> {
 }
 
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
-/// numbered write and the log position that must be durable for the write to survive a crash. Returns `None` if the
-/// node must query the other replicas first.
+/// numbered write and the position up to which the log must be durable for the write to survive a crash. Returns `None`
+/// if the node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
     route: &Route,
@@ -73,8 +73,8 @@ fn store(
         return Ok(None);
     };
     if numbered.again {
-        // The write is not stored again but is resent to all replicas, because the first attempt may not have reached
-        // any other node.
+        // This node does not store the write again. It does resend the write to all replicas, because the first attempt
+        // may not have reached any other node.
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
@@ -104,8 +104,8 @@ pub fn number_hints(
 /// Assigns a second dot to the plain write `first` and stores the write again, because nodes have reported versions
 /// that the first dot does not cover. Returns `None` if the value of `first` has since been overwritten on this node.
 ///
-/// The stamp stays the same. A client may already have read and overwritten the value without seeing the second dot. In
-/// that case, the old and new values become siblings, and the client's value must have the later stamp.
+/// The stamp stays the same, because a client may already have read and overwritten the value without seeing the second
+/// dot. In that case, the old and new values become siblings, and the client's value must have the later stamp.
 pub fn number_again(
     first: &WriteOp,
     replica: &mut Replica,
@@ -133,8 +133,8 @@ pub fn number_again(
         Source::Data => {
             let replicas = first.tally.replicas().nodes();
             // This node usually reuses the actor of the first dot. If another node assigned that dot, this node needs
-            // an actor of its own. This node may have to use a spare actor, because it has not asked the other replicas
-            // about its earlier writes.
+            // an actor of its own. That may have to be a spare actor, because this node has not asked the other
+            // replicas about its earlier writes.
             unused(&siblings, || replica.numbering.actor(siblings.clock(), Certainty::Alone, replicas))
         }
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
@@ -160,8 +160,8 @@ pub fn number_again(
     };
     let position = position.map_err(|error| refuse(error, ctx))?;
     // Besides the write itself, the client's context covers only the versions that were on this node when the write
-    // began and those that other nodes have reported since. A clock that exceeds the limits would make the
-    // context invalid, so it is left out.
+    // began and those that other nodes have reported since. A clock that exceeds the limits is omitted, because it
+    // would make the context invalid.
     let mut seen = if first.seen.is_valid() { first.seen.clone() } else { Clock::EMPTY };
     seen.join(&met);
     seen.record_after(&before_clock, dot);
@@ -253,8 +253,8 @@ fn number<V: Value>(
 
 /// Returns the result of a retry whose first attempt already has `dot`.
 fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock, dot: Dot) -> Numbered {
-    // Only the dot itself is added. After a sweep, the clock no longer shows whether earlier writes by the same actor
-    // are still siblings.
+    // Only the dot itself is added to the context, because after a sweep, the clock no longer shows whether earlier
+    // writes by the same actor are still siblings.
     seen.record(dot);
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
     Numbered { siblings, dot, seen, result, again: true }
@@ -290,14 +290,14 @@ fn seen_by_client<V: Value>(
         return Ok(None);
     };
     let seen = ctx.open_token(&request.key, token)?;
-    // A write that replaces a counter must cover the whole counter. Otherwise, the counter would reappear with the next
-    // increment by an actor that the write does not cover.
+    // A write that replaces a counter must cover the whole counter. Otherwise, the counter would reappear as soon as an
+    // actor that the write does not cover incremented it.
     let typed = context::is_typed(token) || before.is_typed();
     if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
 }
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
-/// the write. A key may already be over the limit because another node has a higher limit or because replicas have
+/// the write. A key may already be over the size limit because another node has a higher limit or because replicas have
 /// merged their data. A write to such a key is allowed as long as the key does not grow.
 fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
@@ -358,7 +358,7 @@ mod tests {
         let mut siblings = written("old");
         let old = siblings.versions()[0].dot.actor;
         let mut drawn = [old, old.spare()].into_iter();
-        assert_eq!(unused(&siblings, || drawn.next()), Some(old), "an actor in the clock may be reused");
+        assert_eq!(unused(&siblings, || drawn.next()), Some(old), "an actor in the clock should be reused");
         siblings.raise_floor(siblings.versions()[0].dot.series() + 1);
         let mut drawn = [old, old.spare()].into_iter();
         assert_eq!(unused(&siblings, || drawn.next()), Some(old.spare()));

@@ -43,7 +43,7 @@ pub struct WriteOp {
     pub source: Source,
     pub kind: WriteKind,
     pub tally: WriteTally,
-    /// The nodes that have not yet answered a query about the hints they hold for the key's replicas.
+    /// The nodes that have not yet answered a query about the hints they keep for the key's replicas.
     pub keepers: Vec<NodeId>,
     /// The replicas that have the write but have lost earlier data from the key's slot.
     pub forgetful: Vec<NodeId>,
@@ -82,7 +82,8 @@ pub enum WriteKind {
 }
 
 impl WriteOp {
-    /// Returns whether the client is still waiting for its reply or the coordinator for an acknowledgement.
+    /// Returns whether the client is still waiting for its reply or the coordinator is still waiting for an
+    /// acknowledgement.
     pub fn is_open(&self) -> bool {
         !self.replied || self.tally.missing().next().is_some()
     }

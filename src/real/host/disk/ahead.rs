@@ -1,16 +1,16 @@
 //! [`ReadAhead`]: combines consecutive reads of a file into fewer system calls.
 //!
-//! Scans and compactions read tables one block at a time, and the system call costs more than decoding the block. Once
-//! a read starts where the previous one ended, the following bytes are therefore fetched too. Each byte is served from
-//! memory at most once, so a retry after a checksum failure really reads the file again.
+//! Scans and compactions read tables one block at a time, and each system call costs more than decoding the block. To
+//! save calls, a read that starts where the previous one ended also prefetches the bytes that follow. Each byte is
+//! served from memory at most once, so a retry after a checksum failure always rereads the file.
 
 use std::collections::VecDeque;
 use std::vec::Vec;
 
 use crate::disk::{DiskError, FileName};
 
-/// The range of bytes to fetch at a time. The amount grows with the number of consecutive reads, so a short scan wastes
-/// little.
+/// The minimum and maximum size of the read-ahead window, in bytes. The window grows with the number of consecutive
+/// reads, so a short scan wastes little I/O.
 const WINDOW_MIN: usize = 16 << 10;
 const WINDOW_MAX: usize = 128 << 10;
 /// The maximum number of files to track. A merge reads all of level 0 and one table from each deeper level.
@@ -33,7 +33,7 @@ pub struct ReadAhead {
     version: u64,
 }
 
-/// Each disk handle follows its own reads.
+/// A clone starts empty, because each disk handle tracks its own reads.
 impl Clone for ReadAhead {
     fn clone(&self) -> ReadAhead {
         ReadAhead::default()
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
     use crate::disk::FileKind;
 
-    /// A file that counts its reads and fails those that reach `bad`.
+    /// A file that counts its reads and fails any read that covers the offset `bad`.
     struct Fake {
         ahead: ReadAhead,
         content: Vec<u8>,

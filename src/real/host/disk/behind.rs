@@ -1,12 +1,12 @@
-//! [`WriteBehind`]: the disk as a job sees it.
+//! [`WriteBehind`]: a disk wrapper that buffers a job's writes.
 //!
 //! A job writes its tables one block at a time. A system call per block would cost about as much as compressing the
 //! block, so this wrapper combines appends. It also syncs new tables in the background while they are being written.
 //! Otherwise, the job's final syncs would hand hundreds of megabytes to the device at once, and the commit log's syncs
 //! would have to wait behind them.
 //!
-//! As a result, a failed write may be reported by a later operation, at the latest by the next sync. That is safe for a
-//! job, which syncs all its tables and discards all of them after any error.
+//! Because writes are deferred, a write error may not be reported until a later operation (the next sync at the
+//! latest). This delay is safe, because a job syncs all its tables and discards all of them after any error.
 
 use std::thread::{self, JoinHandle};
 use std::vec::Vec;
@@ -15,7 +15,7 @@ use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 
 /// The number of bytes to write with one system call.
 const TRANSFER: usize = 128 << 10;
-/// A background sync starts each time this many bytes of a file have been written.
+/// The number of bytes written to a file between background syncs.
 const SYNC_EVERY: u64 = 8 << 20;
 
 /// The file that is being written.
@@ -122,8 +122,8 @@ impl<D: Disk + Clone + Send + 'static> Disk for WriteBehind<D> {
 }
 
 impl<D> Drop for WriteBehind<D> {
-    /// A failed job may leave a sync running. That sync would keep the job's table open, and its space allocated, after
-    /// the engine has removed the table.
+    /// Waits for any sync that a failed job has left running. Otherwise, the sync would keep the job's table open, and
+    /// its space allocated, after the engine has removed the table.
     fn drop(&mut self) {
         let _discarded = self.background.take().map(JoinHandle::join);
     }
@@ -209,7 +209,7 @@ mod tests {
         let seen = lock(&recorder.0);
         assert!(TABLES.iter().all(|table| seen.files[table] == content));
         assert!(seen.appends < 2 * (content.len() / TRANSFER + 3), "{}", seen.appends);
-        assert_eq!(seen.syncs, 4, "one within each table, one between them, and the job's own");
+        assert_eq!(seen.syncs, 4, "expected one sync per table, one between tables, and the job's own");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! If a disk stops responding, a write blocks the calling thread. The node's own thread therefore rarely writes to a
 //! commit log: it appends to a buffer, and the sync thread writes the buffered bytes to the file before syncing it.
 //! These bytes never need new space, because the log has already been extended with zeros. An append that does not fit
-//! in this space is written straight to the file so that the caller finds out if the disk is full.
+//! in the zero-filled space is written straight to the file so that the caller finds out if the disk is full.
 //!
 //! The zeros also keep the file length unchanged across most syncs, which spares the file system a journal commit and
 //! makes a sync up to twice as fast.
@@ -29,7 +29,7 @@ pub struct OpenFile {
     /// The lock that prevents writes from interleaving. It guards the buffered bytes that are being written. A thread
     /// that needs both locks takes this one first.
     writing: Mutex<Vec<u8>>,
-    /// The lock that prevents syncs from overlapping. The kernel would report a failure to only one of them.
+    /// The lock that serialises syncs. If two syncs overlapped, the kernel would report a failure to only one of them.
     syncing: Mutex<()>,
     state: Mutex<State>,
 }
@@ -42,8 +42,8 @@ struct State {
     room: u64,
     /// The buffered tail of the log, which no thread has started writing to the file yet.
     pending: Vec<u8>,
-    /// The error from a failed attempt to write buffered bytes or to sync. Bytes are lost, so every later sync must
-    /// fail.
+    /// The error from a failed attempt to write buffered bytes or to sync. Such a failure loses data, so every later
+    /// sync must fail.
     failure: Option<DiskError>,
     /// The number of appends and truncations since the file was opened.
     changes: u64,

@@ -1,5 +1,5 @@
-//! Commands for cluster clients, which send each request to a node that stores the key. Any node can serve any key, so
-//! a client with a stale view of the cluster incurs slightly higher latency but is never redirected.
+//! Commands for cluster clients. These clients send each request to a node that stores the key. Any node can serve any
+//! key, so a client with a stale view of the cluster incurs slightly higher latency but is never redirected.
 
 use std::format;
 use std::string::{String, ToString};

@@ -1,4 +1,4 @@
-//! The command implementations. Each file covers one command family and contains its table and handler functions.
+//! The command implementations. Each file covers one command family and defines that family's table and handlers.
 
 use std::string::String;
 use std::vec;

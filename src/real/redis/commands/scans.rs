@@ -101,7 +101,7 @@ fn names(found: Vec<Entry>) -> Value {
     Value::Array(found.into_iter().map(|(key, _)| Value::Bulk(key)).collect())
 }
 
-/// Returns an action that runs `steps`, which may list all keys.
+/// Returns an action that runs `steps` with read access to the entire keyspace.
 fn over_all<F>(steps: impl FnOnce(Handle) -> F + Send + 'static) -> Action
 where
     F: Future<Output = Result<Value, String>> + Send + 'static,

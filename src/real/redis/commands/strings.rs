@@ -124,7 +124,7 @@ fn setex(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
     Ok(Action::ask(Shape::Set, Few::one(put(args[0], args[2], expiry))))
 }
 
-/// Returns an error unless conditional writes to this key are allowed.
+/// Returns an error unless conditional writes to `key` are allowed.
 pub fn condition(key: &[u8], strong: &StrongPrefixes) -> Result<(), String> {
     if strong.cover(key) {
         return Ok(());
@@ -176,9 +176,9 @@ fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
     if start > end { &[] } else { &text[start as usize..=end as usize] }
 }
 
-/// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the
-/// string to write (if any) and the reply. The write carries the context from the read. If the key is a register and
-/// another client modifies it concurrently, the action is retried.
+/// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the new
+/// string (if any) and the reply. The write carries the context from the read. If the key is a register and another
+/// client modifies it concurrently, the action is retried.
 fn modify(
     key: &[u8],
     expiry: Expiry,

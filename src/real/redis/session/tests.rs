@@ -77,7 +77,7 @@ fn replies_are_sent_in_command_order() {
     let mut asked = bench.asked();
     assert_eq!(asked.len(), 2);
     bench.deliver(asked.pop().expect("b").1, "vb");
-    assert_eq!(bench.output(), "", "the first reply is still pending");
+    assert_eq!(bench.output(), "", "no reply should be sent while the first is pending");
     bench.deliver(asked.pop().expect("a").1, "va");
     assert_eq!(bench.output(), "$2\r\nva\r\n+PONG\r\n$2\r\nvb\r\n");
 }
@@ -109,7 +109,7 @@ fn each_member_receives_its_own_keys_as_one_batch() {
     server.members = [server.members[0].clone(), (Default::default(), inbox)].into();
     bench.session.feed(b"GET a\r\nGET {far}1\r\nGET b\r\nGET {far}2\r\n", 0);
     for (mut outlet, expected) in [(bench.outlet, [0, 2]), (outlet, [1, 3])] {
-        let Some(Event::Client(batch)) = outlet.take() else { panic!("no batch") };
+        let Some(Event::Client(batch)) = outlet.take() else { panic!("expected a batch") };
         assert_eq!(batch.requests.iter().map(|asked| asked.origin.seq).collect::<Vec<_>>(), expected);
         assert!(outlet.take().is_none());
     }
@@ -189,10 +189,10 @@ fn a_full_inbox_causes_immediate_overloaded_errors() {
         "-OVERLOADED too much work is queued; try again later, or try another node\r\n"
     );
     assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must have been released");
-    assert_eq!(bench.session.open, 2, "only the second command is open");
+    assert_eq!(bench.session.open, 2, "only the second command should be open");
 }
 
-/// Two hundred pipelines, each with a hundred commands, together exceed the inbox's capacity. Even so, no command is
+/// Together, two hundred pipelines of a hundred commands each exceed the inbox's capacity. Even so, no command is
 /// rejected, and each pipeline advances as its own responses arrive.
 #[test]
 fn many_deep_pipelines_complete_with_no_rejected_requests() {
@@ -478,7 +478,7 @@ fn an_unauthenticated_client_can_send_only_handshake_commands() {
     assert!(!bench.session.is_known() && bench.asked().is_empty());
     bench.session.feed(b"AUTH default\r\nGET k\r\nRESET\r\nGET k\r\n", 0);
     assert_eq!(bench.asked().len(), 1);
-    assert!(!bench.session.is_known(), "RESET logs out");
+    assert!(!bench.session.is_known(), "RESET should log the client out");
 }
 
 #[test]
@@ -514,7 +514,7 @@ fn an_unauthenticated_client_cannot_exhaust_memory() {
     assert_eq!(bench.output(), "-ERR Protocol error: unauthenticated bulk length\r\n");
     assert!(bench.session.is_closing());
     let mut bench = guarded();
-    assert_eq!(bench.session.feed(b"GET k\r\n", STRANGER_MAX), 0, "the client is not reading its replies");
+    assert_eq!(bench.session.feed(b"GET k\r\n", STRANGER_MAX), 0, "unread replies should block new input");
     bench.session.feed(format!("AUTH default\r\n{long}").as_bytes(), 0);
     assert!(!bench.session.is_closing());
 }
@@ -561,13 +561,13 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     };
     assert!(!request.command.is_write());
     let Outcome::Found { values, is_deleted, sources, .. } = shown(Default::default()) else {
-        panic!("a read")
+        panic!("expected a read outcome")
     };
     ticket.answer(Answer::Outcome(Outcome::Found { values, is_deleted, context: "7".into(), sources }));
     bench.hear().await;
     let refused = "-ERR WATCH inside MULTI is not allowed";
     assert_eq!(bench.output(), format!("+OK\r\n+OK\r\n+QUEUED\r\n{refused}\r\n*-1\r\n"));
-    // The transaction has cleared the `WATCH`.
+    // Ending the transaction has unwatched the key.
     bench.session.feed(b"WATCH strong:a\r\nMULTI\r\nSET strong:b x\r\n", 0);
     bench.next().await;
     bench.hear().await;
@@ -578,7 +578,7 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     assert!(bench.asked().is_empty());
 }
 
-/// Whatever its key, a `WATCH` inside a transaction is rejected without aborting the transaction.
+/// Inside a transaction, `WATCH` is rejected for any key, but the error does not abort the transaction.
 #[tokio::test]
 async fn watch_is_refused_inside_a_transaction() {
     let mut bench = Bench::new();

@@ -79,8 +79,8 @@ impl Run {
         self.begin + Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Wakes each connection when a request is due, until the run ends. This function needs its own thread, because the
-    /// runtime's timers fire up to a millisecond late.
+    /// Wakes each connection when one of its requests is due, until the run ends. This function needs its own thread,
+    /// because the runtime's timers fire up to a millisecond late.
     pub fn keep_time(&self) {
         let Some(rate) = self.rate else { return };
         for (number, tick) in (0..).zip(self.ticks.iter().cycle()) {
@@ -217,7 +217,7 @@ impl Connection {
         }
     }
 
-    /// Counts the requests that were due before the end of the run but were never sent.
+    /// Stops sending, and counts the requests that were due before the end of the run but were never sent.
     fn end(&mut self) {
         self.has_ended = true;
         let Some(rate) = self.run.rate else { return };

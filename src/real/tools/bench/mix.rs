@@ -37,7 +37,7 @@ pub enum Mix {
 pub enum Kind {
     Read,
     Write,
-    /// A read, followed by a write to the same key. Its latency covers both.
+    /// A read, followed by a write to the same key. The measured latency covers both operations.
     Modify,
 }
 

@@ -1,8 +1,8 @@
 //! `kvnode bench`: measures the throughput and latency of a running cluster, or of any Redis server.
 //!
 //! By default, each connection sends its next request as soon as it gets a reply (a closed loop). A slow server
-//! therefore throttles the benchmark, and the results omit the requests that the server would have delayed. At a fixed
-//! rate, each request has a due time, and its latency is measured from that time.
+//! therefore throttles the benchmark, and the results omit the requests that the server would have delayed. If a fixed
+//! rate is set, each request has a due time, and its latency is measured from that time.
 
 pub mod connection;
 pub mod mix;

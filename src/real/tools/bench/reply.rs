@@ -12,7 +12,7 @@ pub enum Reply<'a> {
     Error(&'a str),
 }
 
-/// Returns the first reply in `input` and its length. Returns `None` if the reply is incomplete.
+/// Parses the first reply in `input`. Returns the reply and its length, or `None` if the reply is incomplete.
 pub fn first(input: &[u8]) -> io::Result<Option<(Reply<'_>, usize)>> {
     let broken = || io::Error::other("the response is not a valid Redis reply");
     let Some(end) = input.iter().position(|&byte| byte == b'\n') else { return Ok(None) };

@@ -1,7 +1,7 @@
 //! Actors: the number of actors in a clock does not grow over time. No matter how often a node is restarted, a key's
-//! clock contains at most two actors for that node: its regular actor and the spare actor that it uses while it cannot
+//! clock contains at most two actors for that node: a regular actor, and a spare actor for periods when the node cannot
 //! determine what it lost in a crash. Each table repair raises the limit by two. Two groups of actors are not counted:
-//! the actors that nodes use as stand-ins, and the actors of nodes whose disks have been damaged by a fault.
+//! those that a node uses while serving as a stand-in, and those of nodes whose disks have been damaged by a fault.
 
 use std::collections::BTreeMap;
 use std::format;
@@ -66,11 +66,11 @@ mod tests {
         assert!(!check.ok && check.detail.contains("has 3 actors for n1"), "{check:?}");
         let mut harmed = Ghost::default();
         harmed.note_bad_disk(0);
-        assert!(checked(&renewed, &harmed).ok, "a node with a damaged disk starts a new life");
+        assert!(checked(&renewed, &harmed).ok, "a damaged disk should excuse a new life");
         let mut repaired = Ghost::default();
         repaired.note_renewal(0);
-        assert!(checked(&renewed, &repaired).ok, "a repair starts one new life");
+        assert!(checked(&renewed, &repaired).ok, "a repair should excuse one new life");
         let twice = [&renewed[..], &[life(1, 2).spare(), life(1, 3)]].concat();
-        assert!(!checked(&twice, &repaired).ok, "one repair does not excuse a second new life");
+        assert!(!checked(&twice, &repaired).ok, "one repair should not excuse two new lives");
     }
 }

@@ -10,13 +10,13 @@
 //! - An edit's response context covers only the edit, because the response reveals nothing else to the client.
 //! - A write without a context replaces the data that its coordinator holds. Its response context covers that data and
 //!   the write itself.
-//! - A read's response context covers the writes that the queried replicas have seen. These include at least the writes
-//!   that produced the returned values.
+//! - A read's response context covers the writes that the queried replicas have seen. At a minimum, it covers the
+//!   writes that produced the returned values.
 //!
 //! The history does not show which writes the replicas have seen, so the last two cases cannot be checked exactly. Even
 //! so, the context must not cover writes that started after the response, and the context's dots of unknown origin must
 //! not outnumber the writes of unknown outcome. The [`visibility`](super::visibility) check verifies that a read
-//! returns the values that its context covers.
+//! returns the values covered by its context.
 
 use std::format;
 use std::string::String;
@@ -112,8 +112,9 @@ mod tests {
         clock
     }
 
-    /// Returns the kind of finding for a history of three acknowledged writes and a read. The last write's context
-    /// covers only the first write. The response context of operation `at` covers the writes with the given `counters`.
+    /// Returns the kind of finding for a history of three acknowledged writes and a read. The last write carries a
+    /// context that covers only the first write. The response context of operation `at` covers the writes with the
+    /// given `counters`.
     fn kind(at: usize, counters: &[u64]) -> Option<&'static str> {
         let mut sample = Sample::default();
         sample.write(Kind::Put, None);

@@ -39,7 +39,7 @@ struct Named<'a> {
     /// The start time of the request's first attempt.
     began: Instant,
     write: &'a Operation,
-    /// The index of the actor's most recently started write among those up to this counter.
+    /// The index of the write that started last, among the actor's writes up to this counter.
     latest: usize,
     /// The number of dots that the actor has assigned up to this dot, according to the history.
     assigned: u64,
@@ -105,9 +105,8 @@ impl<'a> Dots<'a> {
         entries.chain(single).map(|named| (named.began, named.write)).max_by_key(|(began, _)| *began)
     }
 
-    /// Returns the number of dots covered by `clock` that definitely do not belong to an acknowledged write. The last
-    /// dots that a node assigned before a restart are not counted, because the history does not show how many there
-    /// were.
+    /// Returns how many of the dots covered by `clock` definitely do not belong to an acknowledged write. The last dots
+    /// that a node assigned before a restart are not counted, because the history does not show how many there were.
     pub fn anonymous(&self, clock: &Clock) -> u64 {
         let entries = clock.entries().iter().map(|&Dot { actor, counter }| {
             let of_actor = self.acknowledged.get(&actor).map_or(&[][..], Vec::as_slice);
@@ -118,7 +117,7 @@ impl<'a> Dots<'a> {
         entries.sum::<u64>() + single.count() as u64
     }
 
-    /// Returns the maximum number of anonymous dots that can belong to writes that started at or before `end`.
+    /// Returns an upper bound on the number of anonymous dots from writes that started at or before `end`.
     pub fn unknown(&self, end: Instant) -> u64 {
         self.unknown.partition_point(|began| *began <= end) as u64
     }
@@ -126,7 +125,7 @@ impl<'a> Dots<'a> {
     /// Returns whether the clock may cover a write of unknown outcome that started at or before `end`.
     pub fn may_cover_unknown(&self, clock: &Clock, end: Instant) -> bool {
         // If a node has restarted, the history does not show how many dots, if any, its actor assigned in each
-        // incarnation. The clock may therefore cover a write of unknown outcome by this actor.
+        // incarnation. The clock may therefore cover a write of unknown outcome by that actor.
         let may_hide = |last: &Dot| {
             let first = self.acknowledged.get(&last.actor).and_then(|named| named.first());
             first.is_none_or(|first| {

@@ -2,7 +2,7 @@
 //!
 //! An acknowledged write's version may be missing at the end of the run only if it was replaced by a write that could
 //! have seen it. The check has two parts. The replicas' clocks must cover the dot of every acknowledged write, and the
-//! replicas must hold its version unless another write to the key may have replaced it:
+//! replicas must hold the write's version unless another write to the key may have replaced that version:
 //!
 //! - A write with a context replaces the versions that the context covers.
 //! - A write without a context replaces everything that its coordinator holds. Its response context covers the replaced
@@ -11,11 +11,11 @@
 //! A retried request may have a second, unknown dot. A write that replaces the version with that dot also replaces the
 //! acknowledged version. The acknowledged version may therefore be missing if the contexts of later writes cover
 //! everything that a read of its value observed. The same applies if another request wrote to the key without a
-//! context, because such a write can replace a version that no client has read. This is a limitation of the check: the
-//! write excuses the loss of more versions than it could have replaced.
+//! context, because such a write can replace a version that no client has read. The check is imprecise here: a write
+//! without a context excuses the loss of more versions than it could have replaced.
 //!
-//! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, a fault destroyed the last copy, so the
-//! loss is counted but not reported as a finding.
+//! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, the loss is counted but not reported as a
+//! finding, because a fault destroyed the last copy.
 //!
 //! Sweeps remove tombstones, so a tombstone may be absent if the floor of the replicas' clocks is above the delete's
 //! series. If a sweep removes a tombstone too early, the [`visibility`](super::visibility) check detects any deleted
@@ -226,8 +226,8 @@ mod tests {
         assert!(!checked(&sample).ok);
     }
 
-    /// Checks histories in which a client read and replaced the version from a request's first attempt, and the
-    /// acknowledged version from the second attempt disappeared along with it.
+    /// Checks histories in which a client reads and replaces the version from a request's first attempt, and the
+    /// acknowledged version from the second attempt disappears too.
     fn replaced_between_tries(kind: Kind) {
         let mut sample = Sample::default();
         let first = sample.write(kind, Some(&Clock::EMPTY));
@@ -238,7 +238,7 @@ mod tests {
         only_second.record(sample.history[3].dot().expect("the write was acknowledged"));
         assert!(second.descends(&only_second));
         sample.replace_held(&only_second);
-        assert!(!checked(&sample).ok, "the writes are separate requests");
+        assert!(!checked(&sample).ok, "a separate request should not excuse the loss");
         sample.history[0].result = End::Unknown;
         sample.history[3].value = sample.history[0].value.clone();
         let request = Some(crate::base::id::RequestId { client: 1, number: 1 });
@@ -246,7 +246,7 @@ mod tests {
         let check = checked(&sample);
         assert!(check.ok, "{check:?}");
         sample.history.remove(1);
-        assert!(!checked(&sample).ok, "no client had read the value");
+        assert!(!checked(&sample).ok, "the loss of an unread value should be reported");
     }
 
     #[test]

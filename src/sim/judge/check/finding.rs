@@ -70,7 +70,7 @@ impl Finding {
         self
     }
 
-    /// Adds the node on the host with the given zero-based index.
+    /// Adds the node that runs on `host`, a zero-based index.
     pub fn on_host(self, host: usize) -> Finding {
         self.on([NodeId(host as u64 + 1)])
     }
@@ -180,7 +180,7 @@ mod tests {
         let mut sample = Sample::default();
         sample.edit(Kind::Incr, "1");
         sample.read();
-        let [write, read] = &sample.history[..] else { panic!("not two operations") };
+        let [write, read] = &sample.history[..] else { panic!("expected two operations") };
         let finding = Finding::new("odd", "a 1".into()).by(write).found_by(read);
         assert_eq!(finding.text, format!("{read} found a 1"));
         let starts: Vec<Instant> = finding.operations.iter().map(|involved| involved.start).collect();

@@ -3,8 +3,8 @@
 //! A write may be acknowledged once stand-ins have stored hints on behalf of the replicas. While a node holding such a
 //! write is down, cut off or slow, reads may miss the write. However, once all faults have ended and every node has
 //! learned through gossip which nodes hold hints, a read must again observe all acknowledged writes, even if no hint
-//! has been delivered yet. The same holds for a write without a context, which replaces the versions of all
-//! acknowledged writes.
+//! has been delivered yet. Likewise, a write without a context must then replace the versions of all acknowledged
+//! writes.
 
 use std::vec::Vec;
 
@@ -25,9 +25,9 @@ pub fn check(world: &World, ghost: &Ghost) -> Check {
     check_calm(cluster, world.history(), n, within, &troubles, ghost)
 }
 
-/// Checks the operations that cannot have been affected by a fault: those that completed before the fault began or
-/// started more than `within` after it ended. `troubles` contains the start and end times of each fault, and `within`
-/// is the maximum time that gossip takes to reach all nodes.
+/// Checks the operations that cannot have been affected by a fault: for every fault, such an operation either completed
+/// before the fault began or started more than `within` after the fault ended. `troubles` contains the start and end
+/// times of each fault, and `within` is the maximum time that gossip takes to reach all nodes.
 fn check_calm(
     cluster: ClusterId,
     history: &[Operation],
@@ -83,7 +83,7 @@ mod tests {
     fn a_read_long_after_a_fault_observes_writes_that_only_a_stand_in_has() {
         let (missed, quiet) = (missed(), Ghost::default());
         assert!(!passes(&missed, &[], &quiet));
-        assert!(!passes(&missed, &[(100, 3_999), (5_006, 9_000)], &quiet), "no recent faults");
+        assert!(!passes(&missed, &[(100, 3_999), (5_006, 9_000)], &quiet), "distant faults should not count");
         let mut known = Sample::default();
         known.write(Kind::Put, None);
         known.write(Kind::Put, None);
@@ -95,17 +95,17 @@ mod tests {
     #[test]
     fn a_read_may_miss_a_write_that_it_could_not_have_known_about() {
         let (missed, quiet) = (missed(), Ghost::default());
-        assert!(passes(&missed, &[(100, 4_001)], &quiet), "a fault has just ended");
-        assert!(passes(&missed, &[(5_003, 9_000)], &quiet), "a fault started during the read");
+        assert!(passes(&missed, &[(100, 4_001)], &quiet), "a recent fault should excuse the read");
+        assert!(passes(&missed, &[(5_003, 9_000)], &quiet), "a concurrent fault should excuse the read");
         let mut early = missed.clone();
         (early.history[2].start, early.history[2].end) = (Instant(900), Some(Instant(905)));
-        assert!(passes(&early, &[], &quiet), "news of the hint is still spreading");
+        assert!(passes(&early, &[], &quiet), "a read should be excused while news of the hint spreads");
         let mut unheard = missed.clone();
         let End::Found { sources, .. } = &mut unheard.history[2].result else { panic!("not a read") };
         sources.unheard = 1;
-        assert!(passes(&unheard, &[], &quiet), "the read reports that it may have missed a write");
+        assert!(passes(&unheard, &[], &quiet), "a read that reports a possible miss should be excused");
         let mut forgetful = Ghost::default();
         forgetful.note(Harm { at: Instant(50), node: 0, forgets: true }, Losses::default());
-        assert!(passes(&missed, &[], &forgetful), "a disk lost writes");
+        assert!(passes(&missed, &[], &forgetful), "data loss on a disk should excuse the read");
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The other checks identify a write by its dot and compare dots with clocks. That approach fails if a dissolved
 //! cluster has renumbered its writes or if one cluster's floor can be mistaken for the other's. In such a run, the
-//! others are replaced by the handover check, which is much weaker because it compares only values.
+//! handover check replaces the other checks. It is much weaker because it compares only values.
 
 use std::format;
 

@@ -39,9 +39,9 @@ pub struct Answers<'a> {
     pub reads: Vec<(&'a Operation, Clock)>,
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
     /// so it replaces everything that its coordinator holds. Plain writes that are concurrent with another write are
-    /// omitted, because the other write may have replaced a plain write's version before the plain write completed.
-    /// The same applies to a write that a stand-in coordinated after a delete: if the key has been swept, no replica
-    /// has a version to report, and a stand-in has no floor that would cover the earlier writes.
+    /// omitted, because the other write may have replaced a plain write's version before the plain write completed. A
+    /// write that a stand-in coordinated after a delete is also omitted: if the key has been swept, no replica has a
+    /// version to report, and a stand-in has no floor that would cover the earlier writes.
     pub plain: Vec<(&'a Operation, Clock)>,
 }
 

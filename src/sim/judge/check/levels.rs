@@ -1,7 +1,7 @@
 //! Consistency levels: with W, PW, DW and `zones`, a client specifies how many nodes must acknowledge a write and how
 //! many replicas must have the write on disk. Each acknowledgement must report at least these numbers. With R, PR and
 //! `zones`, a client specifies how many replicas must have a read's result on disk. Each read response must report at
-//! least that many.
+//! least that many replicas.
 //!
 //! This check trusts the coordinator's report. The [`audit`](crate::sim::judge::audit) checks that a write is actually
 //! stored on the reported number of disks, and [`recency`](super::recency) checks what overlapping quorums guarantee.
@@ -57,8 +57,8 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
         if !scenario.changes_layout() {
             return (plan.count, asked);
         }
-        // In addition, one of these layouts may have no replica in the client's zone. A local quorum then requires
-        // nothing under that layout, so this check applies local quorums only to the required number of
+        // During a layout change, one of the layouts may also have no replica in the client's zone. A local quorum then
+        // requires nothing under that layout, so this check applies local quorums only to the required number of
         // acknowledgements.
         let at_least = Asked::of(&without_local_quorums(&options, &config), &config);
         (plan.count, Asked { acks: asked.acks, ..at_least })

@@ -1,7 +1,6 @@
 //! Lifetimes: no read returns a value that expired before the read started.
 //!
-//! Until a value expires, [`visibility`](super::visibility) requires reads to return it just as they would any other
-//! value.
+//! Until a value expires, [`visibility`](super::visibility) requires reads to return it like any other value.
 
 use std::collections::BTreeMap;
 use std::format;

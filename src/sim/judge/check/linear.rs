@@ -3,9 +3,9 @@
 //! Correctness Condition for Concurrent Objects", 1990). Linearizability is a local property, so keys are judged
 //! independently.
 //!
-//! [`copy`] defines the behaviour of a single copy of an ordinary key, [`register`] that of a strong key, and
-//! [`search`] looks for such an order. An operation of unknown outcome may have taken effect at any time after its
-//! start, or never. All attempts of a request count as one operation ([`attempts`]).
+//! [`copy`] models a single copy of an ordinary key, [`register`] models a single copy of a strong key, and [`search`]
+//! looks for a valid order. An operation of unknown outcome may have taken effect at any time after its start, or
+//! never. All attempts of a request count as one operation ([`attempts`]).
 //!
 //! `tests/sim/second_opinion.rs` compares the verdicts on strong keys with those of an independent checker.
 
@@ -36,7 +36,7 @@ const PLACES_MAX: usize = 4 << 20;
 /// The configuration limit for the register check, which is part of every run.
 const REGISTER_PLACES_MAX: usize = 1 << 18;
 
-/// Checks that every register is linearizable. This must hold regardless of what happens in the cluster.
+/// Checks that every register is linearizable. This property must hold regardless of what happens in the cluster.
 pub fn of_registers(cluster: ClusterId, history: &[Operation]) -> Check {
     let judgement = judge_some(cluster, history, REGISTER_PLACES_MAX, |operation| operation.is_strong);
     let detail = judgement.check.detail.clone();
@@ -109,7 +109,7 @@ fn first_without_order<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> 
                 false => Operation { end: None, result: End::Silence, ..one.clone() },
             })
             .collect();
-        // If the search is inconclusive, an order is assumed to exist, so a later operation may be reported.
+        // If the search is inconclusive, an order is assumed to exist, so the function may return a later operation.
         answer(cluster, &begun.iter().collect::<Vec<_>>(), PLACES_MAX).0 != Answer::Violation
     });
     ended[first.min(ended.len() - 1)]

@@ -115,7 +115,7 @@ mod tests {
         let stale = convictions_of(convicted(50));
         assert!(
             stale.ok && stale.detail.ends_with("1 excused"),
-            "the accuser may have heard the news late: {stale:?}"
+            "a conviction within the grace period should be excused: {stale:?}"
         );
     }
 }

@@ -70,8 +70,8 @@ fn edited(history: &[Operation]) -> BTreeSet<&Bytes> {
     history.iter().filter(|operation| operation.kind.is_edit()).map(|operation| &operation.key).collect()
 }
 
-/// Returns a finding if `value`, found under `key` at time `end`, has invalid provenance. `put` is the put that wrote
-/// the value, or `None` if there is none.
+/// Returns a finding if `value`, found under `key` at time `end`, has invalid provenance. `put` is the operation that
+/// wrote the value, if any.
 fn wrong(value: &Bytes, put: Option<&Operation>, key: &Bytes, end: Instant) -> Option<Finding> {
     let value = value.escape_ascii();
     let Some(put) = put else {

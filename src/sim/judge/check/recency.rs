@@ -2,15 +2,15 @@
 //! write exceeds N, at least one replica participated in both operations. The read must therefore observe the write.
 //!
 //! The same holds for two reads: the versions that a read returns are durable on every replica counted in the response.
-//! If enough replicas participate, at least one of them responds to both reads. Otherwise, a write of unknown outcome
-//! may be read once and then vanish from later reads until repair copies it to the other replicas.
+//! If enough replicas participate, at least one of them responds to both reads. If too few participate, a write of
+//! unknown outcome may be read once and then vanish from later reads until repair copies it to the other replicas.
 //!
 //! A plain write (a write without a context) must observe the same writes as a read that starts at the same time. The
 //! plain write replaces the versions of all writes acknowledged before it started, so its response context covers those
 //! writes.
 //!
-//! Stand-ins do not count here. The [`handoff`](super::handoff) check examines what a read may miss when stand-ins
-//! substitute for replicas.
+//! Stand-ins do not count as replicas in this check. The [`handoff`](super::handoff) check examines what a read may
+//! miss when stand-ins substitute for replicas.
 //!
 //! A read observes a write if its response context covers the write's dot. The response need not contain the written
 //! value, because a later write may have replaced it. The read-your-writes guarantee is a special case of recency.
@@ -63,7 +63,7 @@ impl Quorums {
             && self.known_to(write) + self.of(operation) > self.n()
     }
 
-    /// Returns the grace period after which later operations must observe what an operation wrote or observed.
+    /// Returns the grace period before an operation's writes and observations must be visible to later operations.
     fn within(self) -> Duration {
         if let Quorums::Seats { within, .. } = self { within } else { Duration::ZERO }
     }
@@ -80,7 +80,7 @@ impl Quorums {
         }
     }
 
-    /// Returns the number of nodes from which later operations can learn what this operation wrote or observed.
+    /// Returns the number of nodes from which later operations can learn what `operation` wrote or observed.
     fn known_to(self, operation: &Operation) -> u8 {
         match (self, &operation.result) {
             (Quorums::Overlap, _) => 1,
@@ -162,7 +162,7 @@ pub fn check_some(
         knowing.retain(|(operation, _)| counts(operation));
         knowing.sort_by_key(|(operation, _)| operation.start);
         reads += knowing.len();
-        // Several rules may apply to the same read, which must be reported only once.
+        // Several rules may apply to the same read, but each read must be reported only once.
         for rule in &rules {
             check_key(&answers, &mut knowing, rule, &mut findings);
         }
@@ -292,11 +292,11 @@ mod tests {
         assert!(!passes(&[period(begin, Some(between), 3), period(between, None, 3)]));
         assert!(
             passes(&[period(begin, Some(between), 3), period(between, None, 4)]),
-            "two of four is no majority"
+            "two of four replicas should not count as a majority"
         );
         assert!(
             passes(&[period(begin, Some(between), 3), period(read, None, 3)]),
-            "the read overlaps the change"
+            "a read that overlaps the layout change should be exempt"
         );
     }
 
@@ -326,8 +326,8 @@ mod tests {
         let found = check(CLUSTER, &sample.history, QUORUMS);
         assert!(!found.ok && found.detail.contains("get k"), "{found:?}");
         set_replicas(&mut sample.history[2], 1);
-        assert!(check(CLUSTER, &sample.history, QUORUMS).ok, "the two reads need not share a replica");
-        assert!(!check(CLUSTER, &sample.history, Quorums::Overlap).ok, "quorums always overlap");
+        assert!(check(CLUSTER, &sample.history, QUORUMS).ok, "reads with no replica in common should pass");
+        assert!(!check(CLUSTER, &sample.history, Quorums::Overlap).ok, "the stale read should be detected");
     }
 
     /// A stand-in took the place of a replica in either the read or the write.
@@ -340,6 +340,6 @@ mod tests {
         set_replicas(&mut by_write.history[1], 1);
         assert!(check(CLUSTER, &by_write.history, QUORUMS).ok);
         set_replicas(&mut by_write.history[2], 3);
-        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "the read queried every replica");
+        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "a stale read of all replicas should fail");
     }
 }

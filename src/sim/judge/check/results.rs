@@ -97,6 +97,6 @@ mod tests {
         let mut apart = counted(30);
         let End::Written { durable, .. } = &mut apart.history[0].result else { panic!("not a write") };
         *durable = 1;
-        assert!(passes(&apart), "no replica took part in both increments");
+        assert!(passes(&apart), "increments with no replica in common should pass");
     }
 }

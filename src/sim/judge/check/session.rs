@@ -1,7 +1,7 @@
 //! The four session guarantees (Terry et al.: "Session Guarantees for Weakly Consistent Replicated Data", 1994) and
 //! causal consistency (Ahamad et al.: "Causal Memory", 1995). Each client is a session.
 //!
-//! A read *observes* the writes that its response context covers, so nothing is inferred from values. Each guarantee
+//! A read *observes* the writes that its response context covers; the checks infer nothing from values. Each guarantee
 //! defines which writes a read must observe:
 //!
 //! - *read your writes*: its own session's earlier acknowledged writes to the key;
@@ -34,8 +34,8 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// The limit on sessions times steps, above which the judge skips the causal consistency check. That check stores one
-/// number per session for each write.
+/// The judge skips the causal consistency check if the product of the session and step counts exceeds this limit. The
+/// check stores one number per session for each write.
 const PASTS_MAX: usize = 1 << 28;
 
 pub fn judge(guarantee: Guarantee, cluster: ClusterId, history: &[Operation]) -> Judgement {
@@ -192,7 +192,7 @@ impl<'a> Order<'a> {
             let end = step.operation.end.map_or(u64::MAX, |end| end.0);
             walk.push((if is_read { end } else { step.operation.start.0 }, number));
         }
-        // A write often starts at the moment the previous read in its session completes. On such a tie, the read sorts
+        // A write often starts at the moment the previous read in its session completes. In that case, the read sorts
         // first because it has the lower index.
         walk.sort_unstable();
         let mut past = Past::new(self);

@@ -3,9 +3,9 @@
 //! If a response context covers a write's dot, the response must not contain a version that the write replaced
 //! ([`writes`](super::writes)). The same holds for the replicas' data at the end of the run.
 //!
-//! A write *has seen* an earlier version if its context covers that version's dot, or if the response that supplied its
-//! context contained either that version or a later version whose write had seen the earlier one. A write's version
-//! must never appear alongside a version that the write has seen, even if the write went unanswered.
+//! A write *has seen* a version V if the write's context covers V's dot, or if the response that supplied the context
+//! contained either V or a later version whose write had seen V. A write's version must never appear alongside a
+//! version that the write has seen, even if the write went unanswered.
 //!
 //! What a write has seen is computed lazily, when a response contains a version that the write may have replaced. This
 //! saves time, because most replaced versions are never read again and each run checks many clones of the simulation.
@@ -14,10 +14,10 @@
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with the known dot also replaces
 //! the version with the unknown dot, so neither version may appear afterwards. The store guarantees this only for
-//! writes with a context, and only as long as it remembers the request. Retried requests without a context are
-//! therefore not checked. A retried request with a context is also skipped if later requests to the key may have caused
-//! the store to forget it. Finally, only a replica that has both attempts knows that they belong to the same request,
-//! so the first attempt's version may appear unless the read reaches one of the replicas that acknowledged the retry.
+//! writes with a context, and only as long as it remembers the request. The check therefore skips a retried request if
+//! it has no context or if later requests to the key may have caused the store to forget it. Finally, a replica needs
+//! both attempts to know that they belong to the same request, so the first attempt's version may appear unless the
+//! read reaches one of the replicas that acknowledged the retry.
 
 use core::cell::LazyCell;
 use std::format;
@@ -113,8 +113,8 @@ impl Writes<'_> {
             };
             let beside = others.find(|&other| {
                 let write = &self.writes[other];
-                // If a client has read only the first version of a write, its next write does not replace the second
-                // version, which may therefore remain as a sibling.
+                // If a client has read only the first version of a write, the client's next write does not replace the
+                // second version, which may therefore remain as a sibling.
                 let has_read = || !self.writes[number].is_again && self.descends(other, number);
                 (is_it(write) && self.has_seen(write, dot)) || has_read()
             });
@@ -218,8 +218,8 @@ mod tests {
         let told = Some(Bytes::default());
         let found = named(told.clone(), DONE_MAX as u64 - 2);
         assert!(!found.ok && found.detail.contains("covers the write that replaced it"), "{found:?}");
-        assert!(named(told, DONE_MAX as u64 - 1).ok, "the store may have forgotten the request");
-        assert!(named(None, 0).ok, "what the write replaced depends on its coordinator");
+        assert!(named(told, DONE_MAX as u64 - 1).ok, "a forgotten request should be exempt");
+        assert!(named(None, 0).ok, "a retried write without a context should be exempt");
     }
 
     #[test]

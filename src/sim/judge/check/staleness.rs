@@ -34,7 +34,7 @@ pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
 
 fn of_key(answers: &Answers, missed: &mut Vec<Missed>) {
     // Nearly every read's context covers each actor's writes up to the highest acknowledged counter. Only the remaining
-    // reads are compared dot by dot.
+    // reads need a dot-by-dot comparison.
     let (mut highest, mut count) = (BTreeMap::<Actor, u64>::new(), 0);
     for (read, seen) in &answers.reads {
         while let Some((_, dot, _)) = answers.writes.get(count).filter(|write| write.0 < read.start) {

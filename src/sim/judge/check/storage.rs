@@ -7,7 +7,7 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::disk::SimDisk;
 use crate::storage::inspect::inspect;
 
-/// Checks the integrity of the nodes' disks, using copies. The first disk belongs to n1.
+/// Checks the integrity of a copy of each node's disk. The first disk belongs to n1.
 pub fn check<'a>(disks: impl IntoIterator<Item = &'a SimDisk>) -> Check {
     let mut findings = Findings::default();
     let (mut count, mut bytes) = (0, 0);

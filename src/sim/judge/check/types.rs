@@ -1,6 +1,6 @@
 //! Convergent types: when a read returns a counter's value, each increment that the read observes counts exactly once.
-//! A set contains every member that was added, except those removed by a client that had seen them. Neither type
-//! contains anything else.
+//! A set contains every member that was added, unless a client saw the member and removed it. Neither type contains
+//! anything else.
 //!
 //! A read observes an edit if its response context covers the edit's dot. The value must reflect every acknowledged
 //! edit that the read observes and may reflect unanswered edits. The value may also reflect a retried edit whose
@@ -8,11 +8,11 @@
 //! request count as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely
 //! to match any combination of increments.
 //!
-//! If only one request added a member and a client then removed it, a retry of that request must not resurrect the
-//! member. This holds as long as the store remembers the request ([`DONE_MAX`]).
+//! If a client removes a member that only one request added, a retry of that request must not resurrect the member.
+//! This holds as long as the store remembers the request ([`DONE_MAX`]).
 //!
-//! This check has a limitation: after a delete, or if too many increments have an unknown outcome, it compares a sum
-//! only with lower and upper bounds.
+//! This check has a limitation: after a delete, or if too many increments have an unknown outcome, it verifies only
+//! that the sum lies between a lower and an upper bound.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::format;
@@ -198,8 +198,8 @@ impl<'a> Edits<'a> {
         self.edits.len() - 1
     }
 
-    /// Returns whether there were few enough attempts ([`DONE_MAX`]) for the store to remember every request for this
-    /// key.
+    /// Returns whether there were few enough attempts (at most [`DONE_MAX`]) for the store to remember every request
+    /// for this key.
     fn remembers(&self) -> bool {
         self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
     }
@@ -468,7 +468,8 @@ mod tests {
         );
     }
 
-    /// The member added by the first attempt survived on the other side of a partition, and the store returns it.
+    /// The member added by the first attempt survives on the other side of a partition, and the store returns that
+    /// member.
     #[test]
     fn a_member_resurrected_by_a_retry_is_detected_while_the_store_remembers_the_request() {
         let id = Some(RequestId { client: 1, number: 1 });

@@ -3,7 +3,7 @@
 //! value that the client has not seen.
 //!
 //! A write with a context can replace only what that context covers. A write without a context replaces everything that
-//! its coordinator holds, and its response context covers what was replaced. If a write has neither a context nor a
+//! its coordinator holds, and the response context covers what was replaced. If a write has neither a context nor a
 //! response, it may have replaced anything.
 //!
 //! If a replica's clock covers a value that the replica does not have, the clock also covers the write that replaced
@@ -158,7 +158,7 @@ mod tests {
             let mut first = Clock::EMPTY;
             first.record(hidden(second, None).history[0].dot().expect("the write was acknowledged"));
             assert!(kinds(&hidden(second, Some(&first))).is_empty());
-            assert!(kinds(&hidden(second, None)).is_empty(), "the coordinator had the first value");
+            assert!(kinds(&hidden(second, None)).is_empty(), "a plain write should replace the first value");
         }
     }
 
@@ -181,10 +181,10 @@ mod tests {
         sample.history[1].result = End::Silence;
         assert!(kinds(&sample).is_empty());
         sample.history[1].context = Some(Bytes::default());
-        assert_eq!(kinds(&sample), ["hidden"], "the write replaced nothing");
+        assert_eq!(kinds(&sample), ["hidden"], "a write with an empty context should excuse nothing");
         sample.history[1].context = None;
         sample.history[1].start = Instant(1000);
-        assert_eq!(kinds(&sample), ["hidden"], "the write started too late");
+        assert_eq!(kinds(&sample), ["hidden"], "a write that starts after the read should excuse nothing");
     }
 
     /// The last write replaced the version from a request's first attempt, so a read need not return the second
@@ -212,7 +212,7 @@ mod tests {
         (later.start, later.end) = (Instant(1000), Some(Instant(1001)));
         sample.history[1].result = End::Silence;
         sample.history.push(later);
-        assert_eq!(kinds(&sample), ["hidden"], "the writes are separate requests");
+        assert_eq!(kinds(&sample), ["hidden"], "a separate, later request should excuse nothing");
         let request = Some(RequestId { client: 1, number: 1 });
         (sample.history[1].request, sample.history[3].request) = (request, request);
         assert!(kinds(&sample).is_empty());

@@ -32,7 +32,7 @@ pub struct Write<'a> {
     /// Whether the request was attempted more than once. Each attempt may have its own dot.
     pub is_retried: bool,
     /// Whether the coordinator rewrote the value under a second dot. Readers may have seen only the first version,
-    /// which replaced less than the second did. The first dot appears in no response.
+    /// which replaced fewer versions than the second did. The first dot appears in no response.
     pub is_again: bool,
     /// The start time of the request's first attempt. A later attempt may be acknowledged with the first attempt's dot.
     began: Instant,
@@ -42,7 +42,7 @@ pub struct Write<'a> {
     replacers: OnceCell<Vec<usize>>,
     /// The indices of the writes whose versions were in the response that supplied this write's context.
     found: OnceCell<Vec<usize>>,
-    /// The cached result of the last search for a write that could have replaced this one, as an index.
+    /// The index of a write that could have replaced this one, cached from the last search.
     gone_by: Cell<usize>,
 }
 
@@ -141,7 +141,7 @@ impl<'a> Writes<'a> {
         known.as_ref()
     }
 
-    /// Returns whether a write is known to have replaced the version with this dot.
+    /// Returns whether `write` is known to have replaced the version identified by `dot`.
     pub fn has_seen(&self, write: &Write, dot: Dot) -> bool {
         self.replaced(write).is_some_and(|known| known.covers(dot))
     }
@@ -157,8 +157,8 @@ impl<'a> Writes<'a> {
         })
     }
 
-    /// Returns a write that the read may have observed and that could have replaced the version created by write
-    /// `number`, whose dot is `dot`.
+    /// Returns a write that could have replaced the version created by write `number`, whose dot is `dot`. Considers
+    /// only writes that the read may have observed.
     pub fn gone_by(&self, number: usize, dot: Dot, known: &Known) -> Option<&Write<'a>> {
         let write = &self.writes[number];
         let is_it = |by: usize| {
@@ -196,8 +196,8 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the indices of the writes whose versions were in the response that supplied this write's context.
-    /// Assumes that this was the last response to carry the context before the write started. Responses to the same
-    /// client take precedence.
+    /// Assumes that the context came from the last response that carried it before the write started. Responses to the
+    /// writing client take precedence.
     fn found(&self, number: usize) -> &[usize] {
         let write = &self.writes[number];
         write.found.get_or_init(|| {

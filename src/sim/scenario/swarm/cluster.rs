@@ -74,11 +74,12 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         let prefixes = Value::Array(prefixes.collect());
         percent(draws, 30).then_some(prefixes)
     });
-    // If each key has only one replica, lost data cannot be repaired, so faults must remain restricted.
+    // If each key has only one replica, lost data cannot be recovered, so faults must remain restricted.
     draft.set("run", "unrestricted", |draws| (percent(draws, 5) && n > 1).then_some(Value::Boolean(true)));
     let millis = Duration::from_millis;
     let gossip = draft.span("cluster", "gossip_every", |draws| log_span(draws, millis(50), millis(1_000)));
-    // In a large cluster, a watcher receives a direct heartbeat only every fourth round, so the timeout must be longer.
+    // In a large cluster, a watcher receives a direct heartbeat only every fourth round, so the suspicion timeout must
+    // be longer.
     let rounds = if nodes > WATCHED as u64 { 5 } else { 3 };
     draft.set("cluster", "suspect_after", |draws| Some(span(gossip.saturating_mul(rounds + draws.below(5)))));
     let exchange =
@@ -154,8 +155,8 @@ fn draw_settle(draft: &mut Draft, size: &Size) {
     draft.set("run", "settle", |_| Some(span(Duration::from_millis(settle))));
 }
 
-/// For half of all seeds, randomises about a third of the limits. Small limits exercise the code paths that run when a
-/// limit is reached.
+/// For half of all seeds, randomises about a third of the limits. Small values exercise the code that enforces the
+/// limits.
 fn draw_limits(draft: &mut Draft) {
     let is_limited = percent(&mut draft.stream("limits", "any", 0), 50);
     for limit in limits::all().filter(|_| is_limited) {

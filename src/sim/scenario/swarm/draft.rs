@@ -26,7 +26,7 @@ const ORDER: [&str; 13] = [
     "expect",
 ];
 
-/// A scenario file that is being generated at random.
+/// A partially generated random scenario file.
 pub struct Draft {
     seed: u64,
     /// The values set in the file, plus those generated so far.

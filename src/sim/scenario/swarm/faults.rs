@@ -26,8 +26,7 @@ pub fn draw(draft: &mut Draft, duration: Duration) {
     if draft.made.contains_key("rates") {
         return;
     }
-    // Each fault kind is drawn independently, so that adding a new kind to the simulator does not change the other
-    // draws.
+    // Each fault kind is drawn independently, so adding a kind to the simulator does not change the other draws.
     let expected = draft.stream("rates", "kinds", 0).below(KINDS_MAX + 1) as u32;
     let mut rates = Table::new();
     for kind in FaultKind::DRAWN {

@@ -34,7 +34,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     }
     if !faults.is_empty() {
         let mut draws = draft.stream("fault", "abort", 0);
-        // Most changes are brief, so the operator needs several attempts to catch one in progress.
+        // Most membership changes are brief, so the operator needs several attempts to catch one in progress.
         for _ in 0..if percent(&mut draws, 25) { 8 } else { 0 } {
             let node = draws.below(size.nodes) as i64;
             faults.push(change("abort", at(&mut draws, duration), node));

@@ -8,9 +8,9 @@ use super::draft::Draft;
 use super::draws::{log_span, number, percent, span};
 use crate::base::time::Duration;
 
-/// For `share` percent of seeds, turns the last few nodes into spares. Founders never become spares. CPUs are slow in
-/// such a world, so a few requests are enough to overload them. `has_clients` is true if the file configures its own
-/// clients.
+/// For `share` percent of seeds, turns the last few nodes into spares. Founders never become spares. A world with
+/// spares has slow CPUs, so a few requests are enough to overload the nodes. `has_clients` is true if the file
+/// configures its own clients.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool, share: u32) {
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer).unwrap_or(1).max(1);
     let room = size.nodes.saturating_sub(founders as u64);
@@ -20,7 +20,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: boo
     if draft.get("cluster", "spares").and_then(Value::as_integer).unwrap_or(0) == 0 {
         return;
     }
-    // Steps must be fast enough that a node handling only gossip is mostly idle.
+    // Steps must be fast enough that gossip alone leaves a node mostly idle.
     let slowest = Duration::from_millis(2).min(size.gossip.divided(100));
     draft.set("cluster", "step", |draws| Some(span(log_span(draws, slowest.divided(2), slowest))));
     for (key, longest) in [("grow_after", duration.divided(10)), ("shrink_after", duration.divided(4))] {

@@ -1,10 +1,10 @@
 //! Storms: small, short-lived worlds in which many faults strike in quick succession while clients contend for a few
 //! keys.
 //!
-//! Triggering a race takes a fault within milliseconds of a request, and often a second fault before the cluster has
+//! Triggering a race requires a fault within milliseconds of a request, and often a second fault before the cluster has
 //! recovered from the first. Independent faults in a long run rarely coincide in this way. A storm is far cheaper to
-//! simulate than a long run and spends all of its time in such situations. Most seeds therefore produce storms; the
-//! others cover large clusters, large values and long quiet periods.
+//! simulate than a long run and produces such coincidences constantly. Most seeds therefore produce storms; the others
+//! cover large clusters, large values and long quiet periods.
 
 pub mod disks;
 pub mod faults;
@@ -22,7 +22,7 @@ use crate::base::time::Duration;
 
 /// The percentage of seeds that produce a storm.
 const SHARE: u32 = 90;
-/// The settings that let a client group override the cluster's consistency.
+/// The settings that let a client group override the cluster's consistency levels.
 const LEVELS: [&str; 7] = ["r", "w", "pr", "pw", "dw", "zones", "sloppy"];
 const PLAIN: &[&str] = &["get", "update", "put", "add", "delete", "recreate", "stale"];
 const TYPED: &[&str] = &["incr", "sadd", "srem", "clash"];
@@ -41,7 +41,7 @@ pub fn draw_settings(draft: &mut Draft) {
     let nodes = draft.number("cluster", "nodes", |draws| pick(draws, &[2, 3, 3, 3, 4, 4, 5, 5, 5, 6, 6]));
     draft.set("cluster", "n", |draws| Some(number(pick(draws, &[1, 2, 3, 3, 3, 3, 3, 3, 3, 5]).min(nodes))));
     draft.set("cluster", "gossip_every", |draws| Some(span(log_span(draws, millis(50), millis(250)))));
-    // A short timeout also shortens the budget's minimum interval between faults that damage different disks.
+    // A short timeout also shortens the interval that the fault budget requires between faults on different disks.
     draft.set("cluster", "request_timeout", |draws| Some(span(log_span(draws, millis(200), millis(1_000)))));
     draft.set("cluster", "sloppy", |draws| Some(Value::Boolean(percent(draws, 55))));
     draft.set("network", "duplication", |draws| {
@@ -54,8 +54,8 @@ pub fn draw_settings(draft: &mut Draft) {
     });
 }
 
-/// Raises the request rate of the drawn client groups and concentrates their requests on a few small keys, usually of
-/// one kind.
+/// Raises the request rate of the drawn client groups and concentrates their requests on a few keys with small values.
+/// The keys are usually all of one kind.
 pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
     let mut draws = draft.stream("storm", "clients", 0);
     let kinds = [PLAIN, PLAIN, PLAIN, PLAIN, STRONG, STRONG, STRONG, TYPED, TYPED, &[]];
@@ -94,7 +94,8 @@ pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
     }
 }
 
-/// Returns R = W = 1, usually with one stricter condition. A second condition could mask a bug in the first.
+/// Returns R = W = 1, usually with one stricter requirement. A second requirement could mask a failure to enforce the
+/// first.
 fn levels(draws: &mut Stream, size: &Size) -> Table {
     let mut levels: Table = ["r", "w"].map(|key| (String::from(key), number(1))).into_iter().collect();
     match pick(draws, &["pr", "pw", "dw", "zones", "r", "w", ""]) {

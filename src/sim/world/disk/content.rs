@@ -1,4 +1,4 @@
-//! The bytes of a simulated file, stored in chunks. Copies of the file share each chunk until one of them modifies it.
+//! The bytes of a simulated file, stored in chunks. Chunks are shared between clones and copied on write.
 
 use core::fmt;
 use core::hash::{Hash, Hasher};
@@ -12,8 +12,8 @@ pub const SECTOR: u64 = 512;
 /// The size of every chunk except the last, in bytes. After a sync, the last chunk is shared, so the next append must
 /// copy it. Small chunks keep this copy cheap.
 const CHUNK: u64 = 4 << 10;
-/// The number of chunks in every group except the last. Every sync clones a file, and a clone copies only one pointer
-/// per group.
+/// The number of chunks in every group except the last. Every sync clones a file, and grouping reduces the cost to one
+/// pointer copy per group.
 const GROUP: usize = 64;
 
 type Chunk = Arc<Vec<u8>>;

@@ -58,7 +58,7 @@ impl Damage {
     }
 }
 
-/// The files that can be damaged.
+/// The files that a fault may damage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Files {
     /// Only tables. A node might not read the damaged part for a long time.

@@ -16,7 +16,7 @@ use crate::sim::world::workload::plan::ClientPlan;
 use crate::sim::world::workload::{Client, LATENCY_MIN};
 
 impl World {
-    /// Adds a group of clients to a cloned world in which all other clients have stopped and all faults have ended.
+    /// Adds a group of clients to a cloned world after its original clients have stopped and all faults have ended.
     pub fn employ(&mut self, plan: ClientPlan) {
         let (first, group) = (self.clients.len() as u32, self.scenario.clients.len());
         let client = |place| Client::new(first + place, group, place, &plan, self.seed);

@@ -106,7 +106,7 @@ impl World {
         self.strike(node);
         self.crash(node, Unsynced::Lost);
         self.hosts[node].harmed = self.hosts[node].disk.is_damaged();
-        // An old copy has an effect even if it replaces an empty disk.
+        // Restoring an old copy has an effect even if the copy replaces an empty disk.
         self.effects[index].effective = amount > 0 || self.hosts[node].disk.used() > 0;
         self.effects[index].amount = amount;
     }

@@ -69,7 +69,7 @@ impl World {
         self.observations.push(Observation::OrderDue { fault: index });
     }
 
-    /// Makes the order in the fault at `index` due again after a delay.
+    /// Schedules a retry of the operator's order for the fault at `index`.
     pub fn repeat_order(&mut self, index: usize) {
         self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
     }
@@ -85,7 +85,7 @@ impl World {
         self.calm
     }
 
-    /// Returns the index of the operator's latest order to change N, which supersedes all earlier ones.
+    /// Returns the index of the operator's latest order to change N. That order supersedes all earlier ones.
     pub fn last_order_of_n(&self) -> Option<usize> {
         let orders =
             (0..self.faults.len()).filter(|&index| self.faults[index].action.kind() == FaultKind::Replicas);
@@ -105,8 +105,8 @@ impl World {
         )
     }
 
-    /// Assigns `target` to a fault that is waiting for a target. The fault then starts immediately. If `target` is
-    /// `None`, the fault is cancelled.
+    /// Assigns `target` to a waiting fault, which then starts immediately. If `target` is `None`, the fault is
+    /// cancelled.
     pub fn aim(&mut self, index: usize, target: Option<usize>) {
         self.waiting_aims.retain(|waiting| *waiting != index);
         if let Some(target) = target {
@@ -165,7 +165,8 @@ impl World {
         self.begin_calm();
     }
 
-    /// Like [`World::calm_down`], but schedules a separate event, which the debugger and explanations can show.
+    /// Like [`World::calm_down`], but schedules a separate event, which can be shown in the debugger or in an
+    /// explanation.
     pub fn calm_next(&mut self) {
         self.queue.schedule(self.now, Event::Calm);
     }

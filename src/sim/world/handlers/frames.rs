@@ -58,7 +58,7 @@ impl World {
                 return lost;
             }
             let course = self.timing.choose(subject, self.now, drawn, self.scenario.network.latency_min);
-            // In the calm phase, frames are never lost or duplicated, even if the scenario lists such a choice.
+            // In the calm phase, frames are never lost or duplicated, even if a listed timing choice says otherwise.
             if self.calm { Course::taking(course.takes) } else { course }
         })
     }

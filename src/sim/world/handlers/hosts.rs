@@ -56,8 +56,7 @@ impl World {
         }
     }
 
-    /// Drops an input because the queue is full. A client's request is refused, whereas a peer's frame is dropped
-    /// silently.
+    /// Drops an input because the queue is full. A client gets a refusal, but a peer is not notified.
     fn turn_away(&mut self, input: &Input) {
         if let Input::Client { tag, .. } = input {
             let (client, ordinal) = ((tag.0 >> 32) as u32, tag.0 as u32);

@@ -19,11 +19,11 @@ use crate::storage;
 const CRASH_WITHIN: Duration = Duration::from_secs(1);
 /// The delay before the supervisor restarts a node that stopped because of a disk problem.
 const SUPERVISED: Duration = Duration::from_secs(2);
-/// A crash strikes after a random number of steps or disk operations. This is the exclusive upper bound.
+/// The exclusive upper bound on the random number of steps or disk operations before a crash strikes.
 const STEPS: u64 = 64;
 /// The corresponding bound for job slices.
 const SLICES: u64 = 16;
-/// The interval between attempts to close a node.
+/// The interval between attempts to shut down a node.
 const CLOSE_AGAIN: Duration = Duration::from_millis(1);
 
 impl World {
@@ -47,7 +47,7 @@ impl World {
         self.queue.schedule(self.now + CRASH_WITHIN, Event::Strike { index });
     }
 
-    /// Returns whether a doomed node crashes now instead of performing its next action.
+    /// Returns whether a node with a pending crash should crash now instead of performing its next action.
     pub(super) fn dies(&mut self, node: usize, at: Moment) -> bool {
         match &mut self.hosts[node].doomed {
             Some(doom) if doom.moment == at => {
@@ -73,7 +73,7 @@ impl World {
         }
     }
 
-    /// Crashes a doomed node in the middle of a step, before any of that step's messages are sent.
+    /// Triggers a node's pending crash in the middle of a step, before any of that step's messages are sent.
     pub(super) fn strike_within(&mut self, node: usize) {
         self.scratch.outbox = Outbox::default();
         self.strike(node);
@@ -86,8 +86,8 @@ impl World {
     }
 
     /// Shuts down a node and terminates its process. As in the real runtime, the node first drains its input queue. The
-    /// node cannot shut down while it is paused or while a fault blocks its disk syncs. If the node is also doomed to
-    /// crash, the crash comes first.
+    /// node cannot shut down while it is paused or while a fault blocks its disk syncs. If the node also has a pending
+    /// crash, the crash occurs first.
     pub(super) fn close(&mut self, index: usize, node: usize) {
         let host = &mut self.hosts[node];
         if !host.is_up() {

@@ -1,11 +1,12 @@
-//! Frames from superseded processes. Such a frame must not change the state of a node that knows of the newer process.
+//! Frames from superseded processes. Such a frame must not change a node's state once the node knows of the newer
+//! process.
 //!
-//! The damage that such a frame can do is rarely visible from outside the node. For example, the frame may acknowledge
-//! a write that was on disk when the frame was sent but has since been lost. Before delivering such a frame, the world
-//! therefore clones the receiver and gives the clone a wake-up instead of the frame. If the receiver reports a stale
-//! frame, the receiver and its clone must be in the same state and must have sent the same number of messages. Gossip
-//! messages are excluded, because the receiver may respond to a stale frame with gossip: this is how a node that has
-//! lost its disk learns of its earlier, higher generation.
+//! A stale frame may, for example, acknowledge a write that was on disk when the frame was sent but has since been
+//! lost. The resulting damage is rarely visible from outside the node, so before delivering a stale frame, the world
+//! clones the receiver and gives the clone a wake-up instead of the frame. If the receiver reports a stale frame, the
+//! receiver and its clone must be in the same state and must have sent the same number of messages. Gossip messages are
+//! excluded, because the receiver may respond to a stale frame with gossip: this is how a node that has lost its disk
+//! learns of its earlier, higher generation.
 
 use std::boxed::Box;
 use std::format;

@@ -1,4 +1,4 @@
-//! Records observations about the replies and messages that nodes send, because the judge could not recover them later.
+//! Records details of nodes' replies and messages that the judge could not reconstruct later.
 
 use crate::node::message::Message;
 use crate::node::request::Outcome;

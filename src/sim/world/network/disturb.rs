@@ -1,7 +1,7 @@
 //! Faults that degrade links without cutting them.
 //!
-//! Each fault has its own random stream for each link. Every frame consumes the same number of values from this stream,
-//! so adding or intensifying a fault does not change the draws for the network or for other faults.
+//! Each fault has its own random stream for each link. Every frame consumes the same number of values from its link's
+//! stream, so adding or intensifying a fault does not change the draws for the network or for other faults.
 
 use std::collections::BTreeMap;
 use std::format;

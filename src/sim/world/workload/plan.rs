@@ -24,7 +24,7 @@ pub struct ClientPlan {
     pub pace: Pace,
     pub value_min: u32,
     pub value_max: u32,
-    /// The distribution of value sizes. The first item corresponds to the smallest size.
+    /// The distribution of value sizes. Its first item corresponds to the smallest size.
     pub value_choice: Choice,
     /// How long a client waits for a response.
     pub timeout: Duration,
@@ -36,8 +36,8 @@ pub struct ClientPlan {
     pub strong: StrongPrefixes,
     /// The consistency options for each request. Unset options fall back to the node's defaults.
     pub options: Options,
-    /// Whether a get carries the context of everything its client has seen for the key, so that the response never
-    /// contains older data.
+    /// Whether a get carries the context of everything its client has seen for the key, so that the response is never
+    /// older than what the client has seen.
     pub sessions: bool,
     /// The maximum number of retries for a write with an unknown outcome. Each retry reuses the first attempt's ID and
     /// goes to a different node. If the limit is nonzero, every write has an ID.
@@ -187,6 +187,6 @@ pub enum Coordinators {
     Any,
     /// Always the same node.
     Home,
-    /// The same node until an operation fails, then a different one.
+    /// The same node until an operation fails, at which point the client picks a node at random.
     Failover,
 }

@@ -251,8 +251,8 @@ fn an_open_loop_keeps_its_rate_when_responses_are_slow() {
         assert!(operation.start == at && operation.due <= at);
         client.end(&plan, CLUSTER, &operation, &End::Rejected(None));
     }
-    // Each interval is exponentially distributed with a mean of 10 ms, so the sum of 10,000 intervals has a mean of 100
-    // s and a standard deviation of 1 s.
+    // Each interval is exponentially distributed with a mean of 10 ms, so the sum of 10,000 intervals has a mean of
+    // 100 s and a standard deviation of 1 s.
     assert!((97..103).contains(&(at.0 / 1_000_000_000)), "{at}");
     // A response takes half a second. The actions that became due in the meantime start late, as soon as the response
     // arrives.

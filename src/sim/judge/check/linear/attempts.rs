@@ -30,7 +30,7 @@ pub fn windows(operations: &[&Operation]) -> Vec<Option<Window>> {
             // If the store has forgotten the request, each attempt may have taken effect.
             windows[place] = (!is_remembered).then_some((operations[place].start.0, None));
         }
-        // Even then, the response to the last attempt may report the effect of the first.
+        // The last attempt's response may report the first attempt's effect, even if the request was forgotten.
         windows[last] = Some((start, end));
     }
     windows

@@ -4,8 +4,8 @@
 //! The state is a set of sibling values. A put without a context replaces all of these values, as in a plain register.
 //! A put with a context replaces the values that the context covers, and the new value becomes a sibling of the rest. A
 //! delete replaces values in the same way but adds none. A compare-and-set succeeds only if the set contains exactly
-//! the expected value. If the operation expects no value, the set must be empty. A get returns exactly the values in
-//! the set. A history without contexts is judged as a register history.
+//! the expected value. If it expects the key to have no value, the set must be empty. A get returns exactly the values
+//! in the set. A history without contexts is judged as a register history.
 //!
 //! Versions are identified by their values. If a value is written twice, the judgement is reliable only for histories
 //! in which contexts do not matter.
@@ -50,7 +50,7 @@ pub enum Op {
 #[derive(Clone, Debug)]
 pub enum Replaces {
     All,
-    /// The versions that a context covers: those that its clock covers, and those in the response that supplied the
+    /// The versions that a context covers: those covered by its clock, and those in the response that supplied the
     /// context.
     Seen(Clock, BTreeSet<Version>),
 }

@@ -3,8 +3,8 @@
 //!
 //! Every response identifies the *revision* that the operation read or created, and each change gives the key a higher
 //! revision. The order of all known revisions is therefore fixed, and the search only has to determine which unanswered
-//! writes took effect. Such a write created either the next known revision or a *hidden* one, which appears in no
-//! response.
+//! writes took effect. An unanswered write that took effect created either the next known revision or a *hidden* one,
+//! which appears in no response.
 
 #[cfg(test)]
 mod tests;
@@ -137,8 +137,8 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Spa
 
 impl Register {
     /// Returns a delete for each value that may have expired. Like an unanswered write, such a delete may take effect
-    /// at any time after the value's lifetime ends, or never. Values that a conditional write is known to have replaced
-    /// are omitted.
+    /// at any time after the value's lifetime ends, or never. A value gets no such delete if a conditional write is
+    /// known to have replaced it.
     fn expiries(&mut self, operations: &[&Operation], spans: &[Span<Op>]) -> Vec<Span<Op>> {
         let replaced = spans.iter().filter_map(|span| match span.op {
             Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), .. } => {

@@ -15,14 +15,14 @@
 //!   the history.
 //! - An operation with no side effects (a read) takes effect as soon as the state is consistent with its result. If any
 //!   linearization exists, so does one in which reads take effect this early.
-//! - The search never leaves a state that a later read must observe and that cannot recur ([`Object::may_leave`]).
-//! - A write that is never observed takes effect, if at all, just before another write that erases it
-//!   ([`Object::is_unseen`]).
+//! - The search never leaves a state if a later read must observe it and the state cannot recur
+//!   ([`Object::may_leave`]).
+//! - An unobserved write takes effect, if at all, just before another write erases it ([`Object::is_unseen`]).
 //!
 //! An operation that never completes may take effect at any time after its start, or not at all. It keeps its slot
 //! until the end of the history. The running time is linear in the length of the history if few writes are open
-//! simultaneously. In the worst case, it is exponential in the number of open writes (the problem is NP-complete), so
-//! the number of stored configurations is capped.
+//! simultaneously. In the worst case, the time is exponential in the number of open writes (the problem is
+//! NP-complete), so the number of stored configurations is capped.
 
 use core::hash::Hash;
 use std::vec;
@@ -56,7 +56,8 @@ pub trait Object {
     fn erases(&self, op: &Self::Op) -> bool;
 }
 
-/// An operation and the interval during which it was open. A span precedes every span that starts after it ends.
+/// An operation and the interval during which it was open. One span precedes another if it ends before the other
+/// starts.
 #[derive(Clone, Debug)]
 pub struct Span<Op> {
     pub op: Op,
@@ -280,7 +281,7 @@ impl<'a, O: Object, const W: usize> Search<'a, O, W> {
     }
 
     /// Lists the operations that can take effect next. If the `needed` operation is a write, it is the most promising
-    /// candidate. If it is a read, the best candidates are the writes that make its result possible, in order of
+    /// candidate. If `needed` is a read, the best candidates are the writes that make its result possible, in order of
     /// completion.
     fn fork(&mut self, needed: u32) {
         let spans = self.spans;

@@ -300,8 +300,8 @@ fn a_delete_without_a_response_may_have_erased_a_value_that_was_never_read() {
     assert_eq!(held(&history), Held::Broken);
 }
 
-/// Tries every order of every subset of the operations. This is slow, but it follows directly from the definition of
-/// linearizability.
+/// Tries every order of every subset of the operations. This approach is slow, but it follows directly from the
+/// definition of linearizability.
 fn tried<O: Object>(object: &mut O, spans: &[Span<O::Op>], state: O::State, taken: &mut Vec<bool>) -> bool {
     let open = |taken: &[bool], number: usize| !taken[number] && spans[number].end.is_some();
     if !(0..spans.len()).any(|number| open(taken, number)) {
@@ -391,14 +391,14 @@ fn a_retried_request_takes_effect_only_once() {
     };
     assert_eq!(held(&with_retries(&after("get 2"))), Held::Holds);
     assert_eq!(held(&with_retries(&after("get 1"))), Held::Broken);
-    assert_eq!(held_of(&after("get 1")), Held::Holds, "without an identifier, these are two requests");
+    assert_eq!(held_of(&after("get 1")), Held::Holds, "puts without an ID should be separate requests");
 }
 
 #[test]
 fn a_request_may_take_effect_again_after_the_store_has_forgotten_it() {
     let twice = [(0, "put 1", 1, 0), (1, "get 1", 2, 3), (0, "put 1", 900, 901), (1, "get 1", 902, 903)];
     let mut history = with_retries(&twice);
-    // Both put attempts also count towards `DONE_MAX`.
+    // The two put attempts also count towards `DONE_MAX`.
     for number in 0..DONE_MAX as u64 - 1 {
         assert_eq!(held(&history), if number == 0 { Held::Holds } else { Held::Broken });
         let delete = operation(2, "del", 10 + 2 * number, 11 + 2 * number);

@@ -1,7 +1,7 @@
-//! Disks that refuse work during a storm.
+//! Disk faults during a storm: full disks, I/O errors and stalls.
 //!
-//! The other replicas usually mask such a fault. It matters most when the cluster is relying on that disk to recover
-//! from something else, so each fault starts close to one of the storm's other faults.
+//! The other replicas usually mask a disk fault. Such a fault matters most when the cluster needs the affected disk to
+//! recover from another failure, so each disk fault starts at about the same time as one of the storm's other faults.
 
 use std::format;
 use std::string::String;
@@ -32,7 +32,7 @@ const KINDS: [(&str, u32, Details); 3] = [
     ("stall", 15, |_| String::new()),
 ];
 
-/// Adds the faults to the draft. All times in this file are in milliseconds.
+/// Adds disk faults to the draft. All times in this file are in milliseconds.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     let streams = KINDS.map(|(kind, ..)| draft.stream("storm", kind, 0));
     let Some(Value::Array(faults)) = draft.made.get_mut("fault") else { return };

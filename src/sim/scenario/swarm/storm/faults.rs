@@ -34,7 +34,7 @@ enum Blow {
     Replicas,
 }
 
-/// Each kind of blow, with the percentage of storms that use it.
+/// Each kind of blow (a fault or a group of related faults), with the percentage of storms that use it.
 const BLOWS: [(Blow, u32); 14] = [
     (Blow::Partition, 70),
     (Blow::Crash, 35),
@@ -58,7 +58,7 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     let is_used =
         |&(blow, share): &(Blow, u32)| percent(&mut draft.stream("storm", &format!("{blow:?}"), 0), share);
     let mut blows: Vec<Blow> = BLOWS.into_iter().filter(is_used).map(|(blow, _)| blow).collect();
-    // N may fall to 1, in which case lost data cannot be repaired.
+    // Unrestricted runs never change N, because N could fall to 1, making lost data unrecoverable.
     blows.retain(|blow| !matches!(blow, Blow::Replicas) || draft.get("run", "unrestricted").is_none());
     if blows.is_empty() || end < SHORTEST || size.nodes < 2 {
         return;
@@ -95,7 +95,8 @@ fn describe(blow: Blow, at: u64, left: u64, nodes: u64, draws: &mut Stream) -> S
     let mut order: Vec<String> = (1..=nodes).map(|node| format!("n{node}")).collect();
     draws.shuffle(&mut order);
     let (some, others) = order.split_at(1 + draws.below(nodes - 1) as usize);
-    // Nodes restart quickly, while their earlier frames are still in flight. Other faults outlast failure detection.
+    // Nodes restart quickly, while their earlier frames are still in flight. Other faults last long enough to be
+    // detected.
     let (brief, long) = (log(draws, 8, 1_000).min(left), log(draws, 128, 4_000).min(left));
     let briefly = format!("at = '{at}ms', for = '{brief}ms'");
     let (lasting, node) = (format!("at = '{at}ms', for = '{long}ms'"), format!("node = '{}'", order[0]));
