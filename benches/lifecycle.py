@@ -113,13 +113,25 @@ def received(number):
     return sum(map(int, re.findall(r"bytes_received:(\d+)", sockets)))
 
 
+def disk_speed(megabytes=300):
+    """Returns the rate at which the disk writes and syncs one large file, in MB/s."""
+    block, began = os.urandom(1_000_000), time.monotonic()
+    with tempfile.TemporaryFile(dir=folder) as file:
+        for _ in range(megabytes):
+            file.write(block)
+        file.flush()
+        os.fdatasync(file.fileno())
+        return megabytes / (time.monotonic() - began)
+
+
 def join(keys=300_000):
+    print(f"the disk writes {disk_speed():.0f} MB/s")
     form(3)
     data = ["--keys", keys, "--value-bytes", 1000, "--node", address(1), "--node", address(2)]
     result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
-    time.sleep(10)
     load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
     for number, has_clients in [(3, False), (4, True)]:
+        time.sleep(15)  # lets compactions and the removal of moved data finish
         if has_clients:
             print("before:", p99([result(bench(*load)) for _ in range(10)]))
         start(number)

@@ -180,7 +180,7 @@ mod tests {
         foreground.begin_round(false);
         let mut idle = foreground.clone();
         assert!(foreground.note_transfer());
-        assert!(!foreground.note_transfer(), "only measured strain should slow down later pages");
+        assert!(!foreground.note_transfer(), "only a measured rise in latency should slow down later pages");
         idle.begin_round(false);
         assert!(!idle.note_transfer());
     }

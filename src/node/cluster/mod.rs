@@ -583,7 +583,7 @@ impl Cluster {
         self.view.invariants()?;
         holds(
             !self.layout().is_newer_than(self.layout_heard),
-            "no layout in force is newer than the newest reported",
+            "the current layout is no newer than the newest reported layout",
         )
     }
 }
