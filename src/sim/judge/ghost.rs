@@ -223,13 +223,10 @@ impl Ghost {
             Some((number, remains::of_disk(host, disk.without_unreadable())?))
         });
         let mut remains: Vec<(usize, Remains)> = remains.collect();
-        let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
-        for (_, key, clock) in remains.iter_mut().flat_map(|(_, remains)| remains.hints()) {
-            hinted.entry(key).or_default().push(clock);
-        }
+        let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
+        let hinted = hints(&mut remains, &mut live);
         let mut lost = Losses::default();
         let placement = newest_placement(world);
-        let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
         for (key, Told { writes, seen }) in self.told(world) {
             // A former replica may still hold the key's data, but no request reads that copy.
             let is_used = |number: usize| {
@@ -325,6 +322,27 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
         Some((number, remains::after_kill(host, disk).filter(is_lasting)))
     });
     stores.collect()
+}
+
+/// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store has it
+/// too.
+fn hints(
+    remains: &mut [(usize, Remains)],
+    live: &mut BTreeMap<usize, Option<Remains>>,
+) -> BTreeMap<Bytes, Vec<Clock>> {
+    let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
+    for (number, remains) in remains {
+        let readable = live.get_mut(number).map(|live| live.as_mut().map(Remains::hints).unwrap_or_default());
+        for (target, key, clock) in remains.hints() {
+            let is_same = |other: &(NodeId, Bytes, Clock)| {
+                other.0 == target && other.1 == key && other.2.descends(&clock)
+            };
+            if readable.as_ref().is_none_or(|readable| readable.iter().any(is_same)) {
+                hinted.entry(key).or_default().push(clock);
+            }
+        }
+    }
+    hinted
 }
 
 /// Returns the placement under the newest layouts known to any running node.
