@@ -14,7 +14,7 @@ fmt:
 clippy:
     cargo clippy --all-targets --all-features -- -D warnings
 
-# Compile only the core to verify that it does not depend on the standard library.
+# Compile the core on its own to verify that it does not depend on the standard library.
 pure:
     cargo check --lib --no-default-features
 

@@ -4,7 +4,7 @@
 //!
 //!     cargo bench --features compare --bench against_etcd -- [ROUNDS] [SECONDS]
 //!
-//! Needs Linux and `etcd`. To measure a different build of `kvnode`, set `KVNODE` to its path.
+//! The benchmark requires Linux and `etcd`. To measure a different build of `kvnode`, set `KVNODE` to its path.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -61,7 +61,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Returns the CPU time of all threads, in microseconds.
+    /// Returns the total CPU time of all server threads, in microseconds.
     fn busy(&self) -> f64 {
         let tasks = self.0.iter().flat_map(|child| fs::read_dir(format!("/proc/{}/task", child.id())));
         let texts =
@@ -164,7 +164,7 @@ async fn redis(stream: &mut TcpStream, key: &str, is_read: bool) -> Result<()> {
     if reply[0] == b'-' { Err(String::from_utf8_lossy(&reply).into()) } else { Ok(()) }
 }
 
-/// Returns the keys for a connection.
+/// Returns the keys that connection `number` uses.
 async fn keys(store: Store, number: u64) -> Result<Vec<String>> {
     let prefix = if store == Store::Plain { "normal:" } else { "strong:" };
     let keys = (0..KEYS).map(|key| format!("{prefix}{key:05}"));

@@ -43,7 +43,7 @@ def end(number, how):
 
 
 def ask(number, line):
-    """Returns a node's reply as a string, or None."""
+    """Returns a node's reply as a string, or None on failure."""
     try:
         with socket.create_connection(("127.0.0.1", PORT + number)) as connection:
             connection.sendall(line.encode() + b"\r\n")

@@ -168,7 +168,7 @@ impl Table {
         Now { mono: self.now, wall: WallTime(self.now.0) }
     }
 
-    /// Advances the clock to the earliest wake-up time of any node, wakes that node, and delivers the resulting frames.
+    /// Advances the clock to the next wake-up time, wakes the node that is due, and delivers the resulting frames.
     fn pass(&mut self) {
         let wakes = self.nodes.iter().enumerate().filter_map(|(at, (node, _))| Some((node.next_wake()?, at)));
         let (at, node) = wakes.min().expect("nodes gossip");
@@ -280,8 +280,8 @@ impl Operation {
 
     /// Returns the minimum number of allocations that the operation needs across all nodes: one for each new piece of
     /// data that must outlive the current step. Fixed-size data can be stored in place, and multi-part data
-    /// needs only one allocation. The count excludes long-lived buffers and tables, which already exist, and the
-    /// client's key and value.
+    /// needs only one allocation. The count excludes the client's key and value, as well as long-lived buffers and
+    /// tables, which already exist.
     fn least_allocations(self, is_replica: bool) -> u64 {
         const KEY: u64 = 1;
         const VALUE: u64 = 1;

@@ -155,7 +155,7 @@ impl Loop {
     }
 
     /// Schedules a wake event for the next deadline, unless one is already scheduled for that time or earlier.
-    /// This mirrors [`World`].
+    /// [`World`] uses the same rule.
     fn arm(&mut self, me: usize) {
         let node = &mut self.nodes[me];
         let others = node.pending.iter().enumerate().filter(|&(to, _)| to != me);

@@ -37,7 +37,7 @@ use tokio::runtime::{Builder, Runtime};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const CACHE: u64 = 64 << 20;
-/// Like a busy node, the benchmark starts our engine's syncs and jobs once per batch of this many puts.
+/// The number of puts per batch. Like a busy node, the benchmark starts our engine's syncs and jobs once per batch.
 const BATCH: u64 = 256;
 const LONGEST_PUT: &str = "longest put, ms";
 const LONGEST_SYNC: &str = "longest bare fdatasync, ms";
@@ -464,7 +464,7 @@ fn main() {
     let mut results: Vec<[Figures; 2]> = Vec::new();
     for round in 0..rounds {
         let run = |(name, _): (&str, Open)| measure(name, entries, value_len, &folder);
-        // The engines take turns going first, because each run leaves I/O queued in the kernel, which slows down the
+        // The engines take turns going first, because the I/O that each run leaves queued in the kernel slows down the
         // next run.
         let figures = if round.is_multiple_of(2) {
             ENGINES.map(run)

@@ -27,8 +27,8 @@ impl Problem {
         Problem { message: message.into(), span: Some(span), allowed: Some(allowed.into()) }
     }
 
-    /// Formats the error like a compiler diagnostic, with the file name, line and column, a caret and the allowed
-    /// values. The result has no trailing newline. `text` is the file's contents.
+    /// Formats the error like a compiler diagnostic, with the file name, the position, a caret and the allowed values.
+    /// The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
         let title = Level::ERROR.primary_title(&*self.message);
         let allowed = self.allowed.as_ref().map(|allowed| format!("allowed: {allowed}"));
@@ -86,13 +86,13 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_value_is_read_as_the_toml_crate_reads_it() {
+    fn the_reader_matches_the_toml_crate_on_every_kind_of_value() {
         let text = "a = 'x'\n\"b\\u0021\" = \"\\t\"\nc = [-1_000, +7, 0xff, 0b11, 1.5e3, -inf, true]\n[[d.e]]\nf = {}";
         assert_eq!(read::<toml::Table>(text), Ok(text.parse().expect("valid TOML")));
     }
 
     #[test]
-    fn values_and_errors_have_their_own_positions() {
+    fn values_and_errors_carry_their_source_positions() {
         #[derive(Debug, serde::Deserialize)]
         struct Outer {
             inner: Inner,

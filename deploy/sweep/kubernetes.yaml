@@ -6,7 +6,7 @@
 # Then merge the results in any pod that mounts the volume: kvsim merge /results/*.jsonl
 #
 # The image must contain the `kvsim` binary, and its working directory must contain the `scenarios` directory. If a pod
-# is evicted, its replacement continues the shard (--resume). Exit code 2 indicates a usage error and fails the
+# is evicted, its replacement resumes the shard (--resume). Exit code 2 indicates a usage error and fails the
 # job immediately. Exit codes 1, 3, 4 and 5 mean that a scenario failed; the pod still counts as successful, because
 # `kvsim merge` reports such failures.
 apiVersion: v1

@@ -14,6 +14,6 @@
 #SBATCH --requeue
 set -u
 shards=8
-# The sweep stops before the job's time limit, which ensures that the results can be merged.
+# The sweep stops before the job's time limit so that the results can be merged.
 kvsim sweep scenarios/*.toml --seeds 0..10000 --jobs "$SLURM_CPUS_PER_TASK" --time 110m \
     --shard "$SLURM_ARRAY_TASK_ID/$shards" --results "sim-results/runs/shard-$SLURM_ARRAY_TASK_ID.jsonl" --resume

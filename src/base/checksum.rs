@@ -66,7 +66,7 @@ pub const fn mix(state: u64, word: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// Returns the hash of `state`, which is stable across builds; see [`StableHasher`].
+/// Returns a hash of `state` that is stable across builds; see [`StableHasher`].
 pub fn state_hash<T: Hash + ?Sized>(state: &T) -> u64 {
     let mut hasher = StableHasher::default();
     state.hash(&mut hasher);

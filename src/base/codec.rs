@@ -1,4 +1,4 @@
-//! The only module that uses the encoding library. Other modules call its functions, such as [`encode_into`] and
+//! The only module that uses the encoding library. Other modules call the wrappers here, such as [`encode_into`] and
 //! [`decode`], and derive the re-exported [`Encode`] and [`Decode`] traits. Replacing the library would therefore
 //! affect only this file. (Every format has its own version number, so old data would remain recognisable.)
 //!
@@ -77,7 +77,7 @@ pub fn decode_borrowed<'a, T: BorrowDecode<'a, ()>>(bytes: &'a [u8]) -> Result<T
     if used == bytes.len() { Ok(value) } else { Err(Malformed) }
 }
 
-/// Implements encoding for a type as a fixed number of integers, using its `to_integers` and `from_integers` functions.
+/// Encodes a type as a fixed number of integers, using the type's `to_integers` and `from_integers` functions.
 /// The bytes are the same as for a struct with these integers as its fields, but encoding and decoding are faster.
 macro_rules! encode_as_integers {
     ($type:ty) => {

@@ -166,7 +166,7 @@ mod tests {
         }
 
         #[test]
-        fn a_merged_generation_outdates_all_others(one in generation(), two in generation()) {
+        fn a_merged_generation_equals_or_outdates_each_input(one in generation(), two in generation()) {
             let merged = one.merged(two);
             prop_assert!([one, two].into_iter().all(|part| part == merged || merged.outdates(part)));
             prop_assert!(merged >= one.max(two) && merged.next(0) > merged && !merged.outdates(merged.next(0)));

@@ -73,7 +73,7 @@ const _: () = {
     assert!(VALUE_DEFAULT_MAX <= VALUE_MAX);
     // In addition to the values, a stored sibling set contains the siblings' dots and stamps (at most 40 bytes per
     // sibling), the clock (at most 60 bytes per actor or dot), the recent requests (at most 80 bytes per request) and
-    // the ballots (at most 40 bytes each). The parts of a typed value count as values, overhead included.
+    // the ballots (at most 40 bytes each). The parts of a typed value count as values, and so does their overhead.
     assert!(
         SIBLINGS_MERGED_MAX * 40 + 2 * ACTORS_MAX * 60 + DONE_MAX * 80 + (PROPOSERS_MAX + 2) * 40
             <= STORED_MAX - SIBLINGS_MERGED_BYTES_MAX

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use alloc::vec::Vec;
 
-    /// Golden values: a seed that revealed a bug years ago must still produce the same run.
+    /// A seed that revealed a bug years ago must still produce the same run.
     #[test]
     fn draws_match_their_golden_values() {
         let mut stream = Stream::new(42, "net.loss", 7);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn draws_stay_in_range_and_match_their_probability() {
+    fn draws_respect_the_given_range_or_probability() {
         let mut stream = Stream::new(1, "range", 0);
         assert!((0..1000).all(|_| stream.below(7) < 7));
         let hits = (0..100_000).filter(|_| stream.chance(Ppm(250_000))).count();

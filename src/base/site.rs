@@ -9,7 +9,7 @@ use crate::base::id::Zone;
 use crate::base::name::Name;
 
 /// The byte that separates the zone from the host in an encoded site. This byte never occurs in UTF-8, so a build
-/// without host support rejects a site that contains it instead of computing a different placement.
+/// without host support rejects any site that has a host instead of computing a different placement.
 const SEPARATOR: u8 = 0xff;
 
 /// A node's zone and the machine it runs on.

@@ -70,7 +70,7 @@ impl Duration {
     }
 }
 
-/// A description, for error messages, of the duration format used in files and on the command line.
+/// The duration format used in files and on the command line, as described in error messages.
 pub const SPANS: &str = "a whole number with a unit (ns, us, ms, s, m, h or d), such as 150ms or 20s";
 
 /// Formats the duration in the largest suitable unit, up to seconds: `1.5s`, `20ms`, `350us`, `7ns`.

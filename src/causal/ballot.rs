@@ -16,8 +16,8 @@ use crate::base::limits::PROPOSERS_MAX;
 ///
 /// Ballots are compared field by field, in declaration order, so every ballot issued after a layout change is higher
 /// than any issued before it. Suppose instead that the ordering ignored layouts and that an attempt with a high round
-/// number reached only one replica before the change. If the new replicas then agreed on a state in a lower round, a
-/// later proposer could mistake the earlier state for the newest.
+/// number reached only one replica before the layout changed. If the new replicas then agreed on a state in a lower
+/// round, a later proposer could mistake the earlier state for the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct RegisterBallot {
     /// The version of the newest layout in effect when the attempt started.
@@ -48,8 +48,8 @@ impl RegisterBallot {
 /// The ballots of a register's state.
 ///
 /// The state also lists the earlier changes that it builds on: the last change by each of the other proposers. A
-/// preempted proposer can therefore determine whether its own change took effect before others modified the register.
-/// As long as a single node proposes all changes, the list is empty.
+/// preempted proposer can therefore determine whether its own change took effect before other proposers modified the
+/// register. As long as a single node proposes all changes, the list is empty.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Accepted {
     /// The ballot under which the state was last accepted. Another proposer may have re-proposed the state under a

@@ -1,6 +1,6 @@
-//! The context token: an opaque string that encodes a clock of the writes that a client has seen. The client sends the
-//! token back with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode
-//! every reply as text.
+//! The context token: an opaque string that records which writes a client has seen. The client sends the token back
+//! with its next write. A token contains only letters, digits, `-` and `_`, because many clients decode every reply as
+//! text.
 //!
 //! The first letter of a token is its version. The rest is Base64 and holds the encoded [`Clock`] followed by a
 //! checksum (8 bytes, little-endian). The version is `t` if the key held a convergent type and `c` otherwise. The
@@ -29,7 +29,7 @@ const PLAIN: u8 = b'c';
 const TYPED: u8 = b't';
 const CHECKSUM_BYTES: usize = 8;
 
-/// Returns the token for a client that has seen the writes to `key` recorded in `clock`.
+/// Returns the token for `key`. `clock` records the writes that the client has seen.
 pub fn seal(cluster: ClusterId, key: &[u8], clock: &Clock) -> Bytes {
     seal_as(PLAIN, cluster, key, clock)
 }

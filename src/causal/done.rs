@@ -26,8 +26,8 @@ pub struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum Replaced {
     Nothing,
-    /// The versions that the client's context covers. These are the same on every coordinator. The payload is a
-    /// checksum of the context.
+    /// The versions that the client's context covers. They are the same on every coordinator. The payload is a checksum
+    /// of the context.
     Seen(u64),
     /// All versions that the coordinator had stored at the time.
     Held,
@@ -42,9 +42,9 @@ impl Entry {
     /// replaced.
     ///
     /// This attempt must be kept if it replaced a version that `other` did not: the write that replaced `other` did not
-    /// cover that version, so this attempt is its only remaining successor. The attempt must also be kept if the client
-    /// retried with a *new* context, because the client may have seen the result of its first attempt, in which case
-    /// the second attempt replaced the first.
+    /// cover that version, so this attempt is the version's only remaining successor. The attempt must also be kept if
+    /// the client retried with a *new* context, because the client may have seen the result of its first attempt, in
+    /// which case the second attempt replaced the first.
     fn goes_with(&self, other: &Entry) -> bool {
         match (self.replaced, other.replaced) {
             (Replaced::Nothing, Replaced::Nothing | Replaced::Held) => true,
@@ -103,10 +103,10 @@ impl Done {
     /// write that replaces one attempt is meant to replace all of them.
     ///
     /// The set of writes to drop grows monotonically as more writes are seen and replaced, and dropping one write never
-    /// causes another to be dropped. Writes can therefore be dropped after every merge: as long as no entry is evicted,
-    /// merges remain commutative, associative and idempotent. After an eviction, whether an attempt's result is dropped
-    /// may depend on merge order. Replicas still converge, because a version dropped by one replica disappears from all
-    /// the others.
+    /// causes another to be dropped. Dropping writes after every merge therefore keeps merges commutative, associative
+    /// and idempotent, as long as no entry is evicted. After an eviction, whether an attempt's result is dropped may
+    /// depend on merge order. Replicas still converge, because a version dropped by one replica disappears from all the
+    /// others.
     pub fn doomed(&self, is_replaced: impl Fn(Dot) -> bool) -> Vec<Dot> {
         let mut doomed = Vec::new();
         for (at, one) in self.0.iter().enumerate() {

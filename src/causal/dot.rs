@@ -37,9 +37,9 @@ impl Actor {
         Actor { node: self.node, epoch: self.epoch & !low(KEY_BITS) | chance as u32 & low(KEY_BITS) }
     }
 
-    /// Returns the spare actor, which the node uses while it cannot determine which writes it lost in a crash. A write
-    /// by a spare actor is not acknowledged until it is on the node's own disk, so the node always has all of that
-    /// actor's acknowledged writes.
+    /// Returns the spare actor. The node uses this actor while it cannot determine which writes it lost in a crash. A
+    /// write by a spare actor is not acknowledged until it is on the node's own disk, so the node always has all of
+    /// that actor's acknowledged writes.
     pub fn spare(self) -> Actor {
         Actor { node: self.node, epoch: self.epoch | SPARE }
     }
@@ -48,7 +48,7 @@ impl Actor {
         self.epoch & SPARE != 0
     }
 
-    /// Returns an actor for writes that `node` coordinates without being a replica of the key.
+    /// Returns an actor for `node` to use when it coordinates a write but is not a replica of the key.
     pub fn guest(node: NodeId, chance: u64) -> Actor {
         Actor { node, epoch: GUEST | chance as u32 & low(KEY_BITS + LIFE_BITS) }
     }
@@ -57,7 +57,7 @@ impl Actor {
         self.epoch & GUEST != 0
     }
 
-    /// Returns whether both actors belong to the same life of the same node and have the same role.
+    /// Returns whether the two actors belong to the same life of the same node and have the same role.
     pub fn shares_life(self, other: Actor) -> bool {
         self.node == other.node && self.epoch >> KEY_BITS == other.epoch >> KEY_BITS
     }

@@ -83,7 +83,7 @@ impl Siblings {
         }
     }
 
-    /// Sets the expiry time of the version with this dot.
+    /// Sets the expiry time of the version identified by `dot`.
     pub fn expire_at(&mut self, dot: Dot, until: Option<WallTime>) {
         if let Some(version) = self.version_mut(dot) {
             version.until = until;
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_expires_and_the_clock_still_covers_it() {
+    fn the_clock_still_covers_an_expired_value() {
         let siblings = value();
         assert!(siblings.is_live(WallTime(49)) && siblings.without_expired(WallTime(49)).is_none());
         assert!(!siblings.is_live(WallTime(50)));

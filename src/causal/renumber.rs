@@ -6,7 +6,7 @@
 //! removed. All replicas compute the same dots. Until every replica has renumbered its data, a merge may yield both
 //! copies of a write, but renumbering the result collapses them into one.
 //!
-//! A register loses its floor but keeps its counters, because they are revisions, which clients use as fencing tokens.
+//! A register loses its floor but keeps its counters (revisions), because clients use them as fencing tokens.
 
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_floor_never_covers_the_other_clusters_writes() {
+    fn a_floor_never_covers_writes_from_the_other_cluster() {
         let (mut kept, mut dissolved) = (holding("kept", write(1, 2)), holding("dissolved", write(2, 3)));
         kept.raise_floor(50);
         dissolved.raise_floor(9);

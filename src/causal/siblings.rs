@@ -115,7 +115,7 @@ impl<V: Value> SiblingsOf<V> {
         &self.parts
     }
 
-    /// Returns whether the key holds parts of a convergent type, or the record of a deleted counter.
+    /// Returns whether the key holds parts of a convergent type or the record of a deleted counter.
     pub fn is_typed(&self) -> bool {
         self.parts.iter().any(TypedPart::is_typed)
     }
@@ -125,7 +125,7 @@ impl<V: Value> SiblingsOf<V> {
         &self.done
     }
 
-    /// Returns the siblings for a key that the replica has no record of. The replica has received every write in all
+    /// Returns the siblings for a key that is absent from the replica. The replica has received every write in all
     /// series below `floor`, so any such write to this key must have been deleted.
     pub fn missing(floor: u32) -> SiblingsOf<V> {
         SiblingsOf { clock: Clock::of_floor(floor), ..SiblingsOf::EMPTY }
@@ -273,8 +273,8 @@ impl<V: Value> SiblingsOf<V> {
     /// The new version replaces the versions covered by `context` and becomes a sibling of the rest. The key's clock
     /// absorbs the context, because the write supersedes everything that the client saw, including writes that this
     /// replica never received. A write that replaces a counter leaves a record of the counter's totals (see
-    /// [`counter`](crate::causal::types::counter)). If the key may hold a counter, the coordinator must therefore
-    /// already have seen everything that the context covers.
+    /// [`counter`](crate::causal::types::counter)). The coordinator must therefore have seen everything that the
+    /// context covers if the key might hold a counter.
     pub fn after_put(&self, write: Write, context: Option<&Clock>, value: Option<Bytes>) -> (Siblings, Dot) {
         let replaced = match context {
             // Without a request ID, a retry cannot be detected, so there is nothing to record.
@@ -370,7 +370,7 @@ impl Siblings {
         dot
     }
 
-    /// Allocates the next dot for the write's actor, adds it to the clock and returns it.
+    /// Allocates and returns the next dot for the write's actor, and adds the dot to the clock.
     pub(in crate::causal) fn number(&mut self, write: Write) -> Dot {
         let dot = self.clock.next_dot(write.actor, write.above);
         self.clock.claim(dot);
@@ -386,7 +386,7 @@ impl Siblings {
         self.drop_replaced();
     }
 
-    /// Drops the results of all attempts at a request once any one of them has been replaced. Otherwise, a first
+    /// Drops the results of all attempts at a request once any of those results has been replaced. Otherwise, a first
     /// attempt that survived only on an isolated replica could reappear long after a later attempt was acknowledged and
     /// replaced.
     ///

@@ -1,7 +1,7 @@
 #![doc = include_str!("links.txt")]
 #![doc = include_str!("README.md")]
 
-/// Declares one module per manual page, containing only that page's text.
+/// Declares one module per manual page. Each module contains only the page's text.
 ///
 /// The pages link to each other through reference labels, which are defined at the bottom of each page so that they
 /// work on the web. Rustdoc reads the definitions in `links.txt` first, and the first definition of a label wins.

@@ -28,8 +28,8 @@ const KEPT_MAX: usize = 8;
 /// A sign of life: a generation and the last heartbeat seen in that generation.
 pub type Sign = (Generation, u64);
 
-/// One observer's accusation: the last sign of life that the observer saw, and when this node last received the
-/// accusation.
+/// One observer's accusation: the last sign of life that the observer saw, and the time at which this node last
+/// received the accusation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Voice {
     last: Sign,
@@ -98,8 +98,8 @@ impl Charges {
     }
 
     /// Returns the sign of life that this node's own accusation refers to: the second-highest one reported by the
-    /// observers, or the only one if there is a single observer. The highest is unsafe: a single malicious peer could
-    /// have forged it, and no genuine sign of life could then refute the accusation.
+    /// observers, or the only one if there is a single observer. Using the highest would be unsafe: one malicious peer
+    /// could have forged it, and no genuine sign of life could then refute the accusation.
     pub fn last(&self) -> Option<Sign> {
         let mut signs: alloc::vec::Vec<Sign> = self.by.values().map(|voice| voice.last).collect();
         signs.sort_unstable();

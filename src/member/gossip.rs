@@ -23,7 +23,7 @@ pub const ACCUSATIONS_MAX: usize = 64;
 chosen_limits! {
     /// Limits on outgoing messages.
     GossipLimits:
-    /// Members that a gossip message describes, besides its sender.
+    /// Members described in a gossip message, excluding the sender.
     gossip_news: usize = NEWS_MAX, 16 to NEWS_MAX;
     /// Members whose descriptions a gossip message requests.
     gossip_wanted: usize = WANTED_MAX, 8 to WANTED_MAX;

@@ -12,7 +12,7 @@ const WORST: u8 = 8;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Health(u8);
 
-/// The symptoms that a node has observed in itself during one gossip round.
+/// A node's own symptoms of poor health during one gossip round.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Symptoms {
     /// Whether the round started late, which means that the node was not scheduled in time.

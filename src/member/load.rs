@@ -70,8 +70,8 @@ pub struct ClusterLoad {
 }
 
 impl ClusterLoad {
-    /// Returns the desired cluster size for this load. A cluster at most doubles in one step and shrinks by one member
-    /// at a time.
+    /// Returns the desired cluster size for this load. In one step, a cluster can at most double in size or shrink by
+    /// one member.
     pub fn wanted(self) -> usize {
         let ClusterLoad { members, busy, fill, least, is_disturbed, has_hints } = self;
         let (load, fewer) = (busy.max(fill), members.saturating_sub(1));

@@ -34,9 +34,9 @@ impl Ring {
         self.0.len()
     }
 
-    /// Returns the members that `me` watches, sorted by ID: its nearest neighbours in both directions on the ring.
-    /// Neighbours that are `down` do not count towards [`WATCHED`], so a node watches another member in place of each
-    /// failed neighbour.
+    /// Returns the members that `me` watches, sorted by ID. They are its nearest neighbours in both directions on the
+    /// ring. Neighbours that are `down` do not count towards [`WATCHED`], so a node watches another member in place of
+    /// each failed neighbour.
     pub fn neighbours(&self, me: NodeId, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let here = place(me);
         let after = self.0.range(here..).chain(self.0.range(..here));

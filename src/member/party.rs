@@ -82,7 +82,7 @@ impl Party {
 }
 
 #[test]
-fn a_dead_node_is_declared_down_by_all_peers_and_recovers() {
+fn all_peers_detect_the_failure_and_recovery_of_a_node() {
     let mut party = Party::new(4);
     party.run(8, |_, _| true, |node| node != 3);
     assert!((0..3).all(|by| party.down(by, 3) && !party.usable(by, 3)));
@@ -91,7 +91,7 @@ fn a_dead_node_is_declared_down_by_all_peers_and_recovers() {
     assert!((0..3).all(|by| !party.down(by, 3) && party.usable(by, 3)));
 }
 
-/// The link between nodes 0 and 1 is broken. Each suspects the other until the other's heartbeats arrive via node 2.
+/// The link between nodes 0 and 1 is broken. Each suspects the other until node 2 relays their heartbeats.
 #[test]
 fn members_separated_by_a_broken_link_are_not_declared_down() {
     let mut party = Party::new(3);
@@ -99,9 +99,9 @@ fn members_separated_by_a_broken_link_are_not_declared_down() {
     assert!((0..3).all(|by| (0..3).all(|node| !party.down(by, node))));
 }
 
-/// Node 0 receives no heartbeats from node 2, either directly or through node 1, and is the only accuser.
+/// Node 0, the only accuser, receives no heartbeats from node 2, either directly or through node 1.
 #[test]
-fn in_a_cluster_of_three_one_observer_is_not_enough() {
+fn one_observer_is_not_enough_in_a_three_node_cluster() {
     let mut party = Party::new(3);
     for _ in 0..20 {
         party.now += EVERY;
@@ -116,8 +116,8 @@ fn in_a_cluster_of_three_one_observer_is_not_enough() {
     assert!(!party.usable(0, 2) && !party.down(0, 2), "node 2 must be suspected, but not declared down");
 }
 
-/// Node 1 learns from node 0 that node 2 is silent. Node 1 has not observed the silence itself, so it does not vouch
-/// for the accusation.
+/// Node 1 learns from node 0 that node 2 is silent. Node 1 has not observed the silence itself, so it does not endorse
+/// the accusation.
 #[test]
 fn an_echoed_accusation_does_not_count_as_a_second_observer() {
     let mut party = Party::new(3);
@@ -160,14 +160,14 @@ fn a_liar_counts_as_only_one_observer() {
     party.views[0].merge(NodeId(2), &own_word, now);
     assert!(!party.down(0, 2));
     let relayed = party.views[0].tell(&mut party.rng, Audience::Anybody, LayoutId::default());
-    assert!(relayed.accusations.is_empty(), "a node must not vouch for a lone second-hand accusation");
+    assert!(relayed.accusations.is_empty(), "a node must not endorse a lone second-hand accusation");
     let second = accusing(&mut party, 3, 2, 100);
     party.views[0].merge(NodeId(3), &second, now);
     assert!(party.down(0, 2), "two observers should be enough");
 }
 
 #[test]
-fn in_a_cluster_of_two_one_observer_is_enough() {
+fn one_observer_is_enough_in_a_two_node_cluster() {
     let mut party = Party::new(2);
     party.run(8, |_, _| true, |node| node == 0);
     assert!(party.down(0, 1));
@@ -261,7 +261,7 @@ fn a_suspicion_expires_unless_another_observer_shares_it() {
 }
 
 #[test]
-fn a_lower_generation_is_rejected_and_a_higher_one_replaces_the_member() {
+fn a_higher_generation_is_accepted_and_a_lower_one_is_rejected() {
     let mut party = Party::new(2);
     let mut hear = |generation, heartbeat| {
         let sender = News {
@@ -280,8 +280,8 @@ fn a_lower_generation_is_rejected_and_a_higher_one_replaces_the_member() {
 }
 
 /// Node 1's disk was replaced by a copy from before its latest restart, so two different incarnations have the same
-/// generation count. Every node eventually rejects both, whichever it hears of first. Node 1 learns that it must
-/// increase its generation.
+/// generation count. Every node eventually rejects both, regardless of which it hears of first. Node 1 learns that it
+/// must increase its generation.
 #[test]
 fn two_incarnations_with_the_same_generation_count_are_both_outdated() {
     let start = |count, chance| Card { generation: Generation { count, chance }, ..card(1, 0) };
@@ -342,7 +342,7 @@ fn gossip_messages_are_bounded_in_clusters_of_any_size() {
 }
 
 #[test]
-fn a_message_that_reaches_a_limit_is_detected() {
+fn a_gossip_message_is_full_when_it_reaches_a_limit() {
     for (gossip_news, is_full) in [(16, true), (NEWS_MAX, false)] {
         let limits = GossipLimits { gossip_news, ..GossipLimits::default() };
         let mut view = ClusterView::new(card(0, 1), EVERY, SUSPECT_AFTER, limits, Instant::ZERO);
@@ -413,7 +413,7 @@ impl Crowd {
         Crowd { party, told: 0, heard: alloc::vec![0; count as usize], longest: 0 }
     }
 
-    /// Sends one message and returns the members whose descriptions it requests.
+    /// Sends one message and returns the members that the message asks about.
     fn tell(
         &mut self,
         from: usize,
@@ -486,10 +486,10 @@ fn per_member_gossip_cost_does_not_grow_with_cluster_size() {
         let most = crowd.heard.iter().max().expect("members");
         assert!(
             (10..=160).contains(&crowd.heard[7]),
-            "the failed member received {} messages in ten rounds",
+            "the failed member should receive 10 to 160 messages in ten rounds, but received {}",
             crowd.heard[7]
         );
-        assert!(*most <= 240, "one member received {most} messages in ten rounds");
+        assert!(*most <= 240, "one member received too many messages in ten rounds: {most}");
         let back = crowd.rounds_until(|_| true, |view| !view.is_down(NodeId(7)));
         let bound = if count == 30 { (7 + 8, 8) } else { (10 + 10, 10) };
         assert!(failed <= bound.0 && back <= bound.1, "{count}: {failed} and {back} rounds");

@@ -13,7 +13,7 @@ const TOLD_PER_DOUBLING: u8 = 3;
 /// The sentinel count that marks a member with no active rumour.
 const NOTHING: u8 = u8::MAX;
 
-/// Tracks which members have news, and how many times this node has sent each rumour or received a duplicate of it.
+/// Tracks the active rumours and how many times this node has sent each one or received a duplicate of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Rumours {
     /// The count for each member, by index. For most members, the count is [`NOTHING`]. When a large cluster forms,
@@ -62,7 +62,7 @@ impl Rumours {
         self.counts.get(member.0 as usize).is_some_and(|&count| count != NOTHING)
     }
 
-    /// Returns up to `limit` members for the next message to describe. The newest rumours take precedence. The selected
+    /// Selects up to `limit` members to describe in the next message. The newest rumours take precedence. The selected
     /// rumours are counted as sent.
     pub fn take(&mut self, limit: usize, members: usize) -> Vec<PeerIndex> {
         if self.running == 0 {
@@ -70,7 +70,7 @@ impl Rumours {
         }
         let mut with_count = [0usize; NOTHING as usize + 1];
         self.counts.iter().for_each(|&count| with_count[usize::from(count)] += 1);
-        // All rumours whose count is less than `below` fit in the message, as do some with exactly that count.
+        // All rumours whose count is less than `below` fit in the message, as do some whose count equals `below`.
         let (mut below, mut room) = (0, limit);
         while below < NOTHING && with_count[usize::from(below)] <= room {
             room -= with_count[usize::from(below)];
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rumour_that_is_received_again_is_repeated_fewer_times() {
+    fn receiving_a_duplicate_counts_as_a_repetition() {
         let mut rumours = Rumours::default();
         rumours.start(PeerIndex(1));
         (0..29).for_each(|_| rumours.count(PeerIndex(1), 1000));

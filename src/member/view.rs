@@ -32,8 +32,8 @@ const SMALL: usize = 24;
 const SAMPLE: usize = 8;
 /// The average number of nodes that contact a silent member per round.
 const SILENT_CONTACTS: usize = 8;
-/// The bit length of the largest cluster size at which heartbeats arrive directly. In larger clusters, the detector
-/// waits longer.
+/// The bit length of the largest cluster size at which heartbeats arrive in one hop. In larger clusters, the failure
+/// detector waits longer.
 const NEAR_DOUBLINGS: u32 = 4;
 
 /// The number of members checked per call to [`ClusterView::invariants`].
@@ -70,7 +70,7 @@ pub enum Audience<'a> {
     /// A member that watches this node. The two nodes watch many of the same members, so the message describes those
     /// members.
     Neighbour,
-    /// A member that requested a reply or has missed news, along with the members it asked about. The message also
+    /// A member that requested a reply or has missed news. The slice lists the members it asked about. The message also
     /// describes the recipient itself, because a node that has lost its disk is unaware of its previous incarnation.
     Asker(NodeId, &'a [NodeId]),
     /// An arbitrary member. The message requests a reply.
@@ -85,7 +85,7 @@ pub struct Belief {
     pub suspected: bool,
     /// Whether the member is considered down because enough observers have accused it.
     pub down: bool,
-    /// The observers known to have accused the member, excluding those whose accusations have been refuted.
+    /// The observers known to have an unrefuted accusation against the member.
     pub accusers: Vec<NodeId>,
 }
 
@@ -102,8 +102,8 @@ impl fmt::Display for Belief {
     }
 }
 
-/// What one node believes about the cluster. The node never forgets a member or stops contacting it, so the two sides
-/// of a long partition eventually reconnect.
+/// What one node believes about the cluster. The node never forgets a member and never stops contacting one, so the two
+/// sides of a long partition eventually reconnect.
 #[derive(Clone, Debug, Hash)]
 pub struct ClusterView {
     me: News,
@@ -459,8 +459,7 @@ impl ClusterView {
         gossip.others.len() >= gossip_news || gossip.accusations.len() >= gossip_accusations
     }
 
-    /// Builds a message that tells `node` about a later incarnation of `node` itself. The message describes no other
-    /// members.
+    /// Builds a message that tells `node` about a later incarnation of itself. The message describes no other members.
     pub fn tell_of_itself(&self, node: NodeId, layout: LayoutId) -> Option<Gossip> {
         Some(Gossip {
             others: [self.members.get(node)?.news()].into(),
@@ -599,7 +598,7 @@ impl ClusterView {
         changes
     }
 
-    /// Handles a sign of life from a member. If the member was accused, the news spreads as a rumour.
+    /// Handles a sign of life from a member. If the member was accused, the refutation spreads as a rumour.
     fn refute(&mut self, index: PeerIndex) -> Option<Change> {
         let member = &self.members[index];
         let sign = (member.card.generation, member.heartbeat);

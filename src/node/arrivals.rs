@@ -59,7 +59,7 @@ impl Arrivals {
             None => drop(received.latest.insert(op, None)),
         }
         received.forgotten = keep_last(&mut received.latest, max).or(received.forgotten);
-        // The write just evicted from `latest` may be the one just inserted; it still counts as new.
+        // The write counts as new even if it was immediately evicted from `latest`.
         Arrival::New
     }
 
@@ -113,10 +113,10 @@ mod tests {
         let mut arrivals = Arrivals::default();
         let mut is_new = |sender, op| arrivals.insert(sender, OpId(op), 1) == Arrival::New;
         assert!(is_new(sender(1, 1), 9) && is_new(sender(1, 1), 10));
-        assert!(is_new(sender(2, 1), 9), "peers number their operations independently");
+        assert!(is_new(sender(2, 1), 9), "each peer should have its own operation numbers");
         assert!(is_new(sender(1, 2), 3));
         assert!(!is_new(sender(1, 1), 10));
-        assert!(is_new(sender(1, 1), 11), "a peer that has lost its disk may return with a lower generation");
+        assert!(is_new(sender(1, 1), 11), "a write from a lower generation should still be accepted");
         assert!(is_new(sender(1, 3), 3) && is_new(sender(1, 4), 3));
         assert!(!is_new(sender(1, 1), 11) && !is_new(sender(1, 1), 12), "generation 1 should be forgotten");
     }

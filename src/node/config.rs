@@ -55,8 +55,8 @@ pub struct Config {
     pub strong: StrongPrefixes,
     /// The default consistency settings, which a request or its connection can override.
     pub consistency: Consistency,
-    /// The age at which a hint is dropped, unless an acknowledged write may depend on it. A replica that stays down
-    /// longer catches up through Merkle repair, which is cheaper than delivering a large number of hints.
+    /// The age at which a hint is dropped, unless an acknowledged write may depend on it. After a longer outage, a
+    /// replica catches up through Merkle repair, which is cheaper than delivering a large number of hints.
     pub hint_age_max: Duration,
     /// How far a version's stamp may be ahead of this node's wall clock. A stamp that is further ahead does not advance
     /// the stamps of later writes.
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn an_out_of_range_limit_is_rejected_with_the_allowed_range() {
+    fn the_error_for_an_out_of_range_limit_states_the_allowed_range() {
         let mut config = config();
         config.storage.level0_tables = 0;
         let error = config.validate().expect_err("a compaction threshold of 0 is invalid");

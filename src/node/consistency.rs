@@ -66,7 +66,7 @@ macro_rules! knobs {
                 Consistency { $($name: self.$name.unwrap_or(node.$name),)+ }
             }
 
-            /// Returns whether every knob is set, as is required in requests between nodes.
+            /// Returns whether every knob is set. Requests between nodes must set every knob.
             pub fn is_resolved(&self) -> bool {
                 $(self.$name.is_some())&&+
             }
@@ -241,7 +241,7 @@ mod tests {
             prop_assert_eq!(read, request, "settings should round-trip through their text form");
         }
 
-        /// A consistency mode sets only R, W and `sloppy`. All other knobs keep their connection or node settings.
+        /// A consistency mode sets only R, W and `sloppy`. All other knobs come from the connection or node.
         #[test]
         fn a_mode_determines_who_counts_towards_a_quorum(n in 1u8..=7, farther in options(), at in 0usize..2) {
             let word = [Word::Available, Word::Quorum][at];

@@ -1,6 +1,6 @@
 //! [`Context`]: everything available to a node's mechanisms during one step.
 //!
-//! A mechanism has no access to the node or to any other mechanism except the replica, which stores the node's data.
+//! A mechanism can access the replica, which stores the node's data, but not the node or any other mechanism.
 //! One mechanism invokes another by sending a message to the local node, which handles it like a message from a peer.
 
 use alloc::collections::VecDeque;
@@ -130,7 +130,8 @@ impl Context<'_> {
         node == self.me() || self.view.usable(node) && !is_silent()
     }
 
-    /// Returns whether `node` has yet to respond after going silent. Requests with a single recipient avoid such nodes.
+    /// Returns whether `node` went silent and has not responded since. Requests with a single recipient avoid such
+    /// nodes.
     pub fn is_in_doubt(&self, node: NodeId) -> bool {
         node != self.me() && self.responses.is_in_doubt(node, self.view.generation(node))
     }

@@ -1,11 +1,11 @@
-//! Prepares this node's data for hand-over when its cluster yields to another cluster with the same name.
+//! Prepares this node's data for hand-over when the node's cluster yields to another cluster with the same name.
 //!
 //! - The two clusters have numbered their series independently, so one cluster's floor would cover the other's writes.
 //!   The node therefore [renumbers](crate::causal::renumber) its writes and discards its floors.
-//! - The clusters may have different strong prefixes, and a key's stored form depends on whether it is strong. A strong
-//!   key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must not
-//!   appear under a strong key. The node drops such *misfits*, as well as any key whose clock would overflow if it had
-//!   to list the actors below its floor.
+//! - The clusters may have different strong prefixes, and a key's stored form depends on whether the key is strong. A
+//!   strong key's state would replace siblings that it does not cover, and a sibling that no majority has accepted must
+//!   not appear under a strong key. The node therefore drops keys stored in the wrong form (*misfits*), as well as any
+//!   key whose clock would overflow if it had to list the actors below its floor.
 
 use alloc::vec::Vec;
 

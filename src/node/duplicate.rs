@@ -2,8 +2,8 @@
 //! directory is copied or if two configurations specify the same `node`.
 //!
 //! A node has reason to doubt its identity if its disk was last used at a different address, or if its peers know of a
-//! later incarnation at another address. Usually, the node has simply moved. To confirm this, the node sends gossip to
-//! the other address before doing anything else. The node halts if a process with the same identity replies, and
+//! later incarnation at another address. Usually, the node has simply moved. To confirm the move, the node sends gossip
+//! to the other address before doing anything else. The node halts if a process with the same identity replies, and
 //! otherwise proceeds after a few rounds. This way, the established process keeps running, and the cluster never sees
 //! the newcomer.
 

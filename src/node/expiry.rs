@@ -122,12 +122,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_only_once_it_has_expired_on_every_clock() {
+    fn a_key_is_not_read_until_it_has_expired_on_every_clock() {
         let ((mut bench, _), mut expiry) = (expiring(), ExpiredKeys::default());
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
-        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the read must stay open");
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the key was read twice");
     }
 
     #[test]

@@ -34,7 +34,7 @@ facts! {
     LayoutsEnded = "layouts_ended",
     /// A node deleted its data for a slot that had moved to other nodes.
     SurplusRemoved = "surplus_removed",
-    /// A node found that a key had expired and started deleting it.
+    /// A node started deleting an expired key.
     ExpiredDeleted = "expired_deleted",
     /// A running node started a new write series, usually because the cluster had started a sweep.
     SeriesBegun = "series_begun",
@@ -91,8 +91,7 @@ facts! {
     HintRead = "hint_read",
     /// A node stored a hint for an unreachable replica.
     HintStored = "hint_stored",
-    /// A node dropped or lost a hint, or could not store a new one. Now only repair can deliver the write to the hint's
-    /// target.
+    /// A node dropped or lost a hint, or could not store a new one, so only repair can deliver the write to the target.
     HintDropped = "hint_dropped",
     /// A node found a hint in a table section that had been unreadable at startup.
     HintFound = "hint_found",
@@ -110,15 +109,15 @@ facts! {
     MemberDown = "member_down",
     /// A member that had been down came back up.
     MemberUp = "member_up",
-    /// A node stopped receiving a member's heartbeats but withheld an accusation because its own health was poor.
+    /// A node stopped receiving a member's heartbeats but withheld an accusation because the node itself was unhealthy.
     AccusationWithheld = "accusation_withheld",
-    /// A node with a new disk or an old copy of its disk raised its generation above that of its previous incarnation.
+    /// After its disk had been lost or replaced with an old copy, a node moved to a higher generation.
     GenerationRaised = "generation_raised",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",
     /// A node recovered all its data from the other replicas after its disk had been lost or replaced with an old copy.
     DiskRebuilt = "disk_rebuilt",
-    /// A frame was rejected because it came from a stale generation of its sender.
+    /// A frame was rejected because its sender's generation was stale.
     StaleFrame = "stale_frame",
     /// A forwarded write was addressed to an earlier incarnation of this node, which might already have coordinated the
     /// write.
@@ -187,7 +186,7 @@ facts! {
     BacklogFull = "backlog_full",
     /// A request was rejected because too few of the key's replicas were reachable.
     ReplicasUnavailable = "replicas_unavailable",
-    /// A node declined to coordinate a forwarded write because it might already have done so.
+    /// A node declined to coordinate a forwarded write because it might already have coordinated that write.
     ForwardRepeated = "forward_repeated",
     /// A forwarded write timed out without a reply from the coordinating replica.
     ForwardExpired = "forward_expired",
@@ -243,7 +242,7 @@ facts! {
     HintExpired = "hint_expired",
     /// A hint was lost because it was in a damaged part of a table.
     HintLost = "hint_lost",
-    /// A node cut a hand-off scan short because it had skipped too many hints for the same target.
+    /// A node ended a hand-off scan early after skipping too many hints for the same target.
     HintsSkipped = "hints_skipped",
     /// A hint changed while it was being handed off, so it had to be resent.
     HintChanged = "hint_changed",
@@ -266,19 +265,19 @@ facts! {
     RefetchContinued = "refetch_continued",
     /// A node ignored a page of refetched data that it was no longer waiting for.
     ContentIgnored = "content_ignored",
-    /// A replica could not send data that another replica had lost, because its own copy was damaged.
+    /// A replica could not serve a refetch request because its own copy of the data was damaged.
     SourceDamaged = "source_damaged",
-    /// A replica had not yet rebuilt its own disk, so it could not send data that another replica had lost.
+    /// A replica could not serve a refetch request because it had not yet rebuilt its own disk.
     SourceIncomplete = "source_incomplete",
     /// Some of a damaged table's data was not available from any replica, so the node requested it again.
     RefetchRepeated = "refetch_repeated",
     /// A table was damaged, and no other node had a copy of the data.
     DamageRemains = "damage_remains",
-    /// The repair of a damaged table started over because the damage had changed.
+    /// The repair of a damaged table started over because the set of damaged ranges had changed.
     RepairRestarted = "repair_restarted",
     /// The Merkle trees of repaired slots could not be recomputed in a single round.
     RecountContinued = "recount_continued",
-    /// A node that had lost its disk refused to read a key whose slot it had not yet rebuilt.
+    /// A node that had lost its disk refused to serve a read from a slot that it had not yet rebuilt.
     SlotRefused = "slot_refused",
     /// A node refused to coordinate a write because it was still rebuilding a lost disk.
     RebuildingRefused = "rebuilding_refused",
@@ -294,7 +293,7 @@ facts! {
     AccusationLapsed = "accusation_lapsed",
     /// A node learned that another member had accused it.
     Accused = "accused",
-    /// A node detected that it had been paused and reset its timeouts for all other members.
+    /// After detecting that it had been paused, a node reset its timeouts for all other members.
     PauseNoticed = "pause_noticed",
     /// A gossip message reached its size limit.
     GossipFull = "gossip_full",
@@ -308,7 +307,7 @@ facts! {
     ReserveReleased = "reserve_released",
     /// The disk was no longer full, so the node resumed accepting writes.
     ReserveRestored = "reserve_restored",
-    /// A node started on a full disk by using the space set aside in its reserve file.
+    /// A node used the space in its reserve file to start up on a full disk.
     StartedFull = "started_full",
     /// Recovery truncated the torn tail of the manifest.
     TornEditCut = "torn_edit_cut",
@@ -330,7 +329,7 @@ facts! {
     TreesLoaded = "trees_loaded",
     /// A node finished computing its Merkle trees after it had started serving requests.
     TreesCounted = "trees_counted",
-    /// A transfer or large repair backed off because clients or the disk had slowed down.
+    /// A transfer or large repair backed off because client requests or the disk had slowed down.
     TransferSlowed = "transfer_slowed",
     /// An operator forced a new layout without a majority of the members.
     LayoutForced = "layout_forced",

@@ -95,7 +95,7 @@ impl Hints {
         }
     }
 
-    /// Replies with the merged hints that this node keeps for a key's replicas. Like a replica, this node returns only
+    /// Replies with this node's merged hints for a key. Like a replica, this node returns only
     /// data that is on disk.
     pub fn on_fetch(
         &mut self,
@@ -172,7 +172,7 @@ impl Hints {
         self.save(target, key, siblings, since, replica, ctx)
     }
 
-    /// Returns whether the total size of the hints is zero or below the limit.
+    /// Returns whether the total size of the hints is below the limit or is zero.
     pub fn has_room(&self, ctx: &Context) -> bool {
         self.index.bytes() < ctx.config.limits.hints_bytes_max.max(1)
     }
@@ -342,7 +342,7 @@ impl Hints {
         is_deleted
     }
 
-    /// Removes a hint from the index once it is no longer on disk.
+    /// Removes the index entry for a hint that is no longer on disk.
     fn remove(&mut self, target: NodeId, key: &Bytes, replica: &mut Replica) {
         self.index.remove(target, key);
         replica.numbering.hint_gone(key);
@@ -382,9 +382,9 @@ impl Hints {
     }
 }
 
-/// Returns the node that can currently receive this node's hint for `target` and `key`, or `None` if no eligible node
-/// is usable. If `target` is a replica of the key under the newest layout, only `target` itself is eligible. If
-/// `target` is no longer a replica, any replica under the newest layout will do, because replicas repair each other.
+/// Returns the recipient of the hint for `target` and `key`, or `None` if no eligible node is currently usable. If
+/// `target` is a replica of the key under the newest layout, only `target` itself is eligible. If `target` is no longer
+/// a replica, any replica under the newest layout will do, because replicas repair each other.
 ///
 /// A replica that is about to lose the slot is not eligible. It would accept the hint, but it may already have sent the
 /// slot's data to the new replicas. The hinted write would then be lost when the replica removed the slot's data at the
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_acknowledged_once_it_is_on_disk_and_survives_a_restart() {
+    fn a_hint_is_acknowledged_only_after_a_sync_and_survives_a_restart() {
         let mut bench = Bench::new(5);
         let (mut hints, key) = (hints(&mut bench), bench.key(false));
         let target = bench.others(&key)[0];

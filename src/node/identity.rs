@@ -7,7 +7,7 @@
 //!   before anything in it is modified.
 //! - *Is this the newest process with this identity?* The generation increases with every restart, and peers reject
 //!   messages from lower generations. Each generation also contains a random number, because a node that starts from an
-//!   old copy of its disk may reach the same count a second time.
+//!   old copy of its disk may reuse a generation count.
 //! - *May the node keep using the same actor for its writes?* Yes. With a new actor for each run, clocks would grow
 //!   with every restart. After restarting, the node assigns counters higher than any it has used before. Because a
 //!   key's clock also covers the skipped counters, the node implicitly claims that its data reflects all its own
@@ -50,8 +50,8 @@ pub struct Identity {
     /// The series to which the node assigns its new writes ([`Dot::series`](crate::causal::dot::Dot::series)). A node
     /// starts a new series on every restart and whenever the cluster starts a sweep.
     pub series: u32,
-    /// The node is certain that it has all its own writes from this series onwards. The value is usually the first
-    /// series after the most recent crash.
+    /// The node is certain that it has all its own writes from this series onwards. This is usually the first series
+    /// after the most recent crash.
     pub sure_since: u32,
     pub memory: Memory,
 }
@@ -102,8 +102,8 @@ impl Identity {
         }
     }
 
-    /// Returns whether the node's disk is new and is the one recorded in `layout`. Such a disk is not missing any data,
-    /// even if the node restarted before learning of the layout.
+    /// Returns whether the node's disk is new and matches the disk recorded in `layout`. Such a disk is not missing any
+    /// data, even if the node restarted before learning of the layout.
     pub fn joins(&self, layout: &Layout) -> bool {
         self.memory == Memory::New && self.is_known_to(layout)
     }

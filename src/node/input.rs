@@ -30,7 +30,7 @@ pub enum Input {
     /// A client's request for a page of up to `max` keys, starting at `from`. Keys are listed slot by slot, in byte
     /// order within each slot.
     List { tag: ClientTag, from: Place, max: u16 },
-    /// An operator's orders for changing the cluster.
+    /// An operator's orders to change the cluster.
     Order(Orders),
     /// The driver is about to shut the node down. The node keeps running but asks its peers to use other nodes.
     Stopping,

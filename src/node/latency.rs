@@ -162,7 +162,7 @@ mod tests {
         assert!(!foreground.is_strained(), "a round without samples must not count as strained");
         note(&mut foreground, 2, 95);
         note(&mut foreground, 500, 5);
-        assert!(!foreground.is_strained(), "a few slow requests must not count as strain");
+        assert!(!foreground.is_strained(), "a few slow requests must not make a round count as strained");
         note(&mut foreground, 9, 100);
         assert!(foreground.is_strained());
         foreground.begin_round(true);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_99th_percentile_ignores_one_outlier_in_a_hundred_and_forgets_old_samples() {
+    fn the_99th_percentile_ignores_rare_outliers_and_old_samples() {
         let mut latencies = Latencies::default();
         (0..63).for_each(|_| latencies.note(Duration::from_micros(500)));
         assert_eq!(latencies.p99(), None);

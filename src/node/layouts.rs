@@ -44,7 +44,7 @@ pub fn adopt(
     }
     match cluster.adopt(history, &shared.identity, env)? {
         Adopted::Nothing => return Ok(()),
-        // This node may have belonged to the other cluster and then lost its disk, so it begins a new life.
+        // This node may have belonged to the other cluster and then lost its disk, so it starts a new incarnation.
         Adopted::OtherCluster => {
             life::begin_after_loss(shared.identity.generation, newest, shared, cluster, at, env)?;
         }
@@ -60,8 +60,8 @@ pub fn adopt(
     Ok(())
 }
 
-/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as either
-/// is possible. Returns whether there is news for the other nodes.
+/// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as
+/// possible. Returns whether there is news for the other nodes.
 pub fn look_after(
     shared: &mut Shared,
     cluster: &mut Cluster,

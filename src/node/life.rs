@@ -1,5 +1,5 @@
-//! The life of a node: how its identity, numbering and data change when it learns that its disk is missing writes
-//! ([`identity`]).
+//! The node lifecycle: how a node's identity, numbering and data change when the node learns that its disk is missing
+//! writes ([`identity`]).
 
 use crate::base::id::{Generation, NodeId};
 use crate::disk::DiskError;
@@ -50,7 +50,7 @@ pub fn on_own_frame(
     }
 }
 
-/// Handles gossip from a peer, which may know of another life of this node.
+/// Handles gossip from a peer, which may know of another incarnation of this node.
 pub fn on_gossip(
     from: NodeId,
     gossip: &Gossip,
@@ -83,8 +83,8 @@ pub fn on_gossip(
     Ok(())
 }
 
-/// Begins a new life with a generation above `known`, because this node's disk may be missing acknowledged writes.
-/// `newest` is the newest write series reported in the message being handled.
+/// Starts a new incarnation with a generation above `known`, because this node's disk may be missing acknowledged
+/// writes. `newest` is the newest write series reported in the message being handled.
 pub fn begin_after_loss(
     known: Generation,
     newest: u32,

@@ -2,8 +2,8 @@
 //!
 //! A listing is a sequence of pages. Keys are listed slot by slot, in byte order within each slot. Each page is
 //! complete up to the point where the next page starts: it contains every key that existed on a majority of the key's
-//! replicas throughout the listing. It may also contain keys that were written or deleted during the listing. A node
-//! that keeps hints for a replica also lists the hinted keys.
+//! replicas throughout the listing. A page may also contain keys that were written or deleted during the listing. A
+//! node that keeps hints for a replica also lists the hinted keys.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -31,7 +31,7 @@ impl<'a> Look<'a> {
         &self.at.duplicates
     }
 
-    /// Returns the replicas of every slot; `None` while the cluster is forming.
+    /// Returns the replicas of every slot, or `None` while the cluster is forming.
     pub fn placement(self) -> Option<&'a Placement> {
         self.cluster.placement()
     }
@@ -108,7 +108,7 @@ impl<'a> Look<'a> {
         self.shared.identity.birth
     }
 
-    /// Returns this node's floor: every replica is known to have every write from any lower series.
+    /// Returns this node's floor: every replica is known to have every write from earlier series.
     pub fn floor(self) -> u32 {
         self.at.replica.store.floor.series()
     }

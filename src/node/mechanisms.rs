@@ -163,7 +163,7 @@ impl Mechanisms {
         self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
     }
 
-    /// Coordinates a request that did not come from a client. Its outcome arrives as if this node had forwarded the
+    /// Coordinates a request that did not come from a client. The outcome arrives as if this node had forwarded the
     /// request to itself.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());

@@ -36,8 +36,8 @@ pub enum Message {
     /// "You are a replica of this key: coordinate this write for me." The message is valid only for the recipient's
     /// generation `life`, because a later generation cannot tell which writes have already been coordinated. `hops` is
     /// the number of times the write has been forwarded; the count is capped so that nodes with different layouts
-    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted;
-    /// `local-quorum` refers to this zone.
+    /// cannot forward a write in an endless loop. `zone` is the zone of the node that the client contacted, and counts
+    /// as the local zone for `local-quorum`.
     Forward {
         op: OpId,
         life: Generation,
@@ -45,8 +45,8 @@ pub enum Message {
         zone: Zone,
         request: Box<Request>,
     },
-    /// The outcome of a forwarded write, or `None` if the write was addressed to an earlier life of the replica. In
-    /// that case, the replica cannot tell whether its earlier life coordinated the write.
+    /// The outcome of a forwarded write, or `None` if the write was addressed to an earlier generation of the replica.
+    /// In that case, the replica cannot tell whether that generation coordinated the write.
     Forwarded {
         op: OpId,
         outcome: Option<Box<Outcome>>,

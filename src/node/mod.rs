@@ -12,9 +12,9 @@
 //! - [`cluster`]: the members, the layouts and the seeds
 //! - [`duplicate`]: the check for a second process with this node's identity
 //!
-//! Three procedures span several mechanisms. After a layout change, [`layouts`] adapts them to the new layout. If the
-//! disk has lost writes, [`life`] begins a new life for the node. If the node's cluster yields to another cluster,
-//! [`dissolve`] prepares the node's data.
+//! Three procedures span several mechanisms. After a layout change, [`layouts`] adapts the mechanisms to the new
+//! layout. If the disk has lost writes, [`life`] starts a new incarnation of the node. If the node's cluster yields to
+//! another cluster, [`dissolve`] prepares the node's data for hand-over.
 
 pub mod arrivals;
 pub mod cluster;

@@ -11,7 +11,7 @@ use crate::node::request::Outcome;
 use crate::storage::SyncRequest;
 use crate::storage::{Job, JobId};
 
-/// The effects of one step, grouped by kind. Effects of the same kind appear in the order requested.
+/// The effects of one step, grouped by kind. Effects of the same kind appear in the order in which they were requested.
 #[derive(Clone, Debug, Default)]
 pub struct Outbox {
     /// Messages to send. The network may drop them.

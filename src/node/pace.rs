@@ -115,15 +115,15 @@ impl Pace {
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
-    /// Returns whether `node` lags by much more than its network distance would explain. Nodes in different zones
-    /// usually get the same result.
+    /// Returns whether `node` lags by much more than its network distance would explain. The result is usually the same
+    /// regardless of the caller's zone.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {
         let fastest = self.nodes.get(&node).and_then(|pace| pace.fastest);
         fastest.is_some_and(|fastest| self.lag(node, now).0 > fastest.0.saturating_add(PATIENCE_MAX.0))
     }
 
     /// Returns whether a request that started at `started` is probably still queued at `node`. The request counts as
-    /// queued if the node has since responded to another request that had to wait at least half as long.
+    /// queued if the node has since responded to another request that waited at least half as long.
     pub fn is_queued(&self, node: NodeId, started: Instant, now: Instant) -> bool {
         self.nodes.get(&node).and_then(|pace| pace.latest).is_some_and(|wait| {
             wait.is_answered && wait.ended >= started && now.since(started) < wait.took.saturating_mul(2)
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_straggler_adds_to_the_lag_until_it_or_a_later_request_is_answered() {
+    fn a_straggler_counts_as_lag_until_the_node_answers_it_or_a_later_request() {
         let mut pace = usually(2);
         pace.note_straggler(SLOW, OpId(5), at(100));
         pace.note_straggler(SLOW, OpId(6), at(200));

@@ -117,8 +117,8 @@ impl Command {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub enum Outcome {
     /// The read met its quorum. If there are no values, the key does not exist. Multiple values are siblings, newest
-    /// first. `is_deleted` means that the last write either deleted the key or wrote a value that has since expired. In
-    /// both cases, a client that expects a single value gets none.
+    /// first. `is_deleted` means that the last write either deleted the key or wrote a value that has since expired. If
+    /// this flag is set, a client that expects a single value gets none.
     Found { values: Few<Found, 1>, is_deleted: bool, context: Bytes, sources: Sources },
     /// The read met its quorum, and the key holds a convergent type. If `until` is set, the value expires at that time.
     Typed { view: View, until: Option<WallTime>, context: Bytes, sources: Sources },
@@ -219,7 +219,7 @@ pub enum Rejection {
     Actors {
         max: u32,
     },
-    /// The request contains too many edits, or they are too large.
+    /// The request's edits are too numerous or too large.
     Edits {
         max: u32,
         bytes: u32,

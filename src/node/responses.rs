@@ -6,9 +6,9 @@
 //!
 //! - The timeout is based on the median of recent response times. With a fixed timeout, every node in a busy cluster
 //!   would appear late, and the extra load on stand-ins would make the cluster even busier.
-//! - A node that misses the timeout is **silent** if it has not answered any other request in the meantime. Later
-//!   requests bypass a silent node immediately, until it responds again or restarts. An occasional request probes the
-//!   node to see whether it has recovered.
+//! - A node that misses the timeout is **silent** if it has not answered any other request in the meantime. Until the
+//!   node responds again or restarts, later requests bypass it without waiting. An occasional request probes the node
+//!   to see whether it has recovered.
 //! - A node that has responded to other requests in the meantime is merely **late**. It is bypassed only if the
 //!   coordinator has a token to spend. Each write earns only a small fraction of a token, so a slow disk creates little
 //!   additional work for the other nodes.
@@ -155,7 +155,7 @@ impl Responses {
         self.silence(node, life).is_some_and(|silence| now < silence.retry)
     }
 
-    /// Returns whether generation `life` of `node` went silent and has not responded since, even if requests no longer
+    /// Returns whether generation `life` of `node` fell silent and has not responded since, even if requests no longer
     /// bypass it.
     pub fn is_in_doubt(&self, node: NodeId, life: Option<Generation>) -> bool {
         self.silence(node, life).is_some()
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn the_timeout_tracks_the_median_response_time_within_limits() {
         let mut responses = Responses::default();
-        assert_eq!(responses.write_patience(100), PATIENCE_MAX, "there are no samples");
+        assert_eq!(responses.write_patience(100), PATIENCE_MAX, "the timeout should start at the maximum");
         (0..100).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_millis(4)));
         assert!((32..=40).contains(&responses.write_patience(100).as_millis()));
         (0..1_000).for_each(|_| responses.writes.note(NODE, at(0), at(0) + Duration::from_micros(50)));

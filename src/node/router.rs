@@ -1,5 +1,5 @@
-//! [`Node`]: a total function from inputs to effects. The node routes each message and each timer to the mechanism that
-//! owns it, and passes results from one mechanism to the next.
+//! [`Node`]: a total function from inputs to effects. The node routes each message or timer to the mechanism that owns
+//! it and passes results from one mechanism to the next.
 
 use crate::base::time::Instant;
 use crate::disk::DiskError;

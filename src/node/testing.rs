@@ -1,5 +1,5 @@
-//! A test bench for unit-testing a single mechanism: node 1 of a cluster whose members are all up, with an in-memory
-//! disk. The other nodes do not actually run. Instead, tests check the messages that the mechanism sends.
+//! A bench for unit-testing a single mechanism. The bench has an in-memory disk and acts as node 1 of a cluster whose
+//! members are all up. The other nodes do not actually run. Instead, tests check the messages that the mechanism sends.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

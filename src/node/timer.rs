@@ -51,7 +51,7 @@ pub enum Timer {
 }
 
 impl Timer {
-    /// The timers that fire together in each gossip round, so that the gossip reports the other timers' results.
+    /// The timers that fire together in each gossip round. `Gossip` fires last so that it reports the others' results.
     pub const WITH_GOSSIP: [Timer; 6] =
         [Timer::Duplicate, Timer::Heartbeat, Timer::Sweep, Timer::Proposal, Timer::Rebuild, Timer::Gossip];
 

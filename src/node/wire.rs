@@ -6,7 +6,7 @@
 //!      0      4  the length of the whole frame, including the header
 //!      4      2  the magic bytes "kv"
 //!      6      1  the oldest version that can read this frame
-//!      7      1  the sender's version (if zero, it equals the previous byte)
+//!      7      1  the sender's version (0 means the same as the previous byte)
 //!      8      8  the cluster ID
 //!     16      8  the sender's node ID
 //!     24      4  the random part of the sender's generation
@@ -97,7 +97,7 @@ pub fn encode(cluster: ClusterId, sender: Sender, message: &Message, buffer: &mu
     codec::encode_into(message, buffer);
     let frame = &mut buffer[start..];
     let length = frame.len();
-    assert!(length <= FRAME_MAX, "frame of {length} bytes: a message type has no size limit");
+    assert!(length <= FRAME_MAX, "a message type lacks a size limit: the frame has {length} bytes");
     frame[0..4].copy_from_slice(&(length as u32).to_le_bytes());
     frame[4..6].copy_from_slice(&MAGIC);
     frame[6] = message.since().unwrap_or(OLDEST);
@@ -228,8 +228,7 @@ mod tests {
     }
 
     proptest! {
-        /// Random bytes, with or without a valid header and checksum, are either rejected or decoded but never cause a
-        /// panic.
+        /// Random bytes never cause a panic, even with a valid header and checksum.
         #[test]
         fn decoding_never_panics(body in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _ = decode(CLUSTER, &body);

@@ -4,7 +4,7 @@
 //! A proposer first asks every voter to promise to ignore lower ballots. Each voter also reports the value it has
 //! already accepted, if any. Once it has promises from a majority, the proposer asks the voters to accept the
 //! highest-ballot value reported, or its own value if none was reported. A value is decided once a majority has
-//! accepted it under the same ballot: the proposer of every later ballot will learn of that value.
+//! accepted it under the same ballot, because the proposer of every later ballot will learn of that value.
 //!
 //! A voter that has lost its disk no longer knows what it promised or accepted, so a majority must consist of voters
 //! that remember all their votes. Any two such majorities share a voter that remembered its votes both times. Replies

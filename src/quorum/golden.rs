@@ -10,7 +10,7 @@ use crate::quorum::read::ReadTally;
 use crate::quorum::tally::Level;
 use crate::quorum::write::{Ack, Counting, Proof, WriteTally};
 
-/// The columns are the request, its events with the state after each one, and the final counts. The coordinator is `a`
+/// The columns are the request, its events (each with the resulting state) and the final counts. The coordinator is `a`
 /// unless `by` names another node.
 const WRITES: &str = "
 n=1 w=1            | ack a=met                                    | acks=1 missing=
@@ -101,8 +101,8 @@ fn number(word: &str, name: &str) -> u8 {
         .unwrap_or_else(|| panic!("expected {name}=number, found {word}"))
 }
 
-/// Parses the first column: the number of replicas (`n=3`), followed by the demands (`w=2`). `n=2 w=3` denotes a layout
-/// that requires three replicas in a cluster with only two members.
+/// Parses the first column: the number of replicas (`n=3`), followed by the demands (`w=2`). `n=2 w=3` denotes a
+/// two-member cluster whose layout requires three replicas.
 fn request(words: &str) -> (Replicas, Demands, Counting, NodeId) {
     let mut counting = Counting { least: Ack::OnDisk, sloppy: false };
     let mut coordinator = node("a");

@@ -57,8 +57,7 @@ pub struct Replicas {
     /// The replicas, grouped by zone. Zones without a replica are omitted.
     zones: PerReplica<Mask>,
     local: Mask,
-    /// The replica sets, newest first, each of which needs a quorum. There is only one set unless the layout is
-    /// changing.
+    /// The replica sets, newest first. Each set needs a quorum. There is only one set unless the layout is changing.
     sets: ArrayVec<Mask, SETS_MAX>,
     /// N, the configured number of replicas. A cluster with fewer than N members has fewer replicas.
     n: u8,
@@ -269,7 +268,7 @@ pub struct Shortfall {
     pub needed: u8,
 }
 
-/// Returns the first of `demands` that is not met. `have` returns the replicas that count towards a knob.
+/// Returns the first unmet demand. The `have` callback returns the replicas that count towards a knob.
 pub fn shortfall(demands: &[Demand], have: impl Fn(Knob) -> Mask) -> Option<Shortfall> {
     let unmet = demands.iter().find(|demand| !demand.need.met(have(demand.knob)))?;
     let have = unmet.need.have(have(unmet.knob));

@@ -6,7 +6,7 @@
 //!
 //! - A replica counts only after every node known to keep hints for it has responded or failed, because the hints may
 //!   contain writes that the replica is missing.
-//! - If too few replicas respond in time, a keeper counts in place of the missing replica that it stands in for.
+//! - If too few replicas respond in time, a keeper that stands in for a missing replica counts in its place.
 
 use alloc::vec::Vec;
 
@@ -107,9 +107,9 @@ impl ReadTally {
         self.late |= self.replicas.bit(replica);
     }
 
-    /// Records that a replica has not responded to any request recently. Like a [`late`](ReadTally::late) replica, it
-    /// may have a stand-in. However, the read does not wait for a silent replica before reporting that the key does not
-    /// exist.
+    /// Records that a replica has not responded to any request recently. A stand-in may count in its place, as for a
+    /// [`late`](ReadTally::late) replica. However, the read does not wait for a silent replica before reporting that
+    /// the key does not exist.
     pub fn silent(&mut self, replica: NodeId) {
         self.late(replica);
         self.silent |= self.replicas.bit(replica);

@@ -6,8 +6,8 @@
 //! 1. The proposer asks the replicas to ignore all ballots below its own ([`RegisterAsk::Promise`]). Each replica also
 //!    reports the state that it has accepted.
 //! 2. Once it has promises from a majority, the proposer takes the reported state with the highest ballot, applies the
-//!    change, and asks the replicas to accept the new state ([`RegisterAsk::Accept`]). A state that a majority has
-//!    accepted is *chosen*.
+//!    change, and asks the replicas to accept the new state ([`RegisterAsk::Accept`]). A state is *chosen* once a
+//!    majority has accepted it.
 //!
 //! A replica that accepts a state implicitly makes a promise for the same proposer's next ballot. A proposer that makes
 //! several changes in a row therefore performs the first step only once.
@@ -94,7 +94,7 @@ impl Promise {
             RegisterAsk::Accept(state) => {
                 let Some(ballot) = state.ballot() else { return RegisterAnswer::Unable };
                 let is_known = own == Some(ballot);
-                // After the state was proposed, the key was deleted and its tombstone was removed.
+                // Whether the key has been deleted and its tombstone removed since the state was proposed.
                 let is_swept = own.is_none() && held.knows(state);
                 if is_known && is_vote {
                     return RegisterAnswer::Accepted;
@@ -168,7 +168,7 @@ impl Poll {
         self.majority().map(|(state, _)| self.with_highest_floor(state))
     }
 
-    /// Returns the state that a majority has accepted under the same ballot, and all replicas that have accepted it.
+    /// Returns the state accepted by a majority under the same ballot, together with the replicas that accepted it.
     fn majority(&self) -> Option<(&Arc<Siblings>, Mask)> {
         self.held.iter().filter(|(.., is_vote)| *is_vote).find_map(|(_, state, _)| {
             let ballot = state.ballot();
@@ -177,8 +177,8 @@ impl Poll {
         })
     }
 
-    /// Returns `state` with its floor raised to the highest that any replica reported. Once a deleted register has been
-    /// removed, this floor is the only evidence that the register ever existed.
+    /// Returns `state` with its floor raised to the highest floor reported by any replica. Once a deleted register has
+    /// been removed, this floor is the only evidence that the register ever existed.
     fn with_highest_floor(&self, state: &Arc<Siblings>) -> Arc<Siblings> {
         let floor = self.held.iter().map(|(_, state, _)| state.clock().floor()).max().unwrap_or(0);
         let mut state = state.clone();

@@ -29,7 +29,7 @@ pub struct Counting {
     pub sloppy: bool,
 }
 
-/// The disks that must hold a write to ensure that the coordinator does not reuse the write's dot after a crash.
+/// The disks that must hold a write so that the coordinator does not reuse its dot after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
     /// The coordinator's own disk, or the disks of a majority of the replicas. After a crash, the coordinator queries
@@ -94,7 +94,7 @@ impl WriteTally {
         }
     }
 
-    /// Starts a tally for another write with the same demands. The coordinator itself assigns that write's dot.
+    /// Starts a tally with the same demands for another write, whose dot the coordinator itself assigns.
     pub fn afresh(&self) -> WriteTally {
         let WriteTally { replicas, demands, counting, coordinator, .. } = self.clone();
         WriteTally::new(replicas, demands, counting, coordinator, Proof::Either)
@@ -250,8 +250,8 @@ impl WriteTally {
         self.replicas.nodes().iter().copied().filter(move |&node| self.replicas.bit(node) & mask != 0)
     }
 
-    /// Returns the replicas whose stand-ins are in one of the given states. The mask is empty if stand-ins do not
-    /// count.
+    /// Returns a mask of the replicas whose stand-ins are in one of the given states. The mask is empty if stand-ins do
+    /// not count.
     fn seats(&self, states: &[HintState]) -> Mask {
         let standing = self.stand_ins.iter().filter(|asked| states.contains(&asked.state));
         if self.counting.sloppy { standing.fold(0, |mask, asked| mask | asked.seat) } else { 0 }

@@ -363,7 +363,7 @@ fn storage(node: &mut Config, file: &Storage, data: &Path, members: u16) -> Resu
     set(&mut node.storage.memtable_bytes, &file.memtable_bytes, |field| {
         whole(field, least.into()..=256 << 20)
     })?;
-    // If the disk is full when the node restarts, the reserve must have room for a flush of everything that the node
+    // If the disk is full when the node restarts, the reserve must be large enough to flush everything that the node
     // had in memory.
     node.storage.reserve_bytes = 3 * node.storage.memtable_bytes;
     set(&mut node.storage.cache_bytes, &file.cache_bytes, |field| whole(field, 1 << 20..=1 << 40))

@@ -1,6 +1,6 @@
 //! The Merkle exchange, which compares the data on two replicas. It drills down from groups of slots to slots, leaves
-//! and keys. Identical replicas exchange a single message; otherwise, the cost is proportional to the size of the
-//! difference.
+//! and keys. If the replicas are identical, one message is enough; otherwise, the cost is proportional to the size of
+//! the difference.
 //!
 //! ```text
 //! one                                   two
@@ -14,9 +14,9 @@
 //! ```
 //!
 //! The only state kept between messages is the list of slots still to be compared, and each round rebuilds that list. A
-//! restart or a lost or duplicated message therefore costs at most one round. Writes that arrive during a round can
-//! look like differences. Repairing such a spurious difference is harmless: one node sends a value, and the other
-//! node's merge is a no-op.
+//! restart, a lost message or a duplicate therefore costs at most one round. Writes that arrive during a round can look
+//! like differences. Repairing such a spurious difference is harmless: one node sends a value, and the other node's
+//! merge is a no-op.
 //!
 //! Every message is bounded in size; whatever does not fit is deferred to the next round.
 
@@ -67,8 +67,8 @@ pub enum Exchange {
     Transfer { layout: u64, pass: OpId, part: Part, wanted: Wanted },
     /// One page of the response to `Transfer`.
     Transferred { layout: u64, page: TransferPage },
-    /// Requests the leaves of more slots. A node sends this message after the keys that answer a `Leaves` message, and
-    /// `last` is the final slot in that `Leaves` message. `is_strained` asks the recipient to back off first.
+    /// Requests the leaves of more slots. A node sends this request once it has answered a `Leaves` message with its
+    /// keys. `last` is the final slot in that `Leaves` message. `is_strained` asks the recipient to back off first.
     Compared { last: Slot, is_strained: bool },
 }
 
@@ -91,7 +91,7 @@ pub enum Action {
     /// List this node's keys in the page's span, and pass the page and the list to
     /// [`compare`](crate::repair::compare::compare).
     Compare(Page),
-    /// Send the siblings stored under these keys to the peer.
+    /// Send the peer the siblings stored under these keys.
     Send { slot: Slot, keys: Vec<Bytes> },
     /// Send the peer all data in this key range, but only for slots that both nodes replicate.
     Gather(Part),
@@ -99,11 +99,12 @@ pub enum Action {
     Take(Content),
     /// Record that the peer's data in these groups matches this node's.
     Agree { series: u32, groups: u128 },
-    /// Send the peer a page of data from the slots that it is missing.
+    /// Send the peer a page of data from its missing slots.
     Supply { pass: OpId, part: Part, wanted: Wanted },
     /// Store a page of a transfer.
     Receive(TransferPage),
-    /// Save the peer's roots of the differing slots that did not fit in the message. [`next_leaves`] uses them later.
+    /// Save the peer's roots for the differing slots that did not fit in the message. [`next_leaves`] uses these roots
+    /// later.
     Postpone(Vec<(Slot, u64)>),
     /// Compare more of the postponed slots.
     Proceed { last: Slot, is_strained: bool },

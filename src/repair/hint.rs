@@ -13,8 +13,8 @@ use crate::base::time::WallTime;
 use crate::repair::refetch::Place;
 use crate::ring::token::slot_of;
 
-/// The initial limit on the number of hints in flight across all targets. The limit protects a node that has just come
-/// back online from overload.
+/// The initial limit on the number of hints in flight across all targets. The limit avoids overloading a node that has
+/// just come back online.
 pub const WINDOW: usize = 16;
 /// The maximum window size. The window limits the number of hints in flight.
 pub const WINDOW_MAX: usize = 64;
@@ -145,8 +145,8 @@ impl HintIndex {
     }
 
     /// Adapts the window to the load. Call this method periodically. If client requests have slowed down since the last
-    /// call, the window is halved; otherwise, it grows by one, up to `max`. (This resembles TCP congestion control:
-    /// Chiu and Jain, 1989.) Hints can wait, but clients cannot.
+    /// call, the window is halved; otherwise, it grows by one, up to `max`. This scheme resembles TCP congestion
+    /// control (Chiu and Jain, 1989) and gives clients priority over hints.
     pub fn adapt(&mut self, clients_suffer: bool, max: usize) {
         self.window = if clients_suffer { self.window / 2 } else { self.window + 1 };
         self.window = self.window.clamp(1, max.clamp(1, WINDOW_MAX));
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_halves_when_client_latency_rises_and_grows_back_slowly() {
+    fn the_window_halves_under_load_and_grows_back_slowly() {
         let mut hints = HintIndex::default();
         (0..100).for_each(|n| hints.insert(TARGET, key(n), 1, WallTime(0)));
         let taken = |hints: &HintIndex| {

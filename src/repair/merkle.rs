@@ -1,4 +1,4 @@
-//! Merkle trees over this node's data, one per slot, updated on every write.
+//! Merkle trees over this node's data. Each slot has one tree, which every write to the slot updates.
 //!
 //! A tree has two levels: 16 leaves and a root. A leaf is the wrapping sum of the hashes of its entries, so a write
 //! costs one subtraction and one addition, and the order of writes does not matter. (This is an incremental multiset
@@ -18,7 +18,7 @@ use crate::base::limits::SLOTS;
 
 /// The number of leaves per slot.
 pub const LEAVES: usize = 16;
-/// The number of slots per group. One hash covers all roots in a group, which keeps messages small.
+/// The number of slots per group. To keep messages small, one hash covers all roots in a group.
 pub const SLOTS_PER_GROUP: u16 = 128;
 pub const GROUPS: u8 = (SLOTS / SLOTS_PER_GROUP) as u8;
 
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn one_difference_changes_only_its_own_leaf_root_and_group() {
+    fn changing_one_entry_affects_only_one_leaf_one_root_and_one_group() {
         let mut one = Forest::default();
         for key in 0..100u8 {
             one.update(S, &[key], None, Some(u128::from(key)));

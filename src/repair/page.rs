@@ -1,4 +1,4 @@
-//! Pages of keys. Keys with the same hash tag share a slot, so a leaf can contain any number of keys and its listing
+//! Pages of keys. Keys with the same hash tag share a slot, so a leaf can contain any number of keys, and its listing
 //! must be paginated. Each page includes the span it covers, so neither side has to keep a cursor.
 
 use alloc::vec::Vec;
@@ -115,7 +115,7 @@ mod tests {
         assert!(!well_formed(None, &[&k[0], &k[0]], true), "a duplicate key should be rejected");
         assert!(!well_formed(Some(&k[1]), &[&k[1]], true), "a key before the span should be rejected");
         assert!(!well_formed(None, &[&Bytes::from("elsewhere")], true), "the key's slot should be checked");
-        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "the bound must be rejected");
+        assert!(!well_formed(Some(&Bytes::new(&[0; KEY_MAX + 1])), &[], true), "a long bound should fail");
         let long = [b"{tag}".as_slice(), &[b'x'; KEY_MAX]].concat();
         let leaf = leaf_of(&long);
         let listing = listing(&[(&Bytes::from(long), 1)], true);

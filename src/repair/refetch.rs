@@ -9,11 +9,11 @@
 //! The damaged replica may have been one of the W replicas that acknowledged a write, and any of the others may hold
 //! the only remaining copy. The damaged keys therefore stay unknown until *all* other replicas have sent all their data
 //! in the requested part; until then, no read reports "not found" for them. A replica that also has damage in the
-//! requested part sends what it can read and lists the ranges it cannot read. Two damaged replicas must not deadlock
-//! waiting for each other, so a complete response from a third replica is sufficient. Data stored only on the two
-//! damaged replicas is lost in any case. If all other replicas are damaged at the same position, the requester keeps
-//! waiting as long as one of them reports a read error there, because such errors can be transient. If every replica
-//! reads the position successfully but finds a checksum mismatch, the data is lost.
+//! requested part sends what it can read and lists the ranges it cannot read. In that case, a complete response from a
+//! third replica is sufficient, so that the two damaged replicas do not deadlock. Data stored only on the two damaged
+//! replicas is lost anyway. If all other replicas are damaged at the same position, the requester keeps waiting as long
+//! as one of them reports a read error there, because such errors can be transient. If every replica reads the position
+//! successfully but finds a checksum mismatch, the data is lost.
 //!
 //! Unlike the Merkle exchange, a refetch transfers full sibling sets rather than digests, because the requester has no
 //! data of its own to compare against. A response is accepted only if it matches the current request, so a lost or
@@ -400,7 +400,6 @@ mod tests {
         assert!(known(7) && known(9) && !known(20) && !refetch.is_known(Slot(7), &[NodeId(1)]));
     }
 
-    /// The refetch does not wait for permanently lost data.
     #[test]
     fn permanent_damage_does_not_delay_a_refetch() {
         let mut refetch = Refetch::new(vec![part(0, 8_000)], [NodeId(1)].into(), usize::MAX);

@@ -21,8 +21,8 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Builds a request for the `slots` starting at `from`, with up to `max` roots. `held` is `None` if the requesting
-    /// node's trees may be out of sync with its data.
+    /// Builds a request for `slots`. The request starts at slot `from` and contains up to `max` roots. `held` is `None`
+    /// if the requesting node's trees may be out of sync with its data.
     pub fn new(slots: SlotSet, from: Slot, held: Option<&Forest>, max: usize) -> Wanted {
         let roots = held.into_iter().flat_map(|held| {
             held.slots_from(from).filter(|&slot| slots.contains(slot)).map(|slot| (slot, held.root(slot)))

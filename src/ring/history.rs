@@ -69,7 +69,7 @@ impl History {
     /// Returns the history with `next` appended as the newest layout, or `None` if that would put too many layouts in
     /// force.
     pub fn followed_by(&self, next: Layout) -> Option<History> {
-        assert!(next.id().is_next_of(self.newest().id()), "layouts are decided one at a time");
+        assert!(next.id().is_next_of(self.newest().id()), "layouts must be decided one at a time");
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn only_versions_before_a_forced_layout_retire_its_predecessors() {
+    fn a_version_skipped_by_a_forced_layout_retires_no_layouts() {
         let forced = history(1..=4).forced(layout(5, 3), NodeId(1)).expect("there is room");
         assert!(forced.is_valid() && forced.room() == 1);
         let versions = |own| history(own).merged(&forced).expect("news").versions();

@@ -58,7 +58,7 @@ impl LayoutId {
         LayoutId { version: self.version.saturating_add(1), ..self }
     }
 
-    /// Packs the founding and the version into a single number for messages whose recipients only compare layout IDs.
+    /// Packs the ID into a single number, for messages whose recipients only need to compare IDs.
     pub fn number(self) -> u64 {
         u64::from(self.founding) << 32 | u64::from(self.version)
     }

@@ -14,9 +14,11 @@
 //!
 //! With three replicas, a node's load relative to its fair share ranges from 0.93 to 1.06 for 10 members, from 0.90 to
 //! 1.12 for 100 members, and from 0.61 to 1.42 for 1000 members. With 1000 members, each node has only about 49 slots,
-//! which is too few to balance the load. A slot's replicas are found by walking the ring. The walk is long only if one
-//! zone has far fewer tokens than the others. On average, the number of steps is the total number of tokens divided by
-//! the number of tokens in the smallest required zone.
+//! which is too few to balance the load.
+//!
+//! A slot's replicas are found by walking the ring. The walk is long only if one zone has far fewer tokens than the
+//! others. On average, the number of steps is the total number of tokens divided by the number of tokens in the
+//! smallest required zone.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -6,8 +6,8 @@
 //!
 //! Before the older layouts can be retired, **some nodes must fetch the data for each moving slot**
 //! ([`Placement::fetches`]). These are the nodes that gain the slot and, if the slot ends up with fewer replicas, those
-//! that keep it. In the latter case, each copy matters more: too few of the remaining replicas may have acknowledged a
-//! write, or their copies may have undetected damage.
+//! that keep it. In the latter case, each copy matters more: a write may have been acknowledged by too few of the
+//! remaining replicas, or their copies may have undetected damage.
 //!
 //! Clones of a placement share the same data. Equality and hashing consider only the layouts.
 
@@ -202,7 +202,7 @@ impl Placement {
         slots.any(|slot| self.0.owners.iter().any(|owners| is_short(owners.replicas(slot))))
     }
 
-    /// Returns whether `theirs` belongs to a different cluster with the same name.
+    /// Returns whether the layout `theirs` belongs to a different cluster with the same name.
     pub fn is_of_other_cluster(&self, theirs: LayoutId) -> bool {
         theirs.version > 0 && theirs.founding != self.id().founding
     }
@@ -212,8 +212,7 @@ impl Placement {
         if theirs == self.id() || !self.id().is_newer_than(theirs) {
             return false;
         }
-        // If the node's layout has been retired, that layout's replica sets are no longer known, so the node is treated
-        // as outdated.
+        // The replica sets of a retired layout are no longer known, so a node on such a layout is treated as outdated.
         let newer = self.0.owners.iter().skip_while(|owners| owners.layout().id() != theirs);
         let mut sets = newer.map(|owners| owners.replicas(slot));
         sets.next().is_none_or(|first| sets.any(|set| !is_same(set, first)))
@@ -517,7 +516,7 @@ mod tests {
         assert!(slots().all(|slot| placement.fetches(NodeId(1), slot) && !placement.gains(NodeId(1), slot)));
         assert!(
             during(&[&[1, 2, 3, 4], &[1, 2, 3]]).slots_to_fetch(NodeId(1)) > 0,
-            "node 1 must fetch the slots that lose node 4 as a replica"
+            "node 1 should fetch the slots that lose node 4 as a replica"
         );
     }
 

@@ -46,7 +46,7 @@ impl SlotSet {
         self.0.iter().all(|&word| word == 0)
     }
 
-    /// Returns the runs of slots that are not in the set, as half-open ranges (start, end).
+    /// Returns the runs of missing slots as half-open ranges (start, end).
     pub fn gaps(&self) -> Vec<(Slot, Slot)> {
         let mut gaps: Vec<(Slot, Slot)> = Vec::new();
         for slot in (0..SLOTS).map(Slot).filter(|&slot| !self.contains(slot)) {

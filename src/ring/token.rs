@@ -31,7 +31,7 @@ pub fn slot_of(key: &[u8]) -> Slot {
 
 /// Returns the text between the first `{` and the next `}`, or the whole key if that text is missing or empty.
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Most keys have no tag. A search without an early exit can examine many bytes per instruction.
+    // Most keys have no tag, so check for that case first. Without an early exit, the search can be vectorised.
     if !key.iter().fold(false, |found, &byte| found | (byte == b'{')) {
         return key;
     }

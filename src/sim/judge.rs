@@ -5,8 +5,8 @@
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
 //!   fault may happen.
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
-//! - The judge keeps track of what is on [`stable`] storage. The [`audit`] checks that stable storage contains what
-//!   each acknowledgement promised ([`promise`]). The [`hint_ledger`] checks that no hint is lost.
+//! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
+//!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
@@ -73,7 +73,7 @@ pub struct Judge {
     hint_ledger: HintLedger,
     vote_ledger: VoteLedger,
     chains: Chains,
-    /// The host whose sync completes with the next event; `None` if there is no such host or its node is not running.
+    /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     /// The end of each node's log after its latest step.
     appended: Vec<Position>,
@@ -132,7 +132,7 @@ impl Judge {
         let harm = Harm { at, node: *host, forgets: *forgets || !lost.versions.is_empty() };
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
-        // A node cannot repair damage on its own.
+        // A node cannot repair damage without another replica.
         let is_alone = scenario.orders_of_n().any(|n| n == 1)
             || ghost::newest_placement(world)
                 .is_some_and(|placement| placement.layout().members().len() == 1);
@@ -259,7 +259,7 @@ impl Judge {
         // A node running on an old copy of its disk may discover its data loss between voting and replying.
         let node = world.hosts()[host].node.as_ref().filter(|_| !self.ghost.forgets());
         if node.is_some_and(Core::has_unlisted_disk) {
-            let text = format!("n{} voted at {now}, but a layout lists a different disk for it", host + 1);
+            let text = format!("n{} voted at {now}, but a layout lists it with a different disk", host + 1);
             self.violations.push(Finding::new("voted-on-a-new-disk", text).on_host(host).at(now));
         }
     }
@@ -273,8 +273,8 @@ impl Judge {
         }
         self.ghost.note_acknowledged(index, dot, durable, world.history());
         // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
-        // promise is reduced by the number of such disks. A write can stay in flight beyond the timeout, because a
-        // paused node relays acknowledgements late.
+        // judge subtracts such disks from the number of promised copies. A write can stay in flight beyond the timeout,
+        // because a paused node relays acknowledgements late.
         let in_flight = world.scenario().nodes[0].consistency.timeout.max(now.since(operation.start));
         let harmed = self.ghost.harmed_within(now, in_flight).collect::<BTreeSet<usize>>().len();
         let promise = Promise::of(world, index, dot, copies, replicas);
@@ -359,8 +359,8 @@ impl Judge {
         &self.violations
     }
 
-    /// Disables all further audits. Used for simulation clones that are judged in other ways and for measuring the cost
-    /// of auditing.
+    /// Disables all further audits. Use this method to measure the cost of auditing, or on a simulation clone that is
+    /// judged in another way.
     pub fn stop_audits(&mut self) {
         self.audit.stop();
         self.stable.stop();

@@ -1,4 +1,4 @@
-//! Reports on a run as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
+//! Renders a run's report as text ([`text`] with a [`picture`]), as a web page ([`page`] with a [`chart`]), or as
 //! machine-readable [`json`]. If a run fails, the text report starts with a [`failure`] summary, which shows what went
 //! wrong and presents the operations and faults as a [`story`]. The reports are based on [`stats`], [`series`] and
 //! [`timeline`]. [`wrap`] fits text to the terminal width.

@@ -191,8 +191,7 @@ impl Scenario {
             || self.has_open_membership()
     }
 
-    /// Returns whether the final membership depends on how the run unfolds: on the load, or on the cluster's state when
-    /// an operator intervenes.
+    /// Returns whether the final membership depends on the load or on the cluster's state when an operator intervenes.
     pub fn has_open_membership(&self) -> bool {
         self.nodes.iter().any(|node| node.join == Join::Spare)
             || self

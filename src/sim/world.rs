@@ -246,7 +246,7 @@ impl World {
         self.queue.next_place()
     }
 
-    /// Adds a fault. It starts at its scheduled time, or immediately if that time has passed.
+    /// Adds a fault, which starts at its scheduled time, or immediately if that time has passed.
     pub fn add_fault(&mut self, fault: Fault) {
         let (index, at) = (self.faults.len(), fault.at.max(self.now));
         self.faults = self.faults.iter().cloned().chain([fault]).collect();
@@ -337,9 +337,9 @@ impl World {
         Bookmark { length: history.len(), open }
     }
 
-    /// Takes the history from a `later` moment of the same run and rewinds it to the bookmark.
+    /// Restores the history by taking it from a `later` world in the same run and rewinding it to the bookmark.
     pub fn restore_history(&mut self, bookmark: &Bookmark, later: World) {
-        assert!(later.history.len() >= bookmark.length, "a history can only be rewound");
+        assert!(later.history.len() >= bookmark.length, "`later` must not precede the bookmark");
         self.history = later.history;
         let history = Arc::make_mut(&mut self.history);
         history.truncate(bookmark.length);

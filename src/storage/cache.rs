@@ -25,10 +25,10 @@
 //! are designed for concurrent access. In addition, simulations clone and hash every node's cache, and the hash must
 //! include the eviction order, which neither crate exposes.
 //!
-//! Every search starts with the table's footer and filter, so the cache stores both separately from the blocks and
-//! finds them with a single lookup by table number. Like blocks, filters count towards the cache size. Filters take up
-//! at most half of the cache; any that do not fit are cached as ordinary blocks. Footers are not counted, because each
-//! is under a hundred bytes.
+//! Every search starts with the table's footer and filter, so the cache keeps them apart from the blocks and finds both
+//! with a single lookup by table number. Like blocks, filters count towards the cache size. Filters take up at most
+//! half of the cache; any that do not fit are cached as ordinary blocks. Footers are not counted, because each is under
+//! a hundred bytes.
 
 use alloc::collections::VecDeque;
 
@@ -182,7 +182,7 @@ impl Cache {
         }
         self.make_room(weight);
         let Some(known) = self.tables.get_mut(&table) else { return false };
-        assert!(known.filter.is_none(), "the filter is already cached");
+        assert!(known.filter.is_none(), "a filter must be cached only once");
         known.filter = Some(filter.clone());
         self.filter_bytes += weight;
         true
@@ -223,7 +223,7 @@ impl Cache {
             let number = self.forgotten;
             let Some(id) = self.gone.pop_front() else { return };
             self.forgotten += 1;
-            // The block may have been cached again, and even evicted again, since this ID was queued. If so, its
+            // Since this ID was queued, the block may have been cached again and even evicted again. If so, the block's
             // current entry in `spots` must be preserved.
             if self.spots.get(&id) == Some(&Spot::Gone(number)) {
                 self.spots.remove(&id);

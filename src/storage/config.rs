@@ -4,9 +4,9 @@ use crate::base::chosen::chosen_limits;
 use crate::storage::wal::FRAME_BYTES;
 
 chosen_limits! {
-    /// Storage settings. They can be changed whenever the store is opened, because files on disk do not depend on them.
+    /// Storage settings. They can change between runs, because the files on disk do not depend on them.
     Config:
-    /// The memtable is frozen and flushed when its log reaches this size, in bytes. At twice this size, writes are
+    /// The log size, in bytes, at which the memtable is frozen and flushed. At twice this size, writes are
     /// rejected if the previous memtable has not been flushed yet.
     memtable_bytes: u64 = 8 << 20, 4_096 to 1 << 30;
     /// The size at which compaction starts a new table, in bytes.
@@ -25,7 +25,7 @@ chosen_limits! {
     frame_bytes: usize = FRAME_BYTES, 1 to 1 << 20;
     /// The size ratio between a level and the level above it.
     level_fanout: u64 = 10, 2 to 100;
-    /// A table that contains deletes is compacted once its newest entry is this many writes old.
+    /// A table that contains deletes is compacted once this many writes have followed its newest entry.
     delete_age: u64 = 1 << 20, 1 to 1u64 << 40;
     /// The maximum number of tables per edit in a manifest snapshot. This limit keeps every frame small enough to
     /// decode.

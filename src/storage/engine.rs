@@ -140,8 +140,8 @@ pub struct Engine {
     suspects: Option<Vec<Suspect>>,
     /// Damaged blocks that have not yet been recorded in the manifest.
     unrecorded: Vec<BlockId>,
-    /// Whether the last search found that no compaction was due. Reset when the set of tables or the set of damaged
-    /// blocks changes.
+    /// Whether the last check found no compaction due. Reset when the set of tables or the set of damaged blocks
+    /// changes.
     settled: bool,
     /// The `log_floor` of the last manifest edit.
     log_floor: u64,
@@ -450,7 +450,7 @@ impl Engine {
         let trigger = u64::from(self.config.level0_tables);
         let stall = trigger.saturating_mul(u64::from(LEVEL0_STALL));
         let tables = share(self.levels.level(0).len() as u64, trigger.saturating_mul(2), stall);
-        // Level 0 grows in a few coarse steps. If the delay grew in proportion, the very first step would all but stop
+        // Level 0 grows in a few coarse steps. If the delay grew linearly, the very first step would all but stop
         // writes, so the delay grows cubically instead.
         let tables = tables.pow(3).div_ceil(DELAY_MAX.as_nanos().pow(2));
         let full = self.config.memtable_bytes;
@@ -459,8 +459,9 @@ impl Engine {
         Duration(tables.max(memory).max(group))
     }
 
-    /// Returns whether compaction has fallen too far behind or the active memtable's log has reached twice its normal
-    /// size. The latter happens if the previous memtable is still being flushed or if a sync takes a very long time.
+    /// Returns true if compaction has fallen too far behind or if the active memtable's log has reached twice its
+    /// normal size. The latter happens if the previous memtable is still being flushed or if a sync takes a very long
+    /// time.
     fn is_behind(&mut self) -> bool {
         let stall = self.config.level0_tables.saturating_mul(LEVEL0_STALL);
         let behind = self.levels.level(0).len() >= stall as usize;

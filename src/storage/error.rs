@@ -44,8 +44,8 @@ impl fmt::Display for OpenError {
 
 impl core::error::Error for OpenError {}
 
-/// The error returned when a read needs a damaged or unreadable block, which starts at byte `offset` of `file`. This
-/// node cannot determine whether the key exists, but other replicas can.
+/// The error returned when a read needs a damaged or unreadable block. The block starts at byte `offset` of `file`.
+/// This node cannot determine whether the key exists, but other replicas can.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadError {
     pub file: FileName,

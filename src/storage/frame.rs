@@ -38,7 +38,7 @@ use crate::disk::{Disk, DiskError, FileName};
 /// - 3: a commit log frame contains a group of writes, encoded as in `record.rs`. The manifest records damage.
 pub const FORMAT_VERSION: u16 = 3;
 pub const HEADER_LEN: usize = 56;
-/// The maximum payload length, in bytes. A frame whose header specifies a greater length is damaged.
+/// The maximum payload length, in bytes. A greater length in a header indicates damage.
 pub const PAYLOAD_MAX: usize = DECODE_LIMIT;
 const ALIGNMENT: usize = 8;
 const MAGIC: u32 = u32::from_le_bytes(*b"KVFR");

@@ -1,4 +1,4 @@
-//! Key comparisons. Most keys differ within their first 8 bytes, which one instruction can compare.
+//! Key comparisons. Most keys differ within their first 8 bytes, which can be compared in a single instruction.
 
 use core::cmp::Ordering;
 
@@ -39,7 +39,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn comparing_words_gives_the_same_results_as_comparing_bytes(
+        fn wordwise_comparison_matches_bytewise_comparison(
             stem in vec(0u8..2, 0..18),
             ends in [vec(0u8..2, 0..10), vec(0u8..2, 0..10)],
         ) {

@@ -35,7 +35,7 @@ pub struct ManifestEdit {
 /// tables are sorted by key and do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Levels {
-    /// Scans and engine clones share the lists.
+    /// The table list of each level, shared with scans and engine clones.
     levels: [Arc<[Arc<TableMeta>]>; LEVELS],
 }
 

@@ -7,8 +7,8 @@
 //! reached the disk, so nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
 //!
 //! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
-//! than as a torn tail. If a later edit looks torn, either its sync never succeeded or it was the very last edit and
-//! was damaged after its sync. In the latter case, the files that the edit made obsolete may already have been removed.
+//! than as a torn tail. If a later edit looks torn, either it was never synced, or it is the last edit and was damaged
+//! after being synced. In the latter case, the files that the edit made obsolete may already have been removed.
 //! Recovery then detects that these files are missing.
 
 use alloc::vec::Vec;
@@ -43,8 +43,8 @@ impl Manifest {
         self.frames.file
     }
 
-    /// Writes and syncs a new manifest that contains `levels` and `rest`, an edit without tables. Each edit in the
-    /// manifest adds at most `edit_tables` tables. `current` does not refer to the new manifest yet.
+    /// Writes and syncs a new manifest that contains `levels` and the edit `rest`, which must list no tables. Each edit
+    /// in the manifest adds at most `edit_tables` tables. `current` does not refer to the new manifest yet.
     pub fn create(
         number: u64,
         levels: &Levels,

@@ -1,12 +1,12 @@
 //! The memtable: the newest writes, kept in memory and sorted by key.
 //!
 //! The records themselves are unsorted (`arena.rs`). Only references to the records are sorted. A reference takes up 16
-//! bytes: the first 8 bytes of the key and the position of the record. Most comparisons need only the key prefix, not
-//! the record itself. The references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower bound for
-//! each leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An insert shifts
-//! references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the array, which is
-//! about a hundredth the size of the leaves. A skip list would allow concurrent writers, but that is no advantage,
-//! because a memtable has a single owner.
+//! bytes and holds the first 8 bytes of the key and the position of the record. Most comparisons need only the key
+//! prefix, not the record itself. The references are stored in leaves, up to [`LEAF`] per leaf. An array holds a lower
+//! bound for each leaf. Together, the array and the leaves form a two-level B+ tree (Bayer and McCreight 1972). An
+//! insert shifts references in at most one leaf. If the leaf has to be split, the insert also shifts bounds in the
+//! array, which is about a hundredth the size of the leaves. A skip list would allow concurrent writers, but a memtable
+//! has a single owner and would not benefit.
 //!
 //! A tree search touches many cache lines, so point lookups use a hash index instead (`index.rs`). An overwrite never
 //! touches the tree. If the new record fits, it takes the place of the old one. Otherwise, the new record is appended
@@ -128,7 +128,7 @@ impl Memtable {
         self.leaves.is_empty()
     }
 
-    /// Takes over the unused memory of a memtable that receives no more writes.
+    /// Takes over the unused memory of a frozen memtable.
     pub fn take_spare(&mut self, frozen: &mut Memtable) {
         self.records.take_spare(&mut frozen.records);
     }

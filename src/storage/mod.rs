@@ -21,8 +21,8 @@
 //! block fails with a [`ReadError`]. Damage is never reported as "not found".
 //!
 //! The engine never blocks on background work. It hands syncs and jobs to its driver ([`Engine::poll_sync`],
-//! [`Engine::poll_job`]) and receives their results. This lets the simulator crash a node while syncs and jobs are in
-//! progress.
+//! [`Engine::poll_job`]) and receives their results. The simulator can therefore crash a node while syncs and jobs are
+//! in progress.
 
 mod cache;
 mod compaction;

@@ -36,7 +36,7 @@ pub fn push(bytes: &mut Vec<u8>, (key, value): Record) {
     bytes.extend_from_slice(value.unwrap_or_default());
 }
 
-/// Replaces the record at the start of `bytes` with one that has the same key and an equal or smaller size.
+/// Replaces the record at the start of `bytes` with one that has the same key and is no larger.
 pub fn overwrite(bytes: &mut [u8], (key, value): Record) {
     bytes[..HEADER_LEN].copy_from_slice(&header((key, value)));
     bytes[HEADER_LEN + key.len()..len((key, value))].copy_from_slice(value.unwrap_or_default());

@@ -50,8 +50,8 @@ pub struct Recovery {
     pub clean: bool,
     /// The number of unreferenced files that recovery removed.
     pub removed_orphans: u64,
-    /// The number of tables among the removed files. These are the outputs or inputs of an interrupted flush or
-    /// compaction.
+    /// The number of unreferenced tables that recovery removed. Such tables are the inputs or outputs of an interrupted
+    /// flush or compaction.
     pub orphan_tables: u64,
     /// The number of logs replayed. There is more than one if a frozen memtable had not yet been flushed.
     pub logs: u64,
@@ -84,7 +84,7 @@ pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
     let before = disk.list()?;
     match attempt(config, disk) {
         Err(OpenError::Disk(DiskError::Full)) if reserve::release(disk) => {
-            // The files that the first attempt created only waste space. Any files that it removed were not needed.
+            // Delete the files from the first attempt to free space. That attempt removed only unneeded files.
             for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
                 disk.remove(file)?;
             }
@@ -326,9 +326,9 @@ impl Replay {
                 return corrupt(offset, "a start frame is misplaced");
             }
             if head.first != self.position.next().0 {
-                // This log starts too late: the previous log was truncated exactly at a frame boundary, so its last
-                // frames are missing. The `synced` positions show whether the missing data was durable. A gap within a
-                // log is always damage.
+                // A gap before a start frame means that the previous log was truncated exactly at a frame boundary and
+                // lost its last frames. The `synced` positions show whether the missing data was durable. A gap within
+                // a log is always damage.
                 let hole = head.kind == FrameKind::Start && head.first > self.position.next().0;
                 return if hole {
                     Ok(LogEnd::Torn(0))
@@ -380,7 +380,7 @@ impl Replay {
     }
 }
 
-/// Returns whether a log contains anything besides its start frame, which consists of a header and one number.
+/// Returns whether a log contains anything other than its start frame, which consists of a header and one number.
 fn has_writes(log: FileName, disk: &mut dyn Disk) -> Result<bool, DiskError> {
     Ok(!Reader::open(log, disk)?.is_blank(2 * HEADER_LEN as u64)?)
 }

@@ -4,10 +4,10 @@
 //! that frees a log, or for the manifest edit that adds the flushed table. After a restart, there would be no room for
 //! recovery either, even though no data was damaged. When the engine finds that the disk is full, it deletes the
 //! reserve and rejects new writes. Flushes and compactions in progress can use the freed space, and reads still work.
-//! From then on, the engine tries to restore part of the reserve each time it rejects a write, and the node does the
-//! same every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a restored reserve
-//! proves that space is available. (RocksDB issues 919, 8217, 9762 and 11643 report stores that remained blocked even
-//! after space had become available.)
+//! From then on, the engine tries to restore part of the reserve each time it rejects a write, and the node makes
+//! another attempt every few seconds. Once the reserve is fully restored, writes resume. No restart is needed: a
+//! restored reserve proves that space is available. (RocksDB issues 919, 8217, 9762 and 11643 report stores that
+//! remained blocked even after space had become available.)
 //!
 //! A compaction that needs more space than is available fails again each time the reserve is restored. The node
 //! therefore retries the compaction with exponential backoff ([`super::Engine::pause_jobs`]).
@@ -123,7 +123,7 @@ impl Reserve {
     }
 }
 
-/// Deletes the reserve to make room for opening or closing a store. Returns whether the reserve was deleted.
+/// Deletes the reserve so that a store has enough space to open or close. Returns whether the reserve was deleted.
 pub fn release(disk: &mut dyn Disk) -> bool {
     disk.remove(FILE).is_ok()
 }

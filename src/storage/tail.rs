@@ -1,7 +1,7 @@
 //! [`LogTail`]: a reader that tails a store's commit log while the engine is writing to it.
 //!
-//! The simulator tails the synced part of each node's log to determine which writes are durable without querying the
-//! node.
+//! The simulator tails the synced part of each node's log to determine, without querying the node, which writes are
+//! durable.
 
 use crate::disk::{Disk, DiskError, FileKind, FileName};
 use crate::storage::frame::{Frame, FrameKind, FrameRead, Reader};

@@ -32,8 +32,8 @@ use crate::storage::record::{self, Record};
 /// The default target size of a data frame, in bytes.
 pub const FRAME_BYTES: usize = 64 << 10;
 
-/// The sequence number of a write. A store's writes are numbered from 1; 0 means no write. If a position is durable, so
-/// are all earlier ones.
+/// The sequence number of a write. A store's writes are numbered from 1; 0 means no write. If a write is durable, so
+/// are all earlier writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub struct Position(pub u64);
 
@@ -254,7 +254,7 @@ impl Wal {
         holds(in_order, "durable <= syncing <= written <= appended")?;
         let gathered = appended.0.checked_sub(written.0)
             == Some(group.frames.iter().map(|frame| u64::from(frame.count)).sum());
-        holds(gathered, "the group holds all writes that are not in a file")?;
+        holds(gathered, "the group holds all writes that are not yet in a file")?;
         match in_flight {
             Some(Covers::Writes(position)) => {
                 holds(durable < position && position == syncing, "a sync in progress covers new writes")?;
@@ -267,7 +267,7 @@ impl Wal {
         holds(bounded, "a closed log is tracked only until it is durable")
     }
 
-    /// Returns the target of the next sync, or `None` if none is needed or one is already in flight.
+    /// Returns the target of the next sync, or `None` if no sync is needed or one is already in progress.
     pub fn poll_sync(&mut self) -> Option<SyncTarget> {
         assert!(
             self.appended >= self.written && self.written >= self.syncing,
@@ -377,7 +377,7 @@ mod tests {
     /// Several memtables may fill up before a directory sync completes. A directory sync covers only the entries that
     /// existed when it started.
     #[test]
-    fn no_write_is_durable_before_the_directory_entry_of_its_log() {
+    fn a_write_is_not_durable_until_its_logs_directory_entry_is_synced() {
         let closed = |number| Some(Closed { file: file(number), last: Position(5) });
         let mut wal = Wal { named: 1, in_flight: None, syncing: Position(3), closed: closed(2), ..sound() };
         assert_eq!(wal.poll_sync(), Some(SyncTarget::Directory));

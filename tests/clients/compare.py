@@ -286,8 +286,8 @@ def page(servers, count, different):
     text = f"""# Command lines with different replies
 
 `tests/clients/compare.py` sends {count} command lines to Redis {version} and to a node, and writes this page. The lines
-below get different replies. All other lines get the same replies, including errors. [Redis commands][redis] says which
-commands differ in ways that a single client cannot observe, and which commands are refused.
+below get different replies. All other lines get the same replies, including errors. The [Redis commands][redis] page
+lists the refused commands and the differences that a single client cannot observe.
 
 [redis]: redis.md
 """

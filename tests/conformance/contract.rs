@@ -110,7 +110,7 @@ fn an_open_directory_is_locked_and_foreign_files_are_ignored() {
 }
 
 #[test]
-fn clones_of_a_real_disk_share_files_and_support_many_open_files() {
+fn clones_of_a_real_disk_can_share_a_large_number_of_files() {
     let mut real = Real::new();
     let mut disk = real.make();
     let mut other = disk.clone();
@@ -263,7 +263,7 @@ fn costs_are_counted_once_and_a_wiped_disk_is_empty() {
 }
 
 #[test]
-fn a_real_disk_does_not_serve_bytes_that_it_read_ahead_from_a_replaced_file() {
+fn a_real_disk_discards_read_ahead_data_when_a_file_is_replaced() {
     let mut real = Real::new();
     let (mut reader, file) = (real.make(), FileName::new(FileKind::Table, 1));
     let mut writer = reader.clone();

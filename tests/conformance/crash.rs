@@ -17,7 +17,7 @@ fn run(store: &mut Store<SimDisk>, history: &mut History) -> bool {
         if !history.put(store, &key, value) {
             return true;
         }
-        // Run syncs and jobs only after every third write, so that some writes are grouped.
+        // Run syncs and jobs only after every third write, so that some writes share a group commit.
         if n % 3 == 0 {
             let pumped = store.pump();
             history.observe(store);
@@ -65,7 +65,7 @@ fn crash_everywhere(unsynced: Unsynced) {
         history.check(&mut store);
         operations += 1;
     }
-    assert!(operations > 200, "only {operations} operations: the workload is too small");
+    assert!(operations > 200, "the workload is too small: only {operations} operations");
 }
 
 /// Files are created, published and removed, but the power fails before the directory is synced, so all these changes
@@ -150,7 +150,7 @@ fn a_log_that_follows_a_gap_is_discarded() {
     for n in 0..7 {
         assert!(history.put(&mut store, &format!("key-{n}"), value()));
     }
-    assert_eq!(history.writes.len(), 8, "all writes must be accepted");
+    assert_eq!(history.writes.len(), 8, "all writes should be accepted");
     // This call writes the group to the old log, starts a new log, and requests a sync of the old log. The test never
     // runs that sync.
     assert!(store.engine.poll_sync(&mut store.disk).expect("the disk works").is_some());
@@ -192,7 +192,7 @@ fn opening_a_store_removes_orphans_left_by_a_crash() {
         assert_eq!(again.recovery.removed_orphans, 0, "the first open left unreferenced files behind");
         assert!(
             files == tables + 4,
-            "only `current`, a manifest, a log and the reserve may exist besides the tables"
+            "the disk should hold only the tables, `current`, a manifest, a log and the reserve"
         );
     }
     assert!(orphans > tables_left && tables_left > 0, "{tables_left} of {orphans} orphans are tables");

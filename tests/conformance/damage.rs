@@ -1,4 +1,4 @@
-//! Tests for damaged files: reads and scrubs find the damage, the engine reports the affected key ranges, and a repair
+//! Tests for damaged files. Reads and scrubs find the damage, the engine reports the affected key ranges, and a repair
 //! restores the data in those ranges.
 
 use kvsim::base::bytes::Bytes;
@@ -117,7 +117,7 @@ fn a_repair_is_abandoned_if_the_block_becomes_readable_again() {
     assert_eq!(history.check_damaged(&mut store), 0);
 }
 
-/// One sector of a table is unreadable. Reads of keys in the affected block fail instead of reporting "not found". All
+/// One sector of a table is unreadable. Reading a key in the affected block fails instead of returning "not found". All
 /// other keys are readable, and the engine reports the damaged range.
 #[test]
 fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
@@ -190,7 +190,7 @@ fn a_table_with_a_damaged_filter_is_rewritten_from_local_data() {
     history.check(&mut store);
 }
 
-/// Returns a store with two tables. The newer table deletes all the keys in the older one and has known damage.
+/// Returns a store with two tables. The newer table has known damage and deletes all the keys in the older one.
 fn with_damaged_deletes() -> (Store<SimDisk>, History) {
     let mut history = History::default();
     let mut disk = SimDisk::new();
@@ -264,8 +264,8 @@ fn a_repaired_store_matches_the_other_replicas() {
     assert!(repaired > 20, "{repaired}");
 }
 
-/// In each round, the power fails at a different point in a repair. Afterwards, the store has either the damaged table
-/// or the repaired one.
+/// In each round, the power fails at a different point during a repair. Afterwards, the store has either the damaged
+/// table or the repaired one.
 #[test]
 fn a_crash_during_a_repair_leaves_either_the_damaged_or_the_repaired_table() {
     let (mut store, history) = filled();

@@ -1,6 +1,6 @@
 //! Tests that use real files on a failing disk. In each round, a different operation fails with EIO or ENOSPC. A
 //! wrapper around the real disk injects the failures, and a failed append writes only half of its data. Two additional
-//! tests mount their own small file systems and are skipped if the process is not allowed to mount.
+//! tests mount their own small file systems and are skipped if the process lacks permission to do so.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -166,7 +166,7 @@ fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() 
     }
 }
 
-/// fsync fails and the process exits. The next process reads the unsynced writes from the page cache, whose pages the
+/// An fsync call fails, and the process exits. The next process reads the unsynced writes from cached pages that the
 /// kernel has marked clean. Before the new process serves these writes, it copies them to a new file and syncs that
 /// file. It never syncs the old log again.
 #[test]
@@ -206,7 +206,7 @@ fn pitfall_6_a_store_on_a_full_real_disk_rejects_writes_and_resumes_automaticall
         assert!(works, "a full disk must not poison the engine ({after})");
         refused += usize::from(history.writes.len() < 60);
         history.check(&mut store);
-        // Space is available again. The engine detects the free space while rejecting the next few writes.
+        // Space is available again. The engine may reject a few more writes before it detects the free space.
         let before = history.writes.len();
         for n in 0..10 {
             assert!(history.put(&mut store, &format!("resumed-{n}"), Some("value".to_string())));

@@ -188,9 +188,9 @@ fn a_flip_in_a_table_affects_only_the_keys_in_the_damaged_part() {
 }
 
 /// Flips one bit in the middle of a log of synced writes. RocksDB opened such a log without error and dropped
-/// everything after the flip, losing 3,200 of 6,400 acknowledged records. In this engine, a later frame records that
-/// the corrupt data had been synced, which rules out a torn tail. The store refuses to open, reports where the
-/// corruption is, and discards nothing.
+/// everything after the flip, losing 3,200 of 6,400 acknowledged records. In this engine, a later frame shows that the
+/// corrupt data was synced, which rules out a torn tail. The store refuses to open, reports where the corruption is,
+/// and discards nothing.
 #[test]
 fn pitfall_2_damage_to_synced_writes_is_reported_and_a_torn_tail_is_truncated_and_counted() {
     let mut store = Store::must_open(small(), SimDisk::new());
@@ -233,7 +233,7 @@ fn a_missing_file_is_detected() {
                     continue;
                 }
                 if file.kind == FileKind::Table {
-                    // Only the keys in that table are lost, and the engine reports the loss.
+                    // Only the keys in the missing table are lost, and the engine reports the loss.
                     assert!(store.engine.is_suspect(file.number));
                     assert!(history.check_damaged(&mut store) > 0);
                     continue;

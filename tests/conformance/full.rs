@@ -96,7 +96,7 @@ fn recovery_on_a_full_disk_uses_the_reserve() {
     let mut store = Store::must_open(small(), disk);
     history.recovered(&mut store);
     assert!(is_full(&mut store));
-    assert!(store.disk.len(FileName::new(FileKind::Reserve, 0)).is_err(), "the reserve still exists");
+    assert!(store.disk.len(FileName::new(FileKind::Reserve, 0)).is_err(), "the reserve should be gone");
     store.disk.set_capacity(None);
     resume(&mut store, &mut history);
     assert_eq!(store.disk.len(FileName::new(FileKind::Reserve, 0)), Ok(small().reserve_bytes));
@@ -127,7 +127,7 @@ fn a_write_group_uses_the_reserve_when_the_disk_is_full() {
     history.recovered(&mut Store::must_open(small(), disk));
 }
 
-/// If a group of writes does not fit on the disk, it is not in any file yet, so no log sync may cover it. Otherwise,
+/// A write group that does not fit on the disk is not yet in any file, so no log sync may cover the group. Otherwise,
 /// the writes would be acknowledged without being on disk.
 #[test]
 fn a_sync_does_not_cover_a_write_group_that_is_waiting_for_space() {

@@ -76,7 +76,7 @@ fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     let content = std::fs::read(&log).expect("the log exists");
     std::fs::write(&log, [&content[..], &[0; 5000]].concat()).expect("the disk works");
     let report = data::look(&real.path, true, false).expect("the files are readable");
-    assert_eq!(std::fs::read(&log).expect("it exists").len(), content.len() + 5000, "the log changed");
+    assert_eq!(std::fs::read(&log).expect("it exists").len(), content.len() + 5000, "the log was resized");
     assert!(report.is_sound && report.text.contains("torn tail: 0 bytes\n"), "{}", report.text);
     let dump = data::look(&real.path, false, true).expect("the files are readable");
     let json: serde_json::Value = serde_json::from_str(&dump.text).expect("one object");

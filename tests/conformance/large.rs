@@ -50,7 +50,7 @@ fn a_clean_stop_leaves_no_long_log_to_replay() {
 }
 
 #[test]
-fn a_crash_at_any_point_in_shortening_the_log_loses_no_synced_data() {
+fn a_crash_while_the_log_is_being_shortened_loses_no_synced_data() {
     let (busy, history) = busy_store();
     for operations in 0.. {
         let (mut history, mut disk) = (history.clone(), busy.disk.clone());
@@ -80,7 +80,7 @@ fn a_store_on_a_full_disk_keeps_its_long_log_and_still_closes() {
 }
 
 #[test]
-fn writes_are_delayed_while_many_are_waiting_for_the_log() {
+fn writes_are_delayed_while_the_log_has_a_large_backlog() {
     let (mut store, mut history) = (Store::must_open(config(64), SimDisk::new()), History::default());
     write(&mut store, &mut history, 7);
     assert_eq!(store.engine.delay().as_nanos(), 0);

@@ -62,7 +62,7 @@ fn pitfall_5_no_write_is_accepted_after_a_failed_append() {
 /// The engine must keep a compaction's input files until the manifest edit that replaces them is synced. If it removed
 /// them earlier, a power failure could leave an old manifest that refers to missing tables (LevelDB issue 195).
 #[test]
-fn pitfall_8_nothing_is_removed_before_the_edit_that_replaces_it_is_durable() {
+fn pitfall_8_obsolete_files_are_kept_until_the_manifest_edit_is_durable() {
     let mut store = Store::must_open(small(), SimDisk::new());
     let mut removals = 0;
     for n in 0..300 {
@@ -148,7 +148,7 @@ fn pitfall_12_stale_bytes_from_another_log_are_not_replayed() {
     store.pump().expect("the disk works");
     let log = files(&mut store.disk, FileKind::Wal)[0];
     let len = store.disk.len(log).expect("the file exists") as usize;
-    assert!(len < stale.len(), "the stale frames must extend beyond the new log");
+    assert!(len < stale.len(), "the stale frames should extend beyond the new log");
     store.disk.append(log, &stale[len..]).expect("the disk works");
     let mut store = Store::must_open(small(), store.disk);
     assert!(store.recovery.torn_bytes > 0);

@@ -346,7 +346,7 @@ fn writes_are_rejected_when_the_flush_is_too_far_behind() {
     store.put("now", Some("the write is accepted"));
 }
 
-/// fsync fails once. A second call then succeeds but writes nothing, because the kernel has marked the pages clean
+/// After an fsync call fails, a second call succeeds but writes nothing, because the kernel has marked the pages clean
 /// (Rebello et al. 2020). An engine that simply retried fsync would acknowledge writes that never reached the disk.
 #[test]
 fn pitfall_4_no_write_is_accepted_after_a_failed_sync() {
@@ -388,7 +388,7 @@ fn a_store_does_not_open_if_the_current_file_is_missing() {
     let current =
         store.disk.list().expect("the disk works").into_iter().find(|file| file.kind == FileKind::Current);
     store.disk.remove(current.expect("the file exists")).expect("the disk works");
-    let (error, mut disk) = Store::open(small(), store.disk).err().expect("the missing file is detected");
+    let (error, mut disk) = Store::open(small(), store.disk).err().expect("opening the store must fail");
     assert!(error.to_string().contains("current-0000000000 is damaged"), "{error}");
     assert!(disk.list().expect("the disk works").iter().any(|file| file.kind == FileKind::Wal));
 }
@@ -411,5 +411,5 @@ fn results_of_unknown_jobs_are_ignored() {
     let other = kvsim::storage::JobId(u64::MAX);
     assert_eq!(store.engine.job_done(other, failed.clone(), &mut store.disk), Ok(()));
     let poisoned = store.engine.job_done(kvsim::storage::JobId(1), failed, &mut store.disk);
-    assert_eq!(poisoned.expect_err("the flush cannot write its output").why, DiskError::Full);
+    assert_eq!(poisoned.expect_err("a failed flush must return an error").why, DiskError::Full);
 }

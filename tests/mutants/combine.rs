@@ -84,7 +84,7 @@ fn functions(text: &str) -> Option<Functions> {
     Some(Functions { bodies: finder.0, around })
 }
 
-/// Finds the innermost position for a mark, such that the mark is set whenever the code at byte offset `at` runs.
+/// Finds the innermost position at which a mark would be set whenever the code at byte offset `at` runs.
 struct Marker {
     at: usize,
     /// The expression that the mark precedes, or an empty range at the beginning of a statement.

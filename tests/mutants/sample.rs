@@ -1,8 +1,8 @@
 //! Samples small mutations of the core and writes all of them into one copy of the repository. An environment variable
 //! selects the active mutation, so fifty mutations need only one build.
 //!
-//! The planted bugs in this directory were written by authors who knew the code. A random sample shows how well the
-//! tests catch other bugs. `tests/mutants/sampled` runs this program and then runs the tests against each mutation.
+//! The bugs in this directory were planted by people who knew the code. A random sample shows how well the tests catch
+//! other bugs. `tests/mutants/sampled` runs this program and then runs the tests against each mutation.
 //!
 //! Every rule replaces an expression with another of the same type, so the result compiles:
 //!

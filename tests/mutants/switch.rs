@@ -1,4 +1,4 @@
-//! Code shared by the programs in this directory. The code creates a copy of the repository in which an environment
+//! Code shared by the programs in this directory. This module creates a copy of the repository in which an environment
 //! variable selects the active mutation, so that many mutations need only one build.
 
 use std::fs;

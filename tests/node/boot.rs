@@ -50,8 +50,8 @@ fn a_node_that_lost_its_disk_never_reuses_a_dot() {
     assert_eq!(table.get(2, "key").0, ["value"], "the other replicas should still have the key");
 }
 
-/// After losing its disk, a node receives its own old writes from the other replicas. It must not continue numbering
-/// from those writes, or the replicas would mistake its next write for one they already have.
+/// After losing its disk, a node receives its own old writes from the other replicas. It must not resume numbering from
+/// those writes. Otherwise, the replicas would mistake its next write for one they already have.
 #[test]
 fn a_node_that_recovers_its_old_writes_from_peers_never_reuses_a_dot() {
     let mut table = Table::new(3);
@@ -95,8 +95,8 @@ fn a_node_with_a_new_or_restored_disk_rejoins_and_never_reuses_a_dot() {
     }
 }
 
-/// A node starts from a copy of its disk taken just before its previous run. The copy has no record of that run, so the
-/// new run gets the same generation count. The node does not contact its peers until its uptime exceeds that of the
+/// A node starts from a disk copy taken just before its previous run. The copy has no record of that run, so the new
+/// run gets the same generation count. The node does not contact its peers until its uptime exceeds that of the
 /// previous run, so its heartbeat does not reveal the missing run either.
 #[test]
 fn a_node_started_from_an_old_disk_copy_detects_its_missing_incarnation() {
@@ -185,7 +185,8 @@ fn a_node_halts_when_a_newer_process_uses_its_identity() {
 }
 
 /// A cluster's founder has lost its disk. It learns that a layout exists but cannot fetch it yet. If the founder
-/// created a new initial layout from the live members, the other nodes would not find the keys that the founder stored.
+/// created a new initial layout from the live members, the other nodes would not find the keys stored under that
+/// layout.
 #[test]
 fn a_founder_that_lost_its_disk_does_not_found_a_second_cluster() {
     let mut table = Table::new(3);
@@ -217,7 +218,7 @@ fn a_node_with_a_full_disk_serves_reads_but_refuses_writes_until_space_is_freed(
     assert!(table.count(Fact::StartedFull) > 0);
     table.advance(Duration::from_secs(2));
     let refused = Some(Outcome::Rejected(Rejection::DiskFull));
-    // The writes first consume whatever is left of the reserve after startup.
+    // The first writes use up the reserve space left over from startup.
     let filled = (0..200).any(|n| table.put(1, "filler", &"x".repeat(10_000 - n)) == refused);
     assert!(filled, "no write was refused");
     assert_eq!(table.put(1, "key", &"y".repeat(10_000)), refused);
@@ -325,7 +326,7 @@ fn a_job_that_fails_on_a_full_disk_is_retried_with_backoff() {
     }
     let pauses = table.count(Fact::JobsPaused);
     assert!(refusals > 500, "{refusals}");
-    // Retry delays that double from 100 ms to 6.4 s allow 8 or 9 attempts in 20 s.
+    // The retry delay doubles from 100 ms up to 6.4 s, which allows 8 or 9 attempts in 20 s.
     assert!((2..=10).contains(&pauses), "{pauses} attempts");
     table.disks.get_mut(&1).expect("a disk").set_capacity(None);
     let before = table.count(Fact::MemtableFlushed);
@@ -392,7 +393,7 @@ fn a_wiped_founder_does_not_revert_to_its_single_member_layout() {
 }
 
 #[test]
-fn a_dissolved_cluster_hands_over_a_slot_that_exceeds_the_space_for_hints() {
+fn a_dissolved_cluster_hands_over_a_slot_larger_than_the_hint_size_limit() {
     let mut table = Table::with(3, |config| config.limits.hints_bytes_max = 1);
     let config = table.crash(1);
     table.disks.insert(1, SimDisk::new());
@@ -409,7 +410,7 @@ fn a_dissolved_cluster_hands_over_a_slot_that_exceeds_the_space_for_hints() {
 
 /// Both clusters complete a sweep before they meet, so each has a floor above the other's writes.
 #[test]
-fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
+fn merging_two_swept_clusters_loses_no_writes() {
     fn write_and_sweep(table: &mut Table, node: u64, value: &str) {
         let count = |by| edit("count", None, Update::Count(by));
         let delete = |key| Request { command: Command::Delete { context: None }, ..get(key) };
@@ -458,7 +459,7 @@ fn two_clusters_that_have_swept_keep_all_their_writes_when_they_merge() {
 /// now differ from those in the first cluster's layout. Keys that are strong in only one of the two clusters cannot be
 /// merged.
 #[test]
-fn a_cluster_that_yields_to_another_adopts_its_strong_prefixes() {
+fn a_yielding_cluster_adopts_the_strong_prefixes_of_the_other_cluster() {
     let strong = |prefix: &str| StrongPrefixes::new([prefix.into()]);
     let mut table = Table::with(3, |config| config.strong = strong("lock:"));
     assert!(matches!(table.put(2, "lock:a", "old"), Some(Outcome::Written { .. })));

@@ -43,7 +43,7 @@ fn forcing_a_layout_requires_a_lost_majority_and_the_exact_set_of_missing_nodes(
 }
 
 /// The operator wrongly declares the majority lost. In fact, the majority is merely cut off by a partition and has
-/// removed the other nodes. The partition heals while data is still moving under the forced layout.
+/// removed the nodes on the other side. The partition heals while data is still moving under the forced layout.
 #[test]
 fn a_forced_layout_prevails_over_later_layouts_from_a_returning_majority() {
     let mut table = Table::new(5);
@@ -60,7 +60,7 @@ fn a_forced_layout_prevails_over_later_layouts_from_a_returning_majority() {
     table.advance(Duration::from_secs(2));
     table.heal();
     table.advance(A_WHILE);
-    assert!((1..=5).all(|node| table.members(node).is_none()), "the change ended before n5 had its data");
+    assert!((1..=5).all(|node| table.members(node).is_none()), "the change should wait for n5's data");
     table.release_syncs(5, Ok(()));
     table.advance(A_WHILE);
     assert!((1..=5).all(|node| table.members(node) == Some(vec![4, 5])));
@@ -146,7 +146,7 @@ fn a_member_that_votes_on_its_own_removal_hands_over_its_data() {
             table.advance(Duration::from_millis(1));
         }
         let placement = table.nodes[&1].look().placement().expect("the cluster has formed");
-        assert_eq!(placement.layout().lost(), [], "healed after {tenths} tenths of a second");
+        assert_eq!(placement.layout().lost(), [], "the partition healed after {tenths}/10 s");
     }
 }
 

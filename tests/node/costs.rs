@@ -24,7 +24,7 @@ struct Cost {
     bytes: usize,
     /// The model's minimum for the total size of all frames, in bytes.
     least: usize,
-    /// The number of bytes in excess of `least` that come from frame headers. Frame bodies account for the rest.
+    /// The part of the excess over `least` that is due to frame headers, in bytes. Frame bodies account for the rest.
     in_headers: usize,
 }
 
@@ -40,7 +40,7 @@ impl Cost {
         let row =
             format!("| {operation} | {by} | {counts} | {bytes} | {least} | {ratio:.2} | {header} | {body} |");
         println!("{row}");
-        assert!(MANUAL.contains(&row), "row missing from the manual's table:\n{row}");
+        assert!(MANUAL.contains(&row), "the manual's table lacks this row:\n{row}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests for data corruption: what a node does when its disk no longer returns what was written to it.
+//! Tests for data corruption: how a node behaves when its disk no longer returns the data written to it.
 
 use std::collections::BTreeSet;
 
@@ -138,7 +138,7 @@ fn a_node_never_reuses_a_dot_after_repairing_a_damaged_table() {
 /// A copy of a damaged write may survive in a hint without the node's knowledge. If a later write covered the damaged
 /// write, the replicas would discard that hint as outdated.
 #[test]
-fn after_a_table_repair_no_new_write_covers_a_lost_one() {
+fn a_write_after_a_table_repair_never_covers_a_lost_write() {
     let mut table = table_with(8 << 20, |config| config.limits.hints_bytes_max = 0);
     table.advance(Duration::from_secs(3));
     table.partition(&[1]);
@@ -161,7 +161,7 @@ fn after_a_table_repair_no_new_write_covers_a_lost_one() {
     }
 }
 
-/// Two replicas have identical damage. Writes held only by those two are lost, so neither replica needs to wait for the
+/// Two replicas have identical damage. Writes held only by these replicas are lost, so neither needs to wait for the
 /// other. Both fetch the third replica's data and report the shared damage.
 #[test]
 fn two_replicas_with_the_same_damage_report_it_and_fetch_data_from_the_third() {
@@ -240,7 +240,7 @@ fn keys_that_no_replica_can_read_stay_unknown_while_the_fault_may_be_temporary()
 /// A scrub finds damage that no read has encountered yet. The damaged keys stay unknown, because no other node has a
 /// copy.
 #[test]
-fn damage_that_no_other_replica_can_repair_remains_and_is_reported() {
+fn irreparable_damage_persists_and_is_reported() {
     let mut table = Table::with(1, |config| {
         config.n = 1;
         config.scrub_every = Duration::from_secs(1);
@@ -276,7 +276,7 @@ fn keys_damaged_on_all_replicas_are_lost_but_can_be_written_again() {
 }
 
 /// A restarted node's log ends with an invalid frame: either a write that was never synced or a synced write that was
-/// later corrupted. The node cannot tell which, so it compares its data with every other replica's in the next round of
+/// later corrupted. The node cannot tell which, so it compares data with every other replica in the next round of
 /// exchanges.
 #[test]
 fn after_a_torn_tail_a_node_compares_its_data_with_every_other_replica() {

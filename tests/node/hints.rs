@@ -85,7 +85,7 @@ fn hints_are_not_enough_until_the_coordinator_has_synced_the_write() {
 }
 
 #[test]
-fn hints_survive_a_keeper_crash() {
+fn hints_survive_a_crash_of_the_node_that_stores_them() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let (keeper, away) = (replicas[0], replicas[2]);
@@ -149,8 +149,7 @@ fn an_expired_hint_is_dropped_and_reported() {
     assert_eq!(table.peek(away, "key"), table.peek(keeper, "key"), "repair should deliver the write");
 }
 
-/// A hint that counted towards W does not expire, because it may be the only copy of the write besides the
-/// coordinator's.
+/// A hint that counted towards W does not expire, because the coordinator may have the only other copy of the write.
 #[test]
 fn a_hint_that_counted_towards_w_is_exempt_from_the_age_limit() {
     let mut table = Table::with(5, |config| config.hint_age_max = Duration::from_secs(60));
@@ -272,7 +271,7 @@ fn adopt(table: &mut Table, capacity: impl Fn(u64) -> u16) {
     }
 }
 
-/// A replica that is down leaves the layout and is replaced by the stand-in that holds its hint.
+/// A replica that is down leaves the layout and is replaced by the stand-in that holds a hint for it.
 #[test]
 fn a_stand_in_that_becomes_a_replica_applies_its_own_hint() {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
@@ -386,5 +385,5 @@ fn hint_replay_is_throttled_while_client_requests_are_slow() {
         table.delivered.iter().filter(|(_, to, message)| *to == away && is_hint(message)).count()
     };
     let (calm, strained) = (sent(false), sent(true));
-    assert!(calm >= 20 && strained <= 4, "{strained} hints sent while requests are slow, {calm} otherwise");
+    assert!(calm >= 20 && strained <= 4, "hints sent: {strained} with slow requests, {calm} without");
 }

@@ -255,8 +255,8 @@ fn pw_does_not_count_hints() {
     assert!(matches!(reply, Outcome::Written { acks: 3, hints: 1, durable: 2, .. }), "{reply:?}");
 }
 
-/// All replicas acknowledge a write while it is only in memory, and then lose it in a crash. The client has accepted
-/// that risk, and the reply states that the write has not reached any disk.
+/// All replicas acknowledge a write before syncing it and then lose it in a crash. The client has accepted that risk,
+/// and the reply states that the write has not reached any disk.
 #[test]
 fn a_write_with_dw_0_can_be_lost_and_its_reply_says_so() {
     let mut table = Table::new(3);

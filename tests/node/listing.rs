@@ -83,8 +83,8 @@ fn a_listing_is_complete_and_up_to_date_with_one_replica_unreachable() {
     assert_eq!(names(list(&mut table, 3, 10).0), wanted);
 }
 
-/// The replicas of two keys are back but have not yet received the hints for the writes they missed. For now, only the
-/// nodes holding the hints know that one key was created and the other deleted.
+/// The replicas of two keys are reachable again but have not yet received the hints for the writes they missed. For
+/// now, only the nodes holding the hints know that one key was created and the other deleted.
 #[test]
 fn a_listing_includes_hinted_writes() {
     let mut table = Table::new(7);

@@ -1,4 +1,4 @@
-//! Tests for failure detection: a single faulty or lying node cannot cause a member to be declared down. After a
+//! Tests for failure detection. A single faulty or lying node cannot cause a member to be declared down. After a
 //! partition, the nodes reconnect automatically.
 
 use kvsim::base::id::{Generation, NodeId};
@@ -134,7 +134,7 @@ fn wanted(table: &Table, first: usize) -> Vec<Vec<u64>> {
     questions.map(|wanted| wanted.iter().map(|node| node.0).collect()).collect()
 }
 
-/// A restarted node has the members' descriptions on disk, so it needs no seed and does not request them again.
+/// A restarted node has the members' descriptions on disk, so it does not request them again and needs no seed.
 #[test]
 fn a_restarted_node_remembers_the_members() {
     let mut table = Table::new(5);

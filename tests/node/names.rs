@@ -50,9 +50,10 @@ fn restart(table: &mut Table, node: u64) {
     table.boot(config).expect("it restarts");
 }
 
-/// After a crash, a node's disk may be an old copy. The missing writes may survive only on one replica or in a hint.
+/// After a crash, a node's disk may be an old copy. Writes that are missing from the copy may survive only on one
+/// replica or in a hint.
 #[test]
-fn the_first_write_by_a_spare_actor_after_a_crash_waits_for_the_responsive_replicas_and_keepers() {
+fn after_a_crash_the_first_write_by_a_spare_actor_waits_for_responsive_replicas_and_keepers() {
     let mut table = Table::new(4);
     let (replicas, others) = table.replicas("key");
     table.partition(&[replicas[2]]);

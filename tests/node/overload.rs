@@ -84,7 +84,7 @@ fn a_replica_with_a_slow_disk_limits_pending_writes_per_coordinator() {
 }
 
 #[test]
-fn reads_waiting_for_a_sync_are_also_limited() {
+fn the_backlog_limit_also_applies_to_reads_waiting_for_a_sync() {
     let mut table = Table::with(3, |config| config.limits.backlog_max = 4);
     let (replicas, _) = table.replicas("key");
     table.slow_disks.extend(&replicas);
@@ -114,7 +114,7 @@ fn a_request_completes_once_all_live_replicas_have_responded() {
     for request in requests() {
         assert!(table.request(replicas[0], request).is_some());
     }
-    assert_eq!(open(&table), 3, "the requests should stay open for the third replica");
+    assert_eq!(open(&table), 3, "the requests should still be waiting for the third replica");
     table.advance(Duration::from_secs(8));
     let hints = table.count(Fact::HintStored);
     for request in requests() {

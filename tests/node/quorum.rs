@@ -23,7 +23,7 @@ fn a_write_is_acknowledged_only_once_it_is_on_w_disks() {
     table.deliver();
     assert!(!table.replies.contains_key(&tag), "the write was answered before it reached any disk");
     table.release_syncs(replicas[1], Ok(()));
-    assert!(!table.replies.contains_key(&tag), "one disk is not a quorum");
+    assert!(!table.replies.contains_key(&tag), "one disk should not be a quorum");
     table.release_syncs(replicas[2], Ok(()));
     assert!(matches!(table.replies[&tag], Outcome::Written { acks: 2, .. }), "{:?}", table.replies[&tag]);
 }
@@ -66,7 +66,7 @@ fn a_read_needs_r_responses_even_for_a_missing_key() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     table.partition(&[replicas[0]]);
-    assert_eq!(table.request(replicas[0], get("key")), None, "the coordinator's own reply is not a quorum");
+    assert_eq!(table.request(replicas[0], get("key")), None, "one reply should not be a quorum");
     table.advance(Duration::from_secs(3));
     let one = table.request(replicas[0], at(get("key"), Level::One));
     assert!(matches!(one, Some(Outcome::Found { values, .. }) if values.is_empty()));
@@ -126,7 +126,7 @@ fn a_write_forwarded_twice_is_coordinated_only_once() {
     assert_eq!(table.get(replicas[0], "key").0, ["value"]);
 }
 
-/// Either the forwarded write or its reply is lost. In the latter case, the replica has already coordinated the write
+/// Either the forwarded write or its reply is lost. If the reply is lost, the replica has already coordinated the write
 /// and simply resends its reply.
 #[test]
 fn a_forwarded_write_is_resent_to_the_same_replica_if_no_reply_arrives() {
@@ -150,8 +150,8 @@ fn a_forwarded_write_is_resent_to_the_same_replica_if_no_reply_arrives() {
     }
 }
 
-/// The network delivers a second copy of a forwarded write after the replica has restarted. The replica no longer
-/// remembers the first copy. Coordinating the old write again would undo a newer one.
+/// The network delivers a second copy of a forwarded write after the replica has restarted. The replica has forgotten
+/// the first copy but must not coordinate the write again, as that would undo a newer write.
 #[test]
 fn a_forwarded_write_redelivered_after_a_restart_is_not_coordinated_again() {
     let mut table = Table::new(5);
@@ -230,8 +230,7 @@ fn a_replica_that_timed_out_receives_no_forwarded_writes_until_it_responds() {
     table.advance(Duration::from_secs(5));
     table.delivered.clear();
     assert!((0..3).all(|_| outcome(&mut table)));
-    // When it forwards the first of these writes, the node also probes `near` to see whether that replica has
-    // recovered.
+    // While forwarding the first of these writes, the node also checks whether `near` has recovered.
     assert!(asked(&table)[0] != near && asked(&table)[1..] == [near; 2], "`near` should be preferred again");
 }
 
@@ -257,7 +256,7 @@ fn an_acknowledgement_for_an_earlier_incarnation_does_not_count() {
             .iter()
             .any(|(from, to, m)| (*from, *to) == (2, 1) && matches!(m, Message::Stored { .. }))
     );
-    assert!(!table.replies.contains_key(&tag), "one disk is not a quorum");
+    assert!(!table.replies.contains_key(&tag), "one disk should not be a quorum");
 }
 
 #[test]

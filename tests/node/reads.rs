@@ -60,7 +60,7 @@ fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
             table.step(replicas[0], Input::Peer { from, message: Message::Fetched { op, held } });
         }
     }
-    assert!(!table.replies.contains_key(&tag), "one of three replicas is not a quorum");
+    assert!(!table.replies.contains_key(&tag), "one of three replicas should not form a quorum");
     table.heal();
     table.advance(Duration::from_millis(100));
     assert_eq!(values(table.replies.get(&tag)), Some(vec![&b"value"[..]]), "the request should be resent");
@@ -69,7 +69,7 @@ fn a_read_ignores_responses_from_nodes_that_are_not_replicas() {
 /// Only one replica has "new". If the read returned this value immediately, a crash of that replica could roll the
 /// result back: the next quorum read would reach only the other two replicas and return "old".
 #[test]
-fn a_quorum_read_never_returns_data_that_a_later_one_could_miss() {
+fn a_quorum_read_never_returns_data_that_a_later_read_could_miss() {
     let (mut table, replicas) = with_a_failed_write();
     table.partition(&replicas[2..]);
     table.slow_disks.insert(replicas[1]);
@@ -273,7 +273,7 @@ fn a_read_queries_another_replica_when_the_first_is_slow() {
     table.delivered.clear();
     let tag = table.ask(others[0], get("key"));
     table.deliver();
-    assert!(!table.replies.contains_key(&tag), "fingerprints alone cannot complete a read");
+    assert!(!table.replies.contains_key(&tag), "fingerprints alone should not complete a read");
     table.advance(Duration::from_millis(60));
     assert_eq!(values(table.replies.get(&tag)), Some(vec![value.as_bytes()]));
     assert_eq!((asked(&table).len(), table.count(Fact::ReadSpeculated)), (2, 1));
@@ -325,7 +325,7 @@ fn episodes() -> impl Strategy<Value = Vec<Episode>> {
     proptest::collection::vec(episode, 1..5)
 }
 
-/// Returns a cluster of three replicas in which read repair is the only repair mechanism.
+/// Returns a three-replica cluster in which read repair is the only repair mechanism.
 fn alone() -> Table {
     Table::with(3, |config| {
         config.exchange_every = Duration::from_secs(100_000);

@@ -111,7 +111,7 @@ fn kv679_acknowledged_writes_survive_a_restore_from_backup() {
 
 /// `kv679_dataloss_fb`: a running node loses its copy of one key and then coordinates another write to that key. In
 /// this test, the node is reset together with its disk, so its actor stays the same. The node detects the loss when it
-/// finds its own missing writes on its peers.
+/// finds the missing writes on its peers.
 #[test]
 fn kv679_a_running_node_that_lost_a_key_uses_a_new_actor() {
     let mut trial = Trial::new();
@@ -267,7 +267,7 @@ fn a_node_that_lost_its_disk_serves_no_reads_until_its_rebuild_completes() {
     assert_eq!(table.get(3, "key").0, ["value"]);
     let config = table.crash(1);
     table.boot(config).expect("it restarts");
-    assert!(!table.nodes[&1].look().status().rebuilding, "rebuild completion must be durable");
+    assert!(!table.nodes[&1].look().status().rebuilding, "the rebuild should stay complete after a restart");
 }
 
 /// While a peer is unreachable, a node can finish rebuilding only the slots that have no replica on that peer.
@@ -303,9 +303,9 @@ fn two_nodes_that_lost_their_disks_rebuild_from_the_third() {
     }
 }
 
-/// All nodes lose power, and one of them also loses its disk. The layout records the identity of the lost disk, which
-/// lets the affected node detect the loss. That node also bumps its generation, because the other nodes remember an
-/// earlier incarnation with the same generation.
+/// All nodes lose power, and one of them also loses its disk. The affected node detects the loss because the layout
+/// records the old disk's identity. That node also bumps its generation, because the other nodes remember an earlier
+/// incarnation with the same generation.
 #[test]
 fn a_disk_lost_while_all_nodes_are_down_is_detected() {
     let mut table = Table::new(3);
@@ -360,8 +360,8 @@ fn an_unsolicited_page_is_ignored() {
     let config = table.crash(1);
     table.disks.insert(1, SimDisk::new());
     table.boot(config).expect("it starts");
-    // The loop below must exit as soon as the rebuild completes. Soon afterwards, a new layout records the new disk,
-    // which makes the page stale.
+    // The loop below must exit as soon as the rebuild completes. Otherwise, a new layout would soon record the new disk
+    // and make the page stale.
     let last_page =
         |table: &Table| table.delivered.iter().rfind(|sent| sent.1 == 1 && is_content(&sent.2)).cloned();
     let begun = table.now;

@@ -60,8 +60,8 @@ fn a_merkle_exchange_repairs_keys_that_no_client_reads() {
     assert!(table.count(Fact::Repaired) >= 1);
 }
 
-/// A Merkle leaf whose keys do not fit in one page is compared page by page. Each message lists the leaves for only a
-/// subset of the slots.
+/// A Merkle leaf whose keys do not fit in one page is compared page by page. Likewise, each message lists the
+/// leaves of only some of the slots.
 #[test]
 fn an_exchange_that_hits_its_limits_continues_until_all_keys_are_repaired() {
     let mut table = Table::with(3, |config| {
@@ -131,7 +131,7 @@ fn replicas_that_agree_send_one_message_per_round() {
     table.facts.clear();
     table.advance(Duration::from_secs(10));
     let exchanges = table.delivered.iter().filter(|sent| matches!(sent.2, Message::Exchange(_))).count();
-    assert!((25..=35).contains(&exchanges), "{exchanges} exchanges for three nodes in ten rounds");
+    assert!((25..=35).contains(&exchanges), "three nodes sent {exchanges} messages in ten rounds");
     assert_eq!(table.count(Fact::ExchangeDiffered), 0);
 }
 
@@ -147,7 +147,7 @@ fn a_merkle_exchange_sends_only_the_key_that_differs() {
     table.delivered.clear();
     table.advance(Duration::from_secs(10));
     let stores = table.delivered.iter().filter(|sent| matches!(sent.2, Message::Store { .. })).count();
-    assert!((1..=4).contains(&stores), "{stores} `Store` messages for one key");
+    assert!((1..=4).contains(&stores), "repairing one key took {stores} `Store` messages");
     let reader = table.get(3, "key7").0;
     assert_eq!(reader, ["new"]);
 }

@@ -96,7 +96,7 @@ fn two_coordinators_handling_the_same_request_produce_one_write() {
     for &node in &replicas {
         assert_eq!(counter(&mut table, node), 5, "at n{node}");
     }
-    // After later increments through each replica, the retried request still counts only once.
+    // Even after each replica has coordinated another increment, the retried request counts only once.
     for (number, node) in (2..).zip(&replicas) {
         dot(table.request(*node, count(number, 1)));
     }
@@ -107,7 +107,7 @@ fn two_coordinators_handling_the_same_request_produce_one_write() {
 /// overwrites the value. When the first coordinator reconnects, its copy of the old value must not reappear on any
 /// replica, either as a sibling or as a set member.
 #[test]
-fn a_first_attempt_does_not_reappear_after_its_retry_was_replaced() {
+fn a_first_attempt_does_not_reappear_after_its_retry_is_overwritten() {
     let mut table = Table::new(3);
     let (replicas, _) = table.replicas("key");
     let value = named(put_with("key", "value", Some(Bytes::default())), 1);

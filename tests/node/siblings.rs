@@ -52,7 +52,7 @@ fn a_write_takes_a_second_round_only_if_its_coordinator_missed_an_earlier_write(
 /// A write that leaves no siblings must not emit `SiblingCreated`, because simulation reports count this fact and
 /// scenarios can require it.
 #[test]
-fn only_a_write_that_leaves_siblings_reports_them() {
+fn a_write_emits_sibling_created_only_if_it_leaves_siblings() {
     let mut table = Table::new(3);
     table.put(1, "cart", "milk");
     table.put(1, "cart", "bread");
@@ -135,8 +135,8 @@ fn stamps(table: &mut Table, node: u64) -> Vec<u64> {
     table.peek(node, "key").versions().iter().map(|version| version.stamp.0).collect()
 }
 
-/// Nodes adopt timestamps that are slightly ahead of their own clocks, so that timestamps follow causality. If this
-/// lead were unlimited, a single broken clock would permanently skew every node's timestamps.
+/// Nodes adopt timestamps that are slightly ahead of their own clocks, so that timestamps follow causality. If nodes
+/// adopted every future timestamp, a single broken clock would permanently skew every node's timestamps.
 #[test]
 fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     let mut table = Table::new(3);
@@ -146,7 +146,7 @@ fn a_timestamp_far_in_the_future_does_not_advance_other_clocks() {
     assert_eq!(
         stamps(&mut table, 2),
         [table.now.0 + 900_000_001],
-        "the timestamp must be later than the replaced value's"
+        "the timestamp should be later than that of the replaced value"
     );
     assert_eq!(table.count(Fact::StampRefused), 0);
     table.advance(Duration::from_secs(5));

@@ -37,7 +37,7 @@ fn silent_replicas_are_skipped_long_before_gossip_declares_them_down() {
 /// Each write goes through a different replica and fails to reach one of the other two. In some cases, no replica
 /// receives all three writes. No hints are handed off between the writes.
 #[test]
-fn a_plain_write_replaces_all_earlier_ones_whichever_replicas_missed_them() {
+fn a_plain_write_replaces_all_earlier_writes_even_if_some_replicas_missed_them() {
     for nodes in [3, 5] {
         let start = Table::new(nodes);
         let (replicas, _) = start.replicas("key");
@@ -87,7 +87,7 @@ fn a_read_finds_a_write_that_exists_only_as_hints() {
     assert_eq!(table.get(free[0], "key").0, ["value"]);
     assert!(table.count(Fact::HintRead) > 0);
     let held = replicas.iter().filter(|&&replica| !table.peek(replica, "key").is_empty()).count();
-    assert!(held >= 2, "the read must write the value back to a quorum, so no later read misses it");
+    assert!(held >= 2, "the read must write the value back to a quorum so that later reads find it");
 }
 
 /// Only one node can stand in for the unreachable replicas, and the first frames between that node and the coordinator

@@ -11,8 +11,8 @@ use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, put, put_with, strict};
 
-/// Returns a five-node cluster, the replicas of "key", and the other two nodes. Those two are cut off from the replicas
-/// and consider them down. Exchanges never run.
+/// Returns a five-node cluster, the replicas of "key", and the other two nodes, which are cut off from the replicas and
+/// consider them down. Exchanges never run.
 fn alone() -> (Table, Vec<u64>, Vec<u64>) {
     let mut table = Table::with(5, |config| config.exchange_every = Duration::from_secs(100_000));
     let (replicas, others) = table.replicas("key");
@@ -102,8 +102,8 @@ fn a_reachable_replica_takes_precedence_over_a_stand_in() {
     assert_eq!(table.count(Fact::StoodIn), 0);
 }
 
-/// A coordinating stand-in derives dots from its own hints, so it acknowledges a write only once it has that write's
-/// hint on disk.
+/// A coordinating stand-in derives dots from its own hints, so it acknowledges a write only after the write's hint is
+/// on its disk.
 #[test]
 fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
     let (mut table, replicas, others) = alone();
@@ -125,13 +125,13 @@ fn a_stand_in_acknowledges_a_write_only_once_its_own_hint_is_durable() {
         table.boot(config).expect("it restarts");
     }
     hand_over(&mut table, &others);
-    assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write should survive losing one hint");
+    assert_eq!(table.get(replicas[0], "key").0, ["second"], "the write should survive the loss of one hint");
 }
 
 /// A stand-in knows of a write only if it still holds the write's hint or the client's context covers the write. The
 /// stand-in forgets the writes it has handed off but must not reuse their dots.
 #[test]
-fn a_stand_in_replaces_only_its_own_hints_and_values_that_the_client_has_seen() {
+fn a_stand_in_replaces_only_values_held_in_its_hints_or_seen_by_the_client() {
     let (mut table, replicas, others) = alone();
     let (first, _) = written(table.put(others[0], "key", "first"));
     let (second, context) = written(table.put(others[0], "key", "second"));

@@ -45,7 +45,7 @@ fn cost(table: &mut Table, node: u64, request: Request) -> (usize, usize) {
 
 /// A round trip to the two other replicas takes four frames, and each replica syncs once.
 #[test]
-fn a_change_takes_one_round_trip_and_one_sync_while_a_read_needs_no_sync() {
+fn a_change_takes_one_round_trip_and_one_sync_but_a_read_needs_no_sync() {
     let (mut table, [home, other, _]) = cluster();
     let (_, revision) = table.get(home, KEY);
     for request in [
@@ -78,7 +78,7 @@ fn a_swap_changes_the_value_only_if_its_condition_is_met() {
 }
 
 #[test]
-fn a_retried_append_is_applied_once_and_cannot_exceed_the_size_limit() {
+fn a_retried_append_is_applied_once_and_an_oversized_append_is_rejected() {
     let (mut table, replicas) = cluster();
     let append =
         Request { id: Some(RequestId { client: 1, number: 1 }), ..alter(Alteration::Append("er".into())) };
@@ -120,7 +120,7 @@ fn strong_and_ordinary_keys_reject_each_others_commands() {
 }
 
 #[test]
-fn a_home_on_the_previous_version_receives_no_new_commands() {
+fn a_home_on_the_previous_version_receives_only_messages_that_it_supports() {
     let (mut table, [home, other, _]) = cluster();
     table.old_builds.insert(home);
     table.advance(Duration::from_secs(5));
@@ -132,7 +132,7 @@ fn a_home_on_the_previous_version_receives_no_new_commands() {
     assert_eq!((version(home), version(other)), (Some(OLDEST), Some(VERSION)));
 }
 
-/// Returns a cluster in which the key's home proposed "new" to only one other replica before being permanently cut off.
+/// Returns a cluster in which the key's home proposed "new" to only one other replica and was then cut off.
 fn half_proposed() -> (Table, [u64; 3]) {
     let (mut table, [home, reached, missed]) = cluster();
     table.cut.extend([(home, missed), (reached, home)]);
@@ -154,7 +154,7 @@ fn value(outcome: Outcome) -> Bytes {
 }
 
 #[test]
-fn once_read_an_unfinished_change_is_visible_to_every_majority() {
+fn an_unfinished_change_is_visible_to_every_majority_once_it_has_been_read() {
     let (mut table, [home, reached, missed]) = half_proposed();
     assert_eq!(value(await_outcome(&mut table, missed, get(KEY))), Bytes::from("new"));
     for (absent, node) in [(reached, missed), (missed, home), (home, reached)] {

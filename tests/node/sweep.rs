@@ -51,7 +51,7 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     }
 }
 
-/// A floor cannot be restored from another replica.
+/// A node must preserve its floor, because it cannot restore the floor from another replica.
 #[test]
 fn the_floor_survives_a_crash_after_all_tables_are_lost() {
     let mut table =

@@ -55,7 +55,7 @@ pub struct Table {
     /// All delivered messages, each with its sender and receiver.
     pub delivered: Vec<(u64, u64, Message)>,
     next_tag: u64,
-    /// The sender and operation number of every read request, whether or not it was delivered.
+    /// The sender and operation number of every read request, including undelivered ones.
     sent: Vec<(u64, OpId)>,
 }
 

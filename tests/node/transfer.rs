@@ -56,8 +56,8 @@ fn a_new_member_receives_the_writes_that_its_first_source_lacks() {
     assert!(keys.iter().all(|key| table.peek(4, key) == table.peek(1, key)));
 }
 
-/// Returns a cluster that has swept the keys `k` and `strong:k` and runs no more sweeps, so a transfer is the only way
-/// for a node to learn that these keys ever existed.
+/// Returns a cluster that has swept the keys `k` and `strong:k`. The cluster runs no more sweeps, so a transfer is the
+/// only way for a node to learn that these keys ever existed.
 fn swept(nodes: u64) -> Table {
     let mut table = Table::with(nodes, |config| config.sweep_every = Duration::from_secs(2));
     table.advance(Duration::from_secs(70));
@@ -75,7 +75,7 @@ fn swept(nodes: u64) -> Table {
 }
 
 #[test]
-fn the_floor_moves_with_the_slots() {
+fn a_transfer_carries_the_floor_along_with_the_slots() {
     let mut table = swept(1);
     let contexts = |table: &mut Table, node| ["k", "strong:k"].map(|key| table.get(node, key).1);
     let before = contexts(&mut table, 1);

@@ -28,7 +28,7 @@ fn saved_trees_are_used_only_on_the_next_startup() {
     let saved = read_all(table.disks.get_mut(&3).expect("the disk exists"), file, 1 << 20)
         .expect("the trees are saved");
     let config = table.crash(3);
-    table.boot(config).expect("it starts");
+    table.boot(config).expect("the node starts");
     assert!(!table.nodes[&3].look().is_counting());
     assert_eq!(trees(&table, 3), trees(&table, 1));
 
@@ -38,7 +38,7 @@ fn saved_trees_are_used_only_on_the_next_startup() {
     let disk = table.disks.get_mut(&3).expect("a disk");
     let _missing = disk.remove(file);
     disk.append(file, &saved).expect("the disk has space");
-    table.boot(config).expect("it starts");
+    table.boot(config).expect("the node starts");
     assert_eq!(table.count(Fact::TreesLoaded), 1);
 }
 
@@ -47,7 +47,7 @@ fn after_a_crash_the_trees_are_rebuilt_while_clients_are_writing() {
     let mut table = table();
     let mut config = table.crash(3);
     config.exchange_every = Duration::from_millis(20);
-    table.boot(config).expect("it starts");
+    table.boot(config).expect("the node starts");
     table.advance(Duration::from_millis(40));
     table.fill(120, "later");
     assert_eq!(table.get(3, "k7").0, ["later"]);

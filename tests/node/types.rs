@@ -79,7 +79,7 @@ fn increments_on_both_sides_of_a_partition_add_up_without_siblings() {
 }
 
 #[test]
-fn a_set_member_added_concurrently_with_its_removal_is_kept() {
+fn adding_a_set_member_wins_over_a_concurrent_removal() {
     let (mut table, replicas) = split("tags");
     table.heal();
     table.request(replicas[0], add("tags", "a"));
@@ -102,7 +102,7 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
     table.heal();
     let assign = |value: &str| edit("user", Some("name"), Update::Assign(Bytes::from(value)));
     table.request(replicas[0], assign("ann"));
-    // This replica will miss the delete. Its next increment of the counter will also carry its earlier increments.
+    // This replica will miss the delete, so its next increment will also carry its earlier increments.
     table.request(replicas[2], edit("user", Some("visits"), Update::Count(10)));
     table.partition(&[replicas[2]]);
     assert!(matches!(table.request(replicas[0], delete("user", None)), Some(Outcome::Written { .. })));
@@ -121,7 +121,7 @@ fn maps_merge_field_by_field_and_a_delete_keeps_concurrent_edits() {
 }
 
 #[test]
-fn wrong_type_edits_are_rejected_while_mixed_types_are_reported_and_can_be_overwritten() {
+fn type_conflicts_cause_errors_until_the_key_is_overwritten() {
     let (mut table, replicas) = split("key");
     table.request(replicas[0], count("key", 1));
     let holds = Holds::Leaf(Kind::Counter);

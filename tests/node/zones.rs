@@ -61,9 +61,9 @@ fn quorum_and_local_quorum_stay_available_when_one_zone_fails() {
     }
 }
 
-/// A client contacts a node that is cut off from the only replica in its zone. All other nodes can reach that replica.
-/// A replica in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy the
-/// request.
+/// A client contacts a node that cannot reach the only replica in the same zone. All other nodes can reach that
+/// replica. A replica in another zone coordinates the write, but a quorum in the coordinator's zone does not satisfy
+/// the request.
 #[test]
 fn local_quorum_applies_to_the_zone_of_the_client_not_of_the_coordinator() {
     let mut table = three_zones();
@@ -109,7 +109,7 @@ fn local_quorum_needs_no_other_zone() {
 
 /// Two replicas in other zones have a write on disk. That is a quorum, but not a local quorum.
 #[test]
-fn local_quorum_is_not_met_by_other_zones() {
+fn replicas_in_other_zones_do_not_count_towards_a_local_quorum() {
     let mut table = three_zones();
     let (replicas, _) = table.replicas("key");
     table.slow_disks.insert(replicas[0]);
@@ -121,7 +121,7 @@ fn local_quorum_is_not_met_by_other_zones() {
 }
 
 #[test]
-fn each_quorum_is_unavailable_when_one_zone_fails() {
+fn the_each_quorum_level_is_unavailable_when_one_zone_fails() {
     let mut table = three_zones();
     let (replicas, _) = table.replicas("key");
     assert!(matches!(

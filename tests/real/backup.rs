@@ -52,8 +52,8 @@ fn set(client: &mut Client, key: &str, value: &str) {
     assert_eq!(client.insist(&[&QUORUM[..], &["SET", key, value]].concat()), Value::from("OK"));
 }
 
-/// After a node is backed up, it and a second replica acknowledge a write. The second replica then goes down, and the
-/// node is restored from the backup. The restored node and the third replica both lack the write, and together they
+/// A node is backed up. That node and a second replica then acknowledge a write. The second replica goes down, and
+/// the node is restored from the backup. The restored node and the third replica both lack the write, and together they
 /// would form a quorum. No reads may be served until the replica with the write comes back.
 #[test]
 fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
@@ -94,7 +94,7 @@ fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
         let mut client = node.connect();
         for read in reads.iter().cycle().take(6) {
             let reply = client.call(read);
-            assert!(reply.is_error(), "two replicas without the newest write are not a quorum: {reply:?}");
+            assert!(reply.is_error(), "two stale replicas should not form a quorum: {reply:?}");
         }
     }
     nodes[1].start();

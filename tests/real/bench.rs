@@ -56,7 +56,7 @@ fn a_benchmark_counts_the_requests_that_the_node_served() {
 /// The server pauses for one second during a two-second run. At a fixed rate, every request due during that second is
 /// late. If latency were measured from the actual send time, only one request would appear late.
 #[test]
-fn a_fixed_rate_run_counts_every_request_due_during_a_server_pause_as_late() {
+fn a_fixed_rate_run_measures_latency_from_the_scheduled_send_time() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = listener.local_addr().expect("the listener is open").port();
     thread::spawn(move || {

@@ -1,5 +1,4 @@
-//! Tests that take a three-node cluster through writes, a kill, a restart and a clean shutdown, and tests for `kvnode
-//! dev` clusters.
+//! Tests for writes, kills, restarts and clean shutdowns in a three-node cluster, and for `kvnode dev` clusters.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
@@ -22,7 +21,7 @@ fn three(scratch: &Scratch) -> [Node; 3] {
 /// A small cluster forms, serves clients through any node, keeps working after one node is killed, and repairs that
 /// node when it comes back.
 #[test]
-fn a_three_node_cluster_survives_a_killed_node_and_repairs_it_after_restart() {
+fn a_three_node_cluster_survives_a_kill_and_repairs_the_restarted_node() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
     nodes.iter_mut().for_each(Node::start);
@@ -61,7 +60,7 @@ fn a_three_node_cluster_survives_a_killed_node_and_repairs_it_after_restart() {
 }
 
 /// All processes are killed simultaneously under load, and no acknowledged write is lost. (The kernel's page cache
-/// survives a kill, so this test covers recovery but leaves syncs to the simulator.)
+/// survives a kill, so this test covers only recovery. The simulator tests syncs.)
 #[test]
 fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
     const WRITES: usize = 300;
@@ -90,7 +89,7 @@ fn no_acknowledged_write_is_lost_when_all_nodes_are_killed() {
 }
 
 /// A key's only replica is down. Unless the client requires an acknowledgement from a replica, another node accepts a
-/// write to the key and stores it as a hint. The replica receives the write when it comes back.
+/// write to the key and stores it as a hint. When the replica comes back, it receives the write.
 #[test]
 fn a_write_succeeds_while_its_only_replica_is_down() {
     let scratch = Scratch::new();
@@ -113,7 +112,7 @@ fn a_write_succeeds_while_its_only_replica_is_down() {
     });
     assert!(!put(&key, "available", &mut client).is_error());
     assert_eq!(nodes[0].info("fact_stood_in"), 1);
-    assert_eq!(put(&key, "quorum", &mut client), refusal, "a stand-in is not a replica");
+    assert_eq!(put(&key, "quorum", &mut client), refusal, "a stand-in must not count as a replica");
     assert_eq!(client.call(&["GET", &key]), Value::from("kept"), "the read should find the hint");
 
     nodes[1].start();

@@ -43,7 +43,7 @@ fn writes_time_out_but_reads_succeed_while_the_disk_hangs() {
 }
 
 #[test]
-fn a_node_logs_a_full_disk_and_recovers_without_another_write() {
+fn a_node_logs_a_full_disk_and_recovers_without_waiting_for_a_write() {
     let scratch = Scratch::new();
     let node = node(&scratch);
     let logs = |text: &str| eventually(text, || node.log().contains(text).then_some(()));

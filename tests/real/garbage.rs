@@ -13,7 +13,11 @@ fn thrown_at(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     match stream.read_to_end(&mut reply) {
         Ok(_) => {}
         Err(error) => {
-            assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset, "the node must disconnect");
+            assert_eq!(
+                error.kind(),
+                std::io::ErrorKind::ConnectionReset,
+                "the node should close the connection"
+            );
         }
     }
     reply

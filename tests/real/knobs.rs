@@ -56,8 +56,8 @@ fn words(options: &Options) -> String {
     words.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the node configuration loaded from a file that sets `options`. Each key has seven replicas, so every replica
-/// count in these tests is valid.
+/// Loads a node configuration from a file that sets `options`. Each key has seven replicas, so every replica count in
+/// these tests is valid.
 fn configured(options: &Options) -> Config {
     let Options { r, w, pr, pw, dw, zones, sloppy, timeout } = options;
     let lines = [
@@ -140,9 +140,9 @@ fn line(command: &str, options: &Options) -> String {
     }
 }
 
-/// Runs every command. `node` holds the options from the node's configuration file, and `connection` those set on the
-/// connection. Each command gets the subset of `request` that it accepts. In every request that reaches the node, each
-/// knob must take its value from the most specific of the three sources.
+/// Runs every command. `node` holds the options from the node's configuration file, and `connection` holds those set on
+/// the connection. Each command gets the subset of `request` that it accepts. In every request that reaches the node,
+/// each knob must take its value from the most specific of the three sources.
 fn check(request: &Options, connection: &Options, node: &Options) {
     let config = configured(node);
     let mut client = Connection::to(&config);
@@ -190,7 +190,7 @@ fn knobs() -> Vec<[Options; 2]> {
 }
 
 #[test]
-fn each_knob_works_wherever_it_is_set_and_affects_no_other() {
+fn each_knob_works_wherever_it_is_set_and_does_not_affect_the_others() {
     let none = Options::default();
     for [one, other] in &knobs() {
         check(&none, &none, one);

@@ -55,7 +55,7 @@ impl Roamer {
         eventually(&format!("success of {args:?}"), || self.ask(args))
     }
 
-    /// Sends a lock command and records the operation in the history. `act` derives that operation from the reply.
+    /// Sends a lock command and records the operation in the history. `act` derives the operation from the reply.
     fn record(&mut self, args: &[&str], act: impl FnOnce(Option<&Value>) -> Option<Act>) -> Option<Value> {
         let start = Instant::now();
         let reply = self.ask(args);
@@ -177,7 +177,7 @@ fn disturb(nodes: &mut [Node], is_over: &AtomicBool) -> [u32; 3] {
 }
 
 #[test]
-fn a_lock_has_one_holder_while_nodes_are_killed_paused_and_replaced() {
+fn a_lock_has_at_most_one_holder_while_nodes_are_killed_paused_and_replaced() {
     let (_turn, scratch, ports) = (turn(), Scratch::new(), free_ports(2 * NODES));
     let mut nodes: Vec<Node> = (0..NODES)
         .map(|number| {

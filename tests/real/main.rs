@@ -1,7 +1,7 @@
 //! Tests that drive real local `kvnode` processes through a Redis client.
 //!
 //! - `cluster`: writes, a kill, a restart and a clean shutdown in a three-node cluster, plus `kvnode dev` clusters.
-//! - `locks`: a lock that clients take turns holding while nodes are killed, paused and replaced.
+//! - `locks`: clients that take turns holding a lock while nodes are killed, paused and replaced.
 //! - `strong`: commands on strong keys, retries, and weakened reads.
 //! - `members`: nodes that join, leave and rejoin without their data while a client is writing.
 //! - `many_cores`: processes that run several members.

@@ -73,14 +73,14 @@ fn each_process_holds_one_replica_so_killing_a_process_loses_no_keys() {
 }
 
 #[test]
-fn one_process_serves_its_members_on_one_port_and_backs_them_up_together() {
+fn the_members_of_a_process_share_a_port_and_are_backed_up_together() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut process = processes(&scratch, 1).remove(0);
     process.start();
     let status = settled(&process, 2);
     assert_eq!(status["replicas_now"], 1);
     write_all(&process);
-    // Both members have received requests, and neither had to forward any.
+    // Both members received requests, and neither had to forward any.
     for member in status["members"].as_array().expect("a list") {
         let node = member["node"].as_str().expect("an identifier");
         let info = process.connect().call(&["INFO", "DEFAULT", node]);

@@ -100,7 +100,7 @@ fn await_settled(through: &Node, members: usize) {
 /// Four nodes form a cluster from a single seed address. One rejoins without its data, and another leaves. Every write
 /// acknowledged along the way is readable at the end.
 #[test]
-fn members_join_rejoin_without_data_and_leave_while_a_client_is_writing() {
+fn acknowledged_writes_survive_membership_changes_and_disk_loss() {
     let (_turn, scratch) = (turn(), Scratch::new());
     let mut nodes = nodes(&scratch, 4);
     nodes[0].start();
@@ -272,7 +272,8 @@ fn the_command_suggested_by_status_restores_a_cluster_that_lost_its_majority() {
     assert_eq!(nodes[1].connect().insist(&["GETSET", "key", "2"]), Value::from("1"));
 }
 
-/// The founder loses its disk while the other members are unreachable, so it founds a second cluster of the same name.
+/// The founder loses its disk while the other members are unreachable, so it founds a second cluster with the same
+/// name.
 #[test]
 fn a_wiped_founder_hands_its_new_writes_over_to_the_older_cluster() {
     let (_turn, scratch) = (turn(), Scratch::new());

@@ -11,7 +11,7 @@ fn peer() -> CertificateParams {
     CertificateParams::new(["kvnode-peer", "localhost", "127.0.0.1"].map(String::from)).expect("valid names")
 }
 
-/// Returns the settings for a node that presents the certificate `name`, issued by `signer`, and trusts `trusted`.
+/// Returns the settings for a node that trusts `trusted` and presents the certificate `name` issued by `signer`.
 fn settings(signer: &Authority, name: &str, trusted: &Authority) -> String {
     let [certificate, key] = ["crt", "key"].map(|ending| signer.path(&format!("{name}.{ending}")));
     let ca = trusted.path("ca.crt");
@@ -90,7 +90,7 @@ fn a_node_joins_as_soon_as_its_expired_certificate_is_renewed() {
     second.await_members(2);
 }
 
-/// The tested combinations occur while a live cluster migrates from a secret to certificates.
+/// A node has both credentials while a live cluster migrates from a secret to certificates.
 #[test]
 fn a_node_with_a_secret_and_a_certificate_accepts_either() {
     let scratch = Scratch::new();
@@ -104,7 +104,7 @@ fn a_node_with_a_secret_and_a_certificate_accepts_either() {
 }
 
 #[test]
-fn only_a_peer_certificate_protects_the_peer_port() {
+fn config_check_rejects_a_client_certificate_on_the_peer_port() {
     let scratch = Scratch::new();
     let authority = Authority::new(&scratch, "authority");
     authority.issue("node", &peer());

@@ -23,7 +23,7 @@ fn two(scratch: &Scratch, more: &str) -> [Node; 2] {
     })
 }
 
-/// Sends `bytes` to a peer port and returns whatever the node sends before closing the connection.
+/// Sends `bytes` to a peer port and returns everything received before the node closes the connection.
 fn closed_after(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");

@@ -44,7 +44,7 @@ fn concurrent_changes_through_all_nodes_are_applied_one_at_a_time() {
 }
 
 #[test]
-fn retries_are_applied_once_and_only_the_request_itself_can_weaken_a_read() {
+fn a_retried_write_is_applied_once_and_only_a_per_request_option_weakens_a_read() {
     let scratch = Scratch::new();
     let mut nodes = three(&scratch);
     let mut clients = nodes.each_ref().map(Node::connect);

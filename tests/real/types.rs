@@ -1,4 +1,4 @@
-//! Tests that access counters, sets, registers and maps through a Redis client.
+//! Tests for counters, sets, registers and maps, accessed through a Redis client.
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
@@ -35,7 +35,7 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         let (Value::Text(dot), context) = (full.at("dot").clone(), full.at("context").bytes()) else {
             panic!("{full:?}")
         };
-        // The stored write has the same dot as the reply.
+        // The stored write has the dot given in the reply.
         let peeked = format!("{:?}", b.call(&["KV.PEEK", &key]));
         assert!(peeked.contains(&dot), "{dot}: {peeked}");
 
@@ -64,7 +64,7 @@ fn a_client_reads_its_own_edits_through_any_node(a: &mut Client, b: &mut Client)
         assert_eq!(
             a.insist(&["KV.WITH", "W", "all", "DO", "INCR", &key]),
             Value::Integer(5),
-            "the reply must match Redis"
+            "the reply should be the same as in Redis"
         );
         let nothing = "-ERR option 'W' has no effect on SMEMBERS; allowed: \
                        CONSISTENCY, CONTEXT, FULL, R, PR, ZONES, SLOPPY, STRICT, TIMEOUT";

@@ -84,7 +84,7 @@ pub fn json(output: &Output) -> Value {
 pub const SMALL: &str = "tests/sim/small.toml";
 pub const LIGHT: &str = "tests/sim/light.toml";
 
-/// A scenario that fails because quorums do not provide linearizability. The store works as intended.
+/// A scenario that fails because it expects linearizability, which quorums do not provide. The store is not at fault.
 pub const BROKEN: &str = "[cluster]\nnodes = 3\nconsistency = \"quorum\"\n\n[run]\nduration = \"3s\"\n\n\
                           [network]\nloss = \"0.1%\"\n\n\
                           [clients]\ncount = 4\nkeys = 2\nthink = { min = \"1ms\", max = \"10ms\" }\n\
@@ -159,7 +159,7 @@ fn a_short_report_fits_on_the_screen_and_uses_colour() {
 
 /// With strict quorums, there are times during the partition when all clients are waiting and no new operation starts.
 #[test]
-fn availability_has_no_gaps_while_clients_wait() {
+fn the_availability_row_has_no_gaps_while_clients_wait() {
     let folder = Folder::new("gaps");
     let report = out(&run(&folder.variant(SMALL, "quorum.toml", &[QUORUM]), &[]));
     let has_gap = |name: &str| {

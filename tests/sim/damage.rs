@@ -1,4 +1,4 @@
-//! Tests that flip bits in nodes' tables while clients send requests. The cluster must repair the tables.
+//! These tests flip bits in nodes' tables while clients send requests. The cluster must repair the tables.
 
 use std::sync::Arc;
 

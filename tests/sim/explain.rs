@@ -63,7 +63,7 @@ fn omitting_a_required_event_makes_the_run_pass() {
 
 /// A replica misses a write, and the healed copy of the world ends before that replica is repaired.
 #[test]
-fn the_explanation_of_a_healed_copy_continues_in_the_copy() {
+fn an_explanation_follows_a_failure_into_the_healed_copy() {
     let folder = Folder::new("explain-healed");
     let path = folder.0.join("healed.toml");
     let text = r#"
@@ -161,7 +161,7 @@ fn a_reboot_loses_only_unsynced_data() {
     assert!(synced.contains("recovered") && synced.contains("k0 on n1: nothing → 1"), "{synced}");
 }
 
-/// Opens the small failing scenario in the debugger at the given address and returns one command's output as JSON.
+/// Debugs the small failing scenario, starting at `address`, and returns one command's output as JSON.
 fn answer_at(address: &str, command: &str) -> Value {
     json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))
 }
@@ -171,7 +171,7 @@ fn text(value: &Value) -> &str {
 }
 
 #[test]
-fn a_verdict_shows_both_outcomes_even_before_the_change() {
+fn the_verdict_command_shows_both_outcomes_even_before_a_change_takes_effect() {
     let explained = json(&kvsim(["explain", FAILURE, "--seed", "1", "--json"]));
     let answer = answer_at(&format!("{}; 0", text(&explained["nearest"]["address"])), "verdict");
     let told = text(&answer["text"]);
@@ -214,7 +214,7 @@ fn a_frame_is_in_flight_until_it_arrives() {
 }
 
 #[test]
-fn the_debugger_identifies_operations_by_their_report_numbers() {
+fn the_debugger_and_the_report_use_the_same_operation_numbers() {
     let report = json(&kvsim(["run", FAILURE, "--seed", "1", "--json"]));
     for place in 0..3 {
         let line = text(&report["summary"]["context"][place][1]);

@@ -39,7 +39,8 @@ start = "2s"
 
 /// The clients' load, which completes the `[clients]` table of [`CALM`].
 const FULL: &str = "think = { min = \"10ms\", max = \"40ms\" }\nvalue_bytes = { min = 16, max = 256 }\n";
-/// A load with a quarter of the requests. The values are four times as large, so the nodes write just as many tables.
+/// A load with a quarter as many requests as [`FULL`]. The values are four times as large, so the nodes write just as
+/// many tables.
 const QUARTER: &str = "think = { min = \"40ms\", max = \"160ms\" }\nvalue_bytes = { min = 64, max = 1024 }\n";
 const LOAD: &str = if cfg!(debug_assertions) { QUARTER } else { FULL };
 
@@ -191,7 +192,7 @@ fn clock_faults_take_effect_and_are_tolerated() {
 
 /// Reads never return corrupt data, and the damage is repaired from other replicas.
 #[test]
-fn damage_is_detected_and_repaired_and_never_served() {
+fn damaged_data_is_repaired_and_never_served() {
     for damage in [
         r#"rot = { at = "7s", node = "n2", bits = 200 }"#,
         r#"lost_write = { at = "7s", node = "n2", sectors = 20 }"#,

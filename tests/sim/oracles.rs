@@ -106,7 +106,7 @@ fn tamper(ops: &mut [Op], draws: &mut Stream) {
 }
 
 /// Returns whether the store could have produced these responses. A write with neither a response nor a context may
-/// have replaced any set of other writes, so this function tries up to 2^18 combinations of such sets.
+/// have replaced any set of other writes, so this function tries up to 2^18 combinations.
 fn is_possible(ops: &[Op]) -> bool {
     let free: Vec<usize> = (0..ops.len())
         .filter(|one| matches!(ops[*one].what, What::Write(None)) && ops[*one].told.is_none())

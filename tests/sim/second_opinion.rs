@@ -1,6 +1,6 @@
 //! Cross-checks the simulator's linearizability checker against an independent one from the `todc-utils` crate. Both
-//! check histories of operations on strong keys during simulated node and link failures. The checkers must find these
-//! histories linearizable and must reach the same verdict on randomly corrupted copies.
+//! check strong-key histories recorded during simulated node and link failures. The checkers must find these histories
+//! linearizable and must reach the same verdict on randomly corrupted copies.
 //!
 //! This file specifies the behaviour of strong keys independently, using only `src/manual/replication.md`.
 
@@ -144,7 +144,7 @@ fn seen(operation: &Operation) -> Option<(Bytes, Seen)> {
     Some((context.clone(), Seen { value, revision }))
 }
 
-/// Returns the operations on a key as calls and responses. `contexts` maps each context to its state.
+/// Converts the operations on a key into calls and responses. `contexts` maps each context to its state.
 fn translated(operations: &[Operation], contexts: &BTreeMap<Bytes, Seen>) -> History<Act> {
     // All attempts at a request count as a single update. Only the last attempt can have been acknowledged.
     let mut attempts: BTreeMap<RequestId, (Instant, usize)> = BTreeMap::new();
@@ -218,8 +218,8 @@ fn corrupt(history: &mut Vec<Operation>, draws: &mut Stream) {
     }
 }
 
-/// Runs a scenario with few clients and returns the operations on each strong key. The independent checker is slow if a
-/// key has many operations or many writes with unknown outcomes.
+/// Runs a scenario with only a few clients and returns the operations on each strong key. The independent checker is
+/// slow if a key has many operations or many writes with unknown outcomes.
 fn recorded(name: &str, seed: u64) -> BTreeMap<Bytes, Vec<Operation>> {
     let path = format!("{}/scenarios/{name}.toml", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("a scenario");

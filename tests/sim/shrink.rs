@@ -9,7 +9,7 @@ use crate::command::{BROKEN, Folder, LIGHT, code, command, json, out};
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
-fn a_failure_shrinks_to_a_few_operations_whatever_the_number_of_threads() {
+fn a_failure_shrinks_to_the_same_few_operations_regardless_of_thread_count() {
     let shrink = |jobs: &str| {
         let folder = Folder::new(&format!("shrink-{jobs}"));
         fs::write(folder.0.join("broken.toml"), BROKEN).expect("a file");
@@ -38,7 +38,7 @@ fn a_failure_shrinks_to_a_few_operations_whatever_the_number_of_threads() {
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "slow in a debug build")]
-fn run_shrinks_a_failure_to_a_plan_with_its_own_timing() {
+fn the_run_command_shrinks_a_failure_to_a_plan_with_explicit_timing() {
     let folder = Folder::new("run-shrink");
     fs::write(folder.0.join("small.toml"), include_str!("small-failure.toml")).expect("a file");
     let inside = |arguments: &[&str]| {

@@ -20,7 +20,7 @@ fn sweep(folder: &Folder, results: &str, arguments: &[&str]) -> (i32, String) {
     (code(&output), out(&output))
 }
 
-/// Writes two three-second scenarios that run without healed copies of the cluster. The second scenario is vacuous,
+/// Writes two three-second scenarios with recovery checks disabled. The second scenario is vacuous,
 /// because it restarts a node that is already running.
 fn scenarios(folder: &Folder) -> [PathBuf; 2] {
     let short = [
@@ -100,7 +100,7 @@ fn a_sweep_with_a_zero_time_limit_runs_nothing_and_is_vacuous() {
     assert!(told.contains("0 of 2 runs"), "{told}");
 }
 
-/// The test requests a million seeds so that the sweep is still running when it is killed.
+/// With a million seeds, the sweep is still running when the test kills it.
 #[test]
 fn a_killed_sweep_keeps_its_finished_runs() {
     let folder = Folder::new("killed");
@@ -154,7 +154,7 @@ fn a_resumed_sweep_gives_the_same_result_as_an_uninterrupted_one() {
 }
 
 #[test]
-fn merged_shards_equal_the_whole_sweep_and_a_missing_one_is_reported() {
+fn merging_shards_reproduces_the_whole_sweep_and_reports_missing_shards() {
     let folder = Folder::new("shards");
     let [good, idle] = scenarios(&folder);
     let plain = [text(&good), text(&idle), "--seeds", "1..4", "--json"];

@@ -49,7 +49,7 @@ fn worlds_are_identical_for_the_same_seed_and_differ_across_seeds() {
 /// Clones the world at an awkward moment: a storage job is in progress, frames and syncs are in flight, and the network
 /// is partitioned.
 #[test]
-fn a_clone_taken_during_a_job_and_a_partition_ends_in_the_same_state_as_the_original() {
+fn a_clone_taken_during_a_job_and_a_partition_behaves_like_the_original() {
     let mut world = World::new(small(), 42);
     while world.jobs() == 0 || world.network().is_whole() {
         world.step().expect("a job runs during the partition");
@@ -82,7 +82,7 @@ fn healed_copies_do_not_change_a_run() {
 }
 
 #[test]
-fn a_full_run_passes_and_matches_its_twin() {
+fn a_full_run_passes_and_is_deterministic() {
     let ended = run::run(light(), 42, true, &mut |_| {});
     assert_eq!(ended.verdict, Verdict::Pass, "{:?}", ended.reasons);
     for name in ["nodes", "durable", "held", "provenance", "recency", "converge", "hints"] {
@@ -107,7 +107,7 @@ fn adding_clients_does_not_affect_the_existing_ones() {
     assert_eq!(first_of_client_0(1), first_of_client_0(4));
 }
 
-/// With R = W = 1 and clients that switch nodes, a client needs a session to guarantee read-your-writes.
+/// With R = W = 1, a client that switches nodes needs a session to guarantee read-your-writes.
 #[test]
 fn clients_with_sessions_see_their_own_writes() {
     let judged = |sessions| {

@@ -1,8 +1,8 @@
 //! Finds circular imports among the files in `src`.
 //!
 //! File A depends on file B if any path in A, whether in a `use` declaration or elsewhere, refers to an item in B. A
-//! path through a re-export counts as a dependency on the file that defines the item. `mod` declarations, imports of
-//! whole modules and unit tests do not count.
+//! path through a re-export counts as a dependency on the file that defines the item. Unit tests, `mod` declarations
+//! and imports of whole modules do not count.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

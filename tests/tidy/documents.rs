@@ -81,7 +81,7 @@ fn every_manual_page_is_included_in_the_documentation() {
     finish(findings);
 }
 
-/// For each pitfall, the manual lists tests, scenarios or regressions, or marks the pitfall as `next`. Everything
+/// The manual must list tests, scenarios or regressions for each pitfall that is not marked `next`. Everything
 /// listed must exist.
 #[test]
 fn everything_listed_in_the_pitfall_table_exists() {

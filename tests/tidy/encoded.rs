@@ -1,5 +1,5 @@
-//! Detects any change to a type that nodes encode. Tests against recorded frames and files would miss a new enum
-//! variant, which the previous version could not decode.
+//! Detects any change to an encoded type. Tests against recorded frames and files would miss a new enum variant, even
+//! though the previous version could not decode it.
 
 use crate::source::sources;
 

@@ -129,7 +129,7 @@ fn references(folder: &str, banned: &[String]) -> Vec<String> {
 
 /// The replica is exempt from this rule, because every mechanism stores its data there.
 #[test]
-fn a_mechanism_never_uses_a_sibling() {
+fn mechanisms_never_import_each_other() {
     const MECHANISMS: [&str; 7] =
         ["replica", "coordinate", "hints", "expiry", "repair", "cluster", "duplicate"];
     for own in MECHANISMS {
@@ -145,7 +145,7 @@ fn the_world_never_uses_the_judge() {
 }
 
 #[test]
-fn the_world_never_reads_a_node() {
+fn the_world_never_accesses_node_internals() {
     let internals = [".look(", ".store(", "crate::node::replica", "crate::node::identity"];
     finish(references("src/sim/world", &internals.map(String::from)));
 }

@@ -123,7 +123,7 @@ fn invalid_siblings_are_recognised() {
 
 /// Before a merge, each replica may already have the maximum number of siblings.
 #[test]
-fn merged_siblings_are_valid_up_to_the_combined_limits_of_all_replicas() {
+fn a_merged_set_may_hold_the_maximum_from_every_replica() {
     let with = |count: usize, value: &str| {
         let writes = (1..=count as u64).map(|by| put(&Siblings::default(), by, &Clock::EMPTY, value));
         writes.fold(Siblings::default(), |all, one| merged(&all, &one))
@@ -187,8 +187,8 @@ fn a_retry_that_replaces_its_first_attempt_is_kept() {
 }
 
 /// A newer value had replaced the first attempt. The retry's coordinator had not seen that attempt, so it applied the
-/// retry, which had no context and therefore replaced the newer value. Dropping the retry along with the first attempt
-/// would leave no value at all.
+/// retry. Because the retry had no context, it replaced the newer value. Dropping the retry along with the first
+/// attempt would leave no value at all.
 #[test]
 fn a_retry_that_replaced_a_newer_value_is_kept() {
     let value = |value: &str| Some(Bytes::from(value));

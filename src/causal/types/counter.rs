@@ -9,10 +9,10 @@
 //! recently recorded total matters.
 //!
 //! *Retries.* A client that receives no reply retries its request, possibly through a different coordinator that has
-//! not seen the first attempt. Two actors then apply the same increment. To detect this, each actor keeps the request
-//! IDs of its most recent increments, and an increment applied by several actors counts towards the value only once. On
-//! its next increment, the actor with the larger identifier subtracts the duplicate from its own total. Until then,
-//! both actors keep the request ID.
+//! not seen the first attempt. Two actors then apply the same increment. To detect such duplicates, each actor keeps
+//! the request IDs of its most recent increments, and an increment applied by several actors counts towards the value
+//! only once. On its next increment, the actor with the larger identifier subtracts the duplicate from its own total.
+//! Until then, both actors keep the request ID.
 //!
 //! *Limits.* An actor keeps IDs only for its last [`RECENT_MAX`] increments, so there are still two cases in which a
 //! retried increment can be double-counted. In the first, the original coordinator applies [`RECENT_MAX`] more
@@ -132,7 +132,7 @@ impl<'a> Counter<'a> {
     }
 
     /// Evicts the oldest IDs if there are more than [`RECENT_MAX`]. Keeps the IDs of increments that another actor also
-    /// applied, as long as the number of IDs does not exceed twice that limit.
+    /// applied, as long as there are at most `2 * RECENT_MAX` IDs in total.
     fn forget(&self, actor: &Actor, recent: &mut Vec<Step>) {
         let others = || self.counted.keys().filter(|&other| other != actor);
         let twice = |step: &Step| others().any(|other| self.steps(other).any(|twin| twin.id == step.id));

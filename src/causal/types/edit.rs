@@ -130,12 +130,12 @@ impl Siblings {
         assert!(!edits.is_empty(), "a request must have at least one edit");
         let mut next = self.clone();
         if next.holds_all().is_empty() {
-            // The key does not exist, perhaps because its last set member was removed. The old lifetime must not carry
-            // over to the new value.
+            // The key does not exist, perhaps because its last set member was removed. The old expiry time must not
+            // carry over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
         let mut dot = Dot::default();
-        // A field that held only a counter is not new, so it must not count as an added field.
+        // A field that held only a counter already existed, so it must not count as an added field.
         let mut result = -next.clear_counters(write, edits);
         for (at, edit) in edits.iter().enumerate() {
             // An edit with the same field and type as the previous edit needs no separate check.
@@ -144,7 +144,7 @@ impl Siblings {
             }
             let (left, changed) = next.apply(write, edit)?;
             // A removal adds no part, but it still gets a dot, which is recorded only in the clock. As a result, the
-            // nth dot corresponds to the nth edit in every attempt at a request.
+            // nth dot corresponds to the nth edit every time the request is attempted.
             dot = left.unwrap_or_else(|| next.number(write));
             result = if matches!(edit.update, Update::Count(_)) { changed } else { result + changed };
         }

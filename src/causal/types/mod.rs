@@ -12,7 +12,7 @@
 //! | add a member | the member | parts with the same member |
 //! | remove a member | no new part; the clock covers the removal | parts with the same member |
 //! | assign | the value | parts of the register |
-//! | count | the sum of all increments that the actor has ever applied | the actor's own part |
+//! | count | the running total of the actor's increments | the actor's own part |
 //! | clear a counter | the total that each actor had reached | all parts of the counter |
 //! | set the key's expiry time | the new expiry time | parts with previous expiry times |
 //!

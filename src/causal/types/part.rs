@@ -17,7 +17,7 @@ pub const RECENT_MAX: usize = 128;
 /// close. The sum of all actors' totals for a key fits in an `i128`.
 pub(super) const TOTAL_MAX: i128 = 1 << 100;
 
-/// The contribution of one write to a value of a convergent type, identified by the write's dot.
+/// One write's contribution to a value of a convergent type. The write's dot identifies the part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TypedPart {
     pub dot: Dot,

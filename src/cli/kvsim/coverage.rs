@@ -94,7 +94,7 @@ impl Coverage {
 }
 
 /// Compares a sweep's coverage with the baseline at `path`. Returns false if a fact or pair that is common in the
-/// baseline no longer occurs. Creates the file if it does not exist.
+/// baseline no longer occurs. Creates the baseline file if it does not exist.
 pub(super) fn compare(path: &Path, now: &Coverage) -> Result<bool, String> {
     if !path.exists() {
         let text = serde_json::to_string_pretty(now).expect("all keys are strings") + "\n";

@@ -3,7 +3,7 @@
 //! If a sweep was killed, the last line of its ledger may be incomplete. A resumed sweep discards that line and
 //! executes the missing runs. The result matches that of an uninterrupted sweep, because a run depends only on its
 //! scenario and its seed. If `kvsim` or a scenario has changed in the meantime, the first line no longer matches the
-//! sweep and the ledger is rejected.
+//! sweep, and the ledger is rejected.
 
 use core::ops::Range;
 use std::fs::{self, File};

@@ -28,7 +28,7 @@ const FOLDERS: [&str; 4] =
 pub(super) struct Loaded {
     pub path: PathBuf,
     pub text: String,
-    /// The scenario without its `regression` table, which must not affect the run or its hashes.
+    /// The scenario. The `regression` table is omitted because it must not affect the run or its hashes.
     pub scenario: Arc<Scenario>,
     pub regression: Option<Regression>,
 }
@@ -46,7 +46,7 @@ pub(super) fn scenario(path: &Path) -> Result<Loaded, String> {
     if !swarm::is_drawn(&text) {
         return read(path, text);
     }
-    // To validate the file, it is enough to generate the scenario for one seed.
+    // Generating the scenario for one seed is enough to validate the file.
     Ok(Loaded { text: text.clone(), ..read(path, draw(path, &text, 0)?)? })
 }
 

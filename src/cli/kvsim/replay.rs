@@ -125,7 +125,7 @@ fn outcome(now: &Record, regression: &Regression) -> String {
             format!("expected {was}, got pass: if the cause is fixed, set verdict = \"pass\" in the file")
         }
         (_, Verdict::Pass) => format!("expected pass, got {is}: the failure has recurred"),
-        _ => format!("expected {was}, got {is}: it now fails differently"),
+        _ => format!("expected {was}, got {is}: the run now fails differently"),
     }
 }
 

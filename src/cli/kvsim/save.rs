@@ -84,7 +84,7 @@ pub(super) fn needed_seed(scenario: &Scenario, seed: u64) -> Option<u64> {
 fn text(loaded: &Loaded, record: &Record) -> String {
     let quoted = |text: &str| Value::from(text).to_string();
     let failed: Vec<String> = record.failed.iter().map(|name| quoted(name)).collect();
-    // If the scenario has no name, add one so that reports show the original scenario's name.
+    // If the text has no `name` field, add one so that reports show the original scenario's name.
     let named = loaded.text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("name"));
     let name = if named { String::new() } else { format!("name = {}\n\n", quoted(&loaded.scenario.name)) };
     let seed =

@@ -58,7 +58,7 @@ pub(super) struct Shrunk {
     operations: [usize; 2],
     faults: [usize; 2],
     events: [u64; 2],
-    /// The number of frames, syncs, requests and responses whose timing the smallest run lists explicitly, or `None` if
+    /// The number of frames, syncs, requests and responses with explicit timing in the smallest run, or `None` if
     /// the run's timing is drawn from the seed.
     choices: Option<usize>,
     /// The seed that the smallest run needs, or `None` if the run fails with the default seed.
@@ -217,7 +217,7 @@ fn text(shrunk: &Shrunk) -> String {
     format!("{text}  saved as {saved}\n{}", failure::next(&commands, terminal::width()))
 }
 
-/// Runs up to `count` attempts on `jobs` threads. Returns their results in order, up to and including the first
+/// Runs up to `count` attempts on `jobs` threads. Returns the results in order, up to and including the first
 /// success. Later attempts are ignored, so the results do not depend on the number of threads. Returns `None` if
 /// `is_late` stopped the search before the results were complete.
 fn first_success(

@@ -99,8 +99,8 @@ impl Plan {
         Some((record.seed - self.first) / self.shards * self.scenarios + scenario)
     }
 
-    /// Drops all runs after the first failure in plan order. The number of such runs depends on thread scheduling, so
-    /// keeping them would make the result nondeterministic.
+    /// Drops all runs that follow the first failure in plan order. Thread scheduling determines how many of them have
+    /// finished, so keeping them would make the result nondeterministic.
     fn cut(&self, lines: &mut Vec<Line>, head: &Head) {
         let place = |line: &Line| self.place(head, &line.record);
         if let Some(first) = lines.iter().filter(|line| !line.record.passed()).map(place).min() {

@@ -14,7 +14,7 @@ pub(super) fn width() -> usize {
     chosen.or_else(|| Some(Term::stdout().size_checked()?.1.into())).unwrap_or(WIDTH)
 }
 
-/// Prints a report. On a colour terminal, verdicts and necessary events are highlighted.
+/// Prints a report. On a colour terminal, verdicts and the events that caused a failure are highlighted.
 pub(super) fn show(report: &str) {
     for line in report.trim_end_matches('\n').split('\n') {
         let style = match line.trim_start().split([' ', ':']).next().unwrap_or_default() {

@@ -136,7 +136,7 @@ pub struct Debug {
     pub json: bool,
 }
 
-/// Options that control how long the search for a smaller run lasts and where the result is saved.
+/// Options that control how long shrinking lasts and where the result is saved.
 #[derive(Clone, Debug, Args)]
 pub struct Effort {
     /// Stop after this long and keep the smallest run found so far.

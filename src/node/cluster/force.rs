@@ -31,7 +31,7 @@ pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId>
     history.nodes().into_iter().filter(|&node| !is_up(node) && !layout.is_lost(node)).collect()
 }
 
-/// Returns the layouts with the `gone` nodes removed, or `None` unless `gone` matches the [`missing`] nodes exactly.
+/// Returns the layouts with the `gone` nodes removed, or `None` if `gone` differs from the [`missing`] nodes.
 pub fn without(gone: &[NodeId], me: NodeId, placement: &Placement, view: &ClusterView) -> Option<History> {
     let history = placement.history();
     if gone.is_empty() || history.newest().member(me).is_none() || gone != missing(me, history, view) {

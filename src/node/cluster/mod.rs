@@ -178,8 +178,8 @@ impl Cluster {
     }
 
     /// Gossips with random members, with some of the members that watch this node, and with each seed whose address
-    /// does not match a known member. The node never stops contacting such seeds, so a cluster can form, and two halves
-    /// that have forgotten each other can reconnect.
+    /// does not match a known member. Contacting such seeds in every round lets a cluster form. It also reconnects two
+    /// halves of a cluster that have forgotten each other.
     pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
         for node in self.view.targets(rng, FANOUT) {
             self.gossip_to(node, Audience::Anybody, rng, out);
@@ -221,7 +221,7 @@ impl Cluster {
         }
     }
 
-    /// Asks `from` for the layouts in force if the `layout` that it reports is newer than any reported so far.
+    /// Asks `from` for the layouts in force if its reported `layout` is the newest so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
         if layout.is_newer_than(self.layout_heard) && layout != self.ignored {
             self.layout_heard = layout;
@@ -331,8 +331,8 @@ impl Cluster {
             && up.next() == Some(me)
     }
 
-    /// Returns whether this node must ignore `news` because the news describes a cluster in which this node was the
-    /// only member before it lost its disk. That cluster may since have grown, so adopting its layout could make this
+    /// Returns whether this node must ignore `news`, which is the case if `news` describes a cluster whose only member
+    /// was this node before it lost its disk. That cluster may since have grown, so adopting its layout could make this
     /// node decide on the same layout versions a second time. Instead, the node founds a new cluster, which yields to
     /// any surviving members of the old one.
     pub fn ignores(&mut self, news: &History, identity: &Identity) -> bool {
@@ -595,7 +595,7 @@ mod tests {
     use crate::member::gossip::News;
     use crate::node::testing::{Bench, card};
 
-    /// Returns the founder's view of the cluster before it has discovered any other member.
+    /// Returns the view of a founder that has not yet discovered any other member.
     fn founder(bench: &mut Bench, founders: u16) -> Cluster {
         bench.shared.config.founders = founders;
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
@@ -723,7 +723,7 @@ mod tests {
         news(&mut cluster, &mut bench, changing.id());
         assert_eq!(cluster.settled(), Some(changing.settled()));
         news(&mut cluster, &mut bench, changing.id().next());
-        assert_eq!(cluster.settled(), None, "node 2 may have nothing to fetch under the next layout");
+        assert_eq!(cluster.settled(), None, "a report for a newer layout must not finish the change");
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub struct Notes {
     /// Whether an earlier vote may have been lost along with the rest of the file. If so, the node warns proposers that
     /// its voting record is incomplete.
     pub has_lost_vote: bool,
-    /// Whether the node has been removed from the cluster. A removed node rejoins only on an operator's order.
+    /// Whether the node has been removed from the cluster. A removed node rejoins only at an operator's request.
     pub has_left: bool,
     /// Whether other nodes are known to hold this node's surplus data (data for slots it does not replicate).
     pub surplus: Surplus,

@@ -21,9 +21,9 @@ pub type IsSilent<'a> = &'a dyn Fn(NodeId, Option<Generation>) -> bool;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Order {
     Join,
-    /// The member leaves, and its data moves to other members. The order is deferred while the member is merely
-    /// suspected, because it may still be running. If the member is down and the others may lack some of its data, the
-    /// order is deferred until the member is back up.
+    /// The member leaves, and its data moves to other members. While the member is merely suspected, it may still be
+    /// running, so the order is deferred. If the member is down and the others may lack some of its data, the order is
+    /// deferred until the member is back up.
     Leave,
     /// The member leaves. If it is down, or if it stops before the others have fetched its data, any writes not stored
     /// elsewhere are lost. This order also applies to a node that has left but whose data is still needed.
@@ -120,9 +120,9 @@ pub fn next(
         (n, orders, lost) = (current.n, BTreeMap::new(), Vec::new());
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
-    // The first live member in the layout proposes automatic changes. Such changes wait for any ongoing layout change
-    // to complete, unless they replace a member that has lost its disk: the ongoing change may itself be waiting for
-    // that member. Changes ordered by an operator do not wait either.
+    // The first live member in the layout proposes automatic changes. A new change waits for any ongoing change to
+    // complete, unless an operator ordered it or it replaces a member that has lost its disk (the ongoing change may
+    // itself be waiting for that member).
     let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
     let is_ordered = !orders.is_empty() || n != current.n;
     let only_replaces = history.is_changing() && !is_ordered;
@@ -197,8 +197,8 @@ fn given_up(
     is_silent: IsSilent,
 ) -> Vec<NodeId> {
     let is_given_up = |&node: &NodeId| {
-        // It takes several seconds for a dead node to be declared down. If an operator forces a node to leave, a recent
-        // failure to respond is evidence enough.
+        // Declaring a dead node down takes several seconds, so if an operator forces a node to leave, a recent failure
+        // to respond is sufficient evidence.
         let is_gone = match orders.get(&node) {
             Some(Order::Leave) => !view.usable(node),
             // The data of a node that has already left is abandoned only if several observers agree that the node is

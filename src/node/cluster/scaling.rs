@@ -1,7 +1,7 @@
 //! [`Scaling`]: adjusts the number of members to match the [load](crate::member::load).
 //!
 //! The store does not provision machines. Every node reports the target number of members so that an autoscaler can act
-//! on it. In addition, running nodes with `join = "spare"` join and leave automatically.
+//! on it. In addition, nodes that are already running with `join = "spare"` join and leave automatically.
 
 use alloc::collections::BTreeSet;
 
@@ -99,7 +99,7 @@ mod tests {
     use crate::ring::layout::Layout;
     use alloc::vec::Vec;
 
-    /// Returns the orders that shrink a cluster with nodes 1 to 3 in one zone, 4 and 5 in another, and 6 in a third.
+    /// Returns the orders that shrink a cluster with three zones: nodes 1 to 3, nodes 4 and 5, and node 6.
     fn shrink(spares: &[u64]) -> Orders {
         let member = |(node, zone): (u64, &str)| Member::new(NodeId(node), Zone(zone.into()), 1, node);
         let members = (1..).zip(["a", "a", "a", "b", "b", "c"]).map(member).collect();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_leaves_from_the_largest_zone_and_never_empties_a_zone() {
+    fn shrinking_removes_a_spare_from_the_largest_zone_and_never_empties_a_zone() {
         assert_eq!(shrink(&[2, 5, 6]), Orders::of(NodeId(2), Order::Leave));
         assert_eq!(shrink(&[5, 6]), Orders::of(NodeId(5), Order::Leave));
         assert_eq!(shrink(&[6]), Orders::default());

@@ -28,7 +28,7 @@ impl Seed {
         }
     }
 
-    /// Returns this seed's address if it does not match any known member.
+    /// Returns this seed's address if no known member has that address.
     pub fn stranger(&self) -> Option<&Address> {
         self.member.is_none().then_some(&self.address)
     }

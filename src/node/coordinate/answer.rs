@@ -24,7 +24,7 @@ pub enum Asker {
 }
 
 impl Asker {
-    /// Returns the context for a successful outcome: the result of `seal`, or an empty context if none is wanted.
+    /// Returns the context for a successful outcome: the result of `seal`, or an empty context if the asker needs none.
     pub fn context(self, seal: impl FnOnce() -> Bytes) -> Bytes {
         if matches!(self, Asker::PlainClient(_)) { Bytes::default() } else { seal() }
     }

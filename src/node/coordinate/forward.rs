@@ -1,5 +1,5 @@
-//! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if it cannot
-//! coordinate the write because of a local disk problem.
+//! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if a local disk
+//! problem prevents it from coordinating the write.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a
@@ -254,7 +254,7 @@ mod tests {
         assert!(bench.out.facts.contains(&Fact::LaggingAvoided));
     }
 
-    /// If forwarded writes served as probes, one would be lost whenever the probed node had just died.
+    /// If forwarded writes served as probes, a write would be lost whenever the probed node had just died.
     #[test]
     fn a_forwarded_write_is_never_the_first_request_to_a_node_that_was_silent() {
         let mut bench = Bench::new(5);

@@ -140,7 +140,7 @@ impl OpenListing {
         }
     }
 
-    /// Returns an error if too few replicas of any slot have replied.
+    /// Returns an error unless enough replicas of every slot have replied.
     fn check(&self, ctx: &Context) -> Result<(), Rejection> {
         let placement = ctx.placement.ok_or(Rejection::Forming)?;
         let short = runs(placement, self.range.from.0, self.range.to)
@@ -198,9 +198,8 @@ fn lacks_majority(
     shortfall(&[Demand { knob: Knob::R, need }], |_| replicas.mask(&counts))
 }
 
-/// For a page that starts at slot `from`, returns the end of the slot range that the page can cover and the usable
-/// replicas for that range. Silent replicas are included, because a single late reply is enough to mark a node as
-/// silent.
+/// Returns the end of the slot range that a page starting at `from` can cover, along with the range's usable replicas.
+/// Silent replicas are included, because a single late reply is enough to mark a node as silent.
 fn reach(placement: &Placement, from: Slot, ctx: &Context) -> Result<(Slot, BTreeSet<NodeId>), Rejection> {
     let mut nodes = BTreeSet::new();
     for slot in runs(placement, from, Slot(SLOTS)) {

@@ -44,8 +44,8 @@ use crate::ring::token::slot_of;
 /// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
 /// forward a request in a loop forever.
 const HOPS_MAX: u8 = 2;
-/// A coordinator at capacity scans its operations, oldest first, for one that it can time out early. It scans at most
-/// this many reads and this many writes, so that rejections stay cheap.
+/// The maximum number of reads, and of writes, that a full coordinator scans (oldest first) for an operation to evict.
+/// The limit keeps rejections cheap.
 const ROOM_SEARCH: usize = 256;
 
 /// The requests that this node coordinates or has forwarded.
@@ -125,8 +125,8 @@ impl Coordinator {
         self.forwards.begin(asker, hops, route, request, consistency, None, ctx)
     }
 
-    /// Handles a register request. Changes are forwarded to the register's home unless another node has already
-    /// forwarded them.
+    /// Handles a register request. A write is forwarded to the register's home unless another node has already
+    /// forwarded it.
     #[expect(clippy::too_many_arguments, reason = "takes a request and its destination")]
     fn route_to_register(
         &mut self,
@@ -158,7 +158,7 @@ impl Coordinator {
     /// If the coordinator is at capacity, makes room by evicting an operation whose client already has its reply.
     ///
     /// Such an operation is only waiting for its remaining replicas. If a replica is dead but has not yet been declared
-    /// down, such operations pile up as fast as clients are served. Without eviction, they would crowd out requests
+    /// down, these operations pile up as fast as clients are served. Without eviction, they would crowd out requests
     /// that can succeed. Reads are evicted first, because evicting a write leaves hints behind.
     fn make_room(&mut self, replica: &mut Replica, ctx: &mut Context) {
         if self.len() >= ctx.config.limits.ops_max
@@ -374,7 +374,7 @@ mod tests {
 
     /// The error message for an unknown outcome shows the context, even to a client that sent a plain `SET`.
     #[test]
-    fn a_plain_client_receives_a_context_only_with_an_unknown_outcome() {
+    fn a_plain_client_receives_a_context_only_if_the_outcome_is_unknown() {
         for asker in [CLIENT, Asker::PlainClient(ClientTag(1))] {
             let (mut coordinator, mut bench) = (Coordinator::default(), Bench::new(1));
             let key = bench.key(true);
@@ -503,7 +503,7 @@ mod tests {
         assert_eq!((outcomes(&mut bench).len(), coordinator.len()), (1, 1));
 
         begin(&mut coordinator, &mut bench, &key, put());
-        assert_eq!(outcomes(&mut bench), [], "the read must be evicted");
+        assert_eq!(outcomes(&mut bench), [], "the read should be evicted to make room for the write");
         let op = op_of(&bench.sent()[0].1);
         begin(&mut coordinator, &mut bench, &key, put());
         assert_eq!(

@@ -1,5 +1,6 @@
-//! The replicas of a key and the requirements that a request's consistency settings place on them. If no set of replies
-//! could meet these requirements, or if too few usable nodes remain, the request is rejected before anything is sent.
+//! Determines a key's replicas and derives a request's quorum requirements from its consistency settings. If no set of
+//! replies could meet these requirements, or if too few usable nodes remain, the request is rejected before anything is
+//! sent.
 
 use crate::base::id::{Slot, Zone};
 use crate::base::limits::PerReplica;

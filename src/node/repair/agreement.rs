@@ -41,8 +41,8 @@ impl Agreement {
         }
     }
 
-    /// Returns a time up to which node `me` is current: the node has every write that any other replica held at that
-    /// time. Returns `None` if `me` has not yet completed a pass with every replica under the newest layout.
+    /// Returns a time such that node `me` has every write that any other replica held at that time. Returns `None` if
+    /// `me` has not yet completed a pass with every replica under the newest layout.
     pub fn since(&self, me: NodeId, placement: &Placement, now: Instant) -> Option<Instant> {
         let ended = |peer| self.ended.get(&peer).filter(|_| self.layout == placement.id());
         placement.partners(me).try_fold(now, |oldest, peer| Some(oldest.min(*ended(peer)?)))

@@ -91,8 +91,8 @@ pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx
     }
 }
 
-/// Returns whether this node would benefit from an expedited repair. A full disk would reject the same values
-/// repeatedly, and a transfer in progress would deliver the missing values anyway.
+/// Returns whether this node would benefit from an expedited repair. It would not if its disk is full, because the same
+/// values would be rejected repeatedly, or if a transfer in progress will deliver the missing values anyway.
 fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
     !replica.store.engine.is_full() && replica.is_whole(ctx)
 }
@@ -111,7 +111,7 @@ mod tests {
     const TOOK: Duration = Duration::from_millis(10);
 
     #[test]
-    fn each_invitation_triggers_one_batch_and_batches_to_a_strained_peer_are_delayed() {
+    fn an_invitation_from_a_strained_peer_triggers_one_delayed_batch() {
         let (mut bench, mut catch_up) = (Bench::new(3), CatchUp::default());
         bench.shared.config.limits.exchange_slots = 1;
         catch_up.postpone(PEER, Slot(9), (0..9).map(|slot| (Slot(slot), 1)).collect(), bench.now.mono);
@@ -123,7 +123,7 @@ mod tests {
             });
             bench.sent().len()
         };
-        assert_eq!(batches(&mut catch_up, 7), 0, "an invitation for another batch must be ignored");
+        assert_eq!(batches(&mut catch_up, 7), 0, "an invitation for the wrong batch should be ignored");
         // The delay is seven times the batch's duration, and this batch has taken two turns.
         let sent: Vec<usize> = (0..16).map(|_| batches(&mut catch_up, 9)).collect();
         assert_eq!(sent, [[0; 14].as_slice(), &[1, 0]].concat());

@@ -25,8 +25,8 @@ pub struct MerkleRepair {
     ///
     /// The writes in the damaged tail were almost certainly never acknowledged. However, the node cannot rule out
     /// damage to acknowledged writes. It therefore compares its trees with all replicas as soon as possible, rather
-    /// than with one random replica per round. In the meantime, the node keeps serving reads. If nodes had to wait for
-    /// all replicas first, a node that did not return after a power cut would keep the others out of service too.
+    /// than with one random replica per round. In the meantime, the node keeps serving reads. If it had to wait for all
+    /// replicas first, one replica that stayed down after a power cut would keep the others out of service.
     tail_compared: Option<BTreeSet<NodeId>>,
     /// The replicas with which this node started a comparison in earlier rounds; `None` once it has done so with every
     /// usable replica.
@@ -94,7 +94,7 @@ fn open(peer: NodeId, placement: &Placement, replica: &Replica, ctx: &mut Contex
     }
 }
 
-/// Sends a peer the keys of a leaf that differs between the peer and this node.
+/// Sends a peer the keys in a leaf whose hash differs between the two nodes.
 pub fn list(to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
     if let Some(listing) = read(&span, replica, ctx) {
         ctx.fact(Fact::ExchangeDiffered);

@@ -12,8 +12,8 @@
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
 //!
-//! Both table repair and the [`transfer`] in a rebuild use the pages defined in [`crate::repair::refetch`]. Read repair
-//! is not part of this module; the coordinator of each read performs it.
+//! Both table repair and a rebuild's [`transfer`] use the pages defined in [`crate::repair::refetch`]. Read repair is
+//! not part of this module; the coordinator of each read performs it.
 
 pub mod agreement;
 pub mod catch_up;
@@ -56,9 +56,9 @@ pub struct Repair {
     catch_up: CatchUp,
     /// The end of the log as of the previous round.
     logged: Position,
-    /// Whether a sync has taken a whole round, a sign that the disk is slow or inputs are piling up. While this flag is
-    /// set, the node starts no comparisons: they would find the same differences again and could keep the node
-    /// overloaded indefinitely.
+    /// Whether a sync has taken a whole round, a sign that the disk is slow or that inputs are piling up. While this
+    /// flag is set, the node starts no Merkle comparisons, because they would find the same differences again and could
+    /// keep the node overloaded indefinitely.
     is_lagging: bool,
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
@@ -69,8 +69,8 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Creates the mechanisms. `is_tail_uncertain` is true if recovery truncated the damaged log tail. `damage` lists
-    /// the damaged tables, whose unreadable keys are missing from the Merkle trees.
+    /// Creates the repair mechanisms. `is_tail_uncertain` is true if recovery truncated a damaged log tail. `damage`
+    /// lists the damaged tables, whose unreadable keys are missing from the Merkle trees.
     pub fn new(is_tail_uncertain: bool, damage: Vec<Suspect>, sweep: Sweep) -> Repair {
         Repair {
             merkle: MerkleRepair::new(is_tail_uncertain),
@@ -205,7 +205,7 @@ impl Repair {
         let lacking = wanted.lacking(replica.store.exact_forest());
         let content = self.gather(described, &|slot| lacking.contains(slot) && shared(slot), replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
-        // A damaged note must not stop the transfer, because repairing the note may depend on the recipient.
+        // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
             promises::swept_series(&mut replica.store, ctx.disk).unwrap_or(replica.store.floor.series());
         Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })

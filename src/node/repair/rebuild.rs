@@ -14,16 +14,16 @@
 //! is running on an old copy of its disk. Once all the data has arrived and is durable, the node records in its
 //! identity file that the rebuild is complete.
 //!
-//! Waiting for every other replica has a cost: while one of them is down, this node cannot complete the slots that the
-//! two nodes share. Two replicas are then unavailable for reads of those slots, rather than one. However, if this node
-//! did not wait for the other node's data, reads could miss a write that only these two nodes had acknowledged.
+//! Waiting for every other replica has a cost: while a replica is down, this node cannot complete the slots that it
+//! shares with that replica. Two replicas are then unavailable for reads of those slots, rather than one. However, if
+//! this node did not wait, reads could miss a write that only it and that replica had acknowledged.
 //!
-//! **A gained slot** needs data from fewer replicas. Data from a majority of the replicas under each older layout is
-//! enough, because any two majorities have a replica in common. The fetched data therefore includes every write that a
-//! majority acknowledged. The node also queries every other reachable replica. It always waits for a departing replica
-//! unless that replica has been declared lost: with W = 1, the departing replica may have the only copy of a write. A
-//! replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes that do
-//! not have this layout, so a write cannot miss the transfer by reaching only the old replicas.
+//! **A gained slot** needs data from fewer replicas. A majority of the replicas under each older layout is enough: any
+//! two majorities overlap, so the fetched data includes every write that a majority acknowledged. The node also queries
+//! every other reachable replica. It always waits for a departing replica unless that replica has been declared lost:
+//! with W = 1, the departing replica may have the only copy of a write. A replica sends data only after it has adopted
+//! the new layout. From then on, it rejects requests from nodes that do not have this layout, so a write cannot miss
+//! the transfer by reaching only the old replicas.
 //!
 //! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
 //! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
@@ -181,8 +181,8 @@ impl Rebuild {
 }
 
 /// Adopts the sources' floor if this node is a new member or started with an empty disk. Without a floor, the node's
-/// replies would not cover the writes to keys whose tombstones have been removed. Other members must not adopt the
-/// floor: the transfer proves nothing about the data that they already had.
+/// replies would not cover the writes to keys whose tombstones have been removed. Other nodes must not adopt the floor:
+/// the transfer proves nothing about the data that they already had.
 fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<(), WriteError> {
     if series > replica.store.floor.series() {
         let floor = Floor::new(series, replica.completeness.complete_slots(ctx));
@@ -194,8 +194,7 @@ fn adopt_floor(series: u32, replica: &mut Replica, ctx: &mut Context) -> Result<
 
 impl RebuildTask {
     /// Returns whether the node needs a new transfer to complete any more slots. A source that previously could not
-    /// send a slot may now be able to send it, so the node must query that source again even if another source stays
-    /// down.
+    /// send a slot may now be able to, so the node must query that source again even if another source remains down.
     fn is_exhausted(&self, ctx: &Context) -> bool {
         let compared = self.transfer.compared();
         self.received.is_some() || compared.is_shared() && !compared.open().any(|node| ctx.usable(node))
@@ -218,7 +217,7 @@ impl RebuildTask {
         }
     }
 
-    /// Returns whether every other replica of a slot has sent all its data for that slot.
+    /// Returns whether every other replica has sent all its data for `slot`.
     fn is_rebuilt(&self, slot: Slot, me: NodeId, placement: &Placement) -> bool {
         let replicas = placement.replicas(slot);
         replicas.contains(&me)

@@ -18,7 +18,7 @@ use crate::node::replica::keyspace;
 use crate::node::timer::Timer;
 use crate::storage::{KeyRange, Suspect};
 
-/// The pause between computation steps, during which the node can serve requests.
+/// The pause that lets the node serve requests between computation steps.
 const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Debug, Default, Hash)]

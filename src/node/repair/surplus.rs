@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_no_replica_has_becomes_a_hint() {
+    fn data_unknown_to_the_replicas_is_converted_to_a_hint() {
         let mut bench = Bench::new(9);
         let (foreign, mut handed) = (bench.key(false), Vec::new());
         bench.act(|replica, ctx| {

@@ -4,16 +4,16 @@
 //! For example, suppose a bit flips in one block of a table. The node can no longer tell which versions the block
 //! holds, so it refuses to read or merge the block's keys. It requests the damaged range from every other replica of
 //! the affected slots ([`crate::repair::refetch`]). Once each replica has sent all its data in the range, the engine
-//! rewrites the table. The node does not serve the keys in the damaged block again until the new table is durable.
+//! rewrites the table. The node resumes serving the block's keys only after the new table is durable.
 //!
 //! - **No damaged key is reported as "not found" during the repair.** A single manifest edit adds the new table and
 //!   removes the damage mark.
 //! - **Only the contents of the damaged block are lost.** Another table may contain older versions of the same keys,
 //!   and these may be the only copies. Replicas therefore also send the older versions that they can read, and the new
 //!   table includes them. The older versions are harmless because they are merged with the newer ones.
-//! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated but
-//!   no other replica has received. Such a write may have been acknowledged if its other copy is in a hint. Querying
-//!   the replicas would not reveal the write, so the node switches to new actors.
+//! - **No later write covers a lost one.** The damaged block may have contained writes that this node coordinated and
+//!   that no other replica has received. Such a write may have been acknowledged if its other copy is in a hint.
+//!   Querying the replicas would not reveal the write, so the node switches to new actors.
 //! - **Hints and notes** have no replicas. If a hint is damaged, the node drops it and reports the loss. Merkle repair
 //!   then delivers the hinted write to its target. The node can recreate its notes: it rediscovers the other members
 //!   and refetches any slots whose record it has lost.
@@ -77,7 +77,7 @@ impl TableRepair {
         match &self.0 {
             Some(job) if job.suspect == suspect && job.layout == placement.id().number() => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
-                // have cleared by now, so the node retries.
+                // be transient, so the node retries.
                 if job.refetch.found().is_some() && !job.is_answered(ctx.me(), placement) {
                     self.0 = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);
@@ -145,8 +145,8 @@ impl TableRepair {
             return;
         }
         let (suspect, is_shared) = (job.suspect.clone(), job.refetch.is_shared());
-        // This is the last chance to salvage the original data, so the damaged ranges are read once more. The replicas
-        // that replied may have lost their copies.
+        // Read the damaged ranges once more. The replicas that replied may have lost their copies, and this is the last
+        // chance to salvage the original data.
         if self.check_again(replica, ctx) {
             return;
         }
@@ -213,10 +213,9 @@ impl TableRepairTask {
         })
     }
 
-    /// Reads older versions of the damaged keys from this node's other tables and adds one page of them to the
-    /// refetched data. The new table will shadow the older versions, and the other replicas may never have received
-    /// them. Returns whether all pages have been added. Each step adds only one page so that a large range does not
-    /// stall clients.
+    /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's
+    /// other tables, which the new table will shadow, and may never have reached the other replicas. Returns whether
+    /// all pages have been added. Each step adds only one page so that a large range does not stall clients.
     fn add_own(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let Some(part) = self.unread.last().cloned() else { return true };
         let to = part.to.clone();

@@ -13,7 +13,7 @@ const REST_FIRST: u64 = 7;
 pub struct Throttle {
     /// The current delay after a page, as a multiple of the page's transfer time.
     rest: u64,
-    /// Whether client requests have slowed down in this round, on this node or on a peer.
+    /// Whether client requests on this node or a peer have slowed down during this round.
     is_strained: bool,
 }
 

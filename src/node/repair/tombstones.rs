@@ -10,8 +10,8 @@
 //! | stage | what is true of a node that has completed the stage |
 //! |---|---|
 //! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
-//! | `delivered` | It had no hints left after the `numbered` stage, so each older write is on a replica or lost. |
-//! | `compared` | Its data has matched that of every other replica of its slots and has been synced. |
+//! | `delivered` | It had no hints left after `numbered`, so each older write is either on a replica or lost. |
+//! | `compared` | It has found that its data matches every other replica's and has synced that data to disk. |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
 //! Once all nodes have completed the last stage, each node removes the tombstones from the older series. No node leads
@@ -67,8 +67,8 @@ struct Comparison {
 }
 
 impl Sweep {
-    /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero.
-    /// The floor is raised to at least 1, because there are no writes below series 1.
+    /// Creates the state for a node that has just started. `floor` is the floor recorded by a previous run, or zero. A
+    /// floor of zero is raised to 1, because there are no writes below series 1.
     pub fn new(floor: u32, now: Instant) -> Sweep {
         let floor = floor.max(1);
         Sweep {
@@ -252,8 +252,8 @@ impl Sweep {
 
 /// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be stale
 /// and would be reused if the node regained those slots. (A former member keeps its data but never reuses it.) The
-/// Merkle trees must also describe all of this data: if they omitted a key, they would match the trees of any replica
-/// without the key. Such a replica would then treat the key as deleted.
+/// Merkle trees must also cover all of the node's data: if they omitted a key, they would match the trees of a replica
+/// that lacks the key, and that replica would then treat the key as deleted.
 fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
     let is_former = placement.member(ctx.me()).is_none();
     let Some(forest) = replica.store.exact_forest() else { return false };

@@ -55,8 +55,8 @@ pub struct Transfer {
     /// The copy pass, or `None` once it has completed.
     copy: Option<Pass>,
     comparison: Pass,
-    /// Whether the node is refetching slots it already holds because their replica count is about to drop. If so, it
-    /// sends no roots: merging every key exposes any damage on its disk before the other copies are deleted.
+    /// Whether the node is refetching its own slots because their replica count is about to drop. If so, the node sends
+    /// no roots, because merging every key exposes any damage on its disk before the other copies are deleted.
     rereads: bool,
     pub throttle: Throttle,
     began: Instant,
@@ -67,7 +67,7 @@ pub struct Transfer {
 
 #[derive(Clone, Debug, Hash)]
 struct Pass {
-    /// Distinguishes this pass's pages from delayed pages of other passes, which omit different slots.
+    /// Identifies this pass's pages. A delayed page from another pass may omit different slots.
     id: OpId,
     sources: BTreeMap<NodeId, TransferSource>,
     refetch: Refetch,
@@ -170,8 +170,8 @@ impl Transfer {
         }
     }
 
-    /// Accepts a page and returns its entries, or `None` if the page does not answer the outstanding request to its
-    /// sender. `delay` is the time that the engine asks writers to wait so that flushes and compactions can keep up.
+    /// Accepts a page and returns its entries, or `None` if the page does not answer the outstanding request to `from`.
+    /// `delay` is the time that the engine asks writers to wait so that flushes and compactions can keep up.
     pub fn take(
         &mut self,
         from: NodeId,
@@ -210,8 +210,8 @@ impl Transfer {
         TransferProgress { percent: percent as u8, seconds_left: left.map(|left| left.div_ceil(1000) as u32) }
     }
 
-    /// Returns the rate at which keys and values have arrived, in bytes per second; `None` if too little data has
-    /// arrived to tell.
+    /// Returns the rate at which keys and values have arrived, in bytes per second; `None` if there is too little data
+    /// for an estimate.
     pub fn pace(&self) -> Option<u64> {
         (self.bytes * 1000)
             .checked_div(self.advanced.since(self.began).as_millis())

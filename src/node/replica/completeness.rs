@@ -20,8 +20,8 @@ use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
 use crate::storage::Position;
 
-/// The slots whose data this node has received since the last data loss or layout change. The list is written to the
-/// log after the data, so it cannot survive a crash unless the data does.
+/// The slots whose data this node has received since the last data loss or layout change. The node logs this set after
+/// the data, so the set cannot survive a crash unless the data does.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
@@ -41,7 +41,7 @@ struct Note {
 
 impl Completeness {
     /// Loads the record of the slots that the node received during a previous run. If this record is damaged, the node
-    /// has to refetch their data.
+    /// has to fetch those slots again.
     pub fn open(
         identity: &Identity,
         layout: LayoutId,
@@ -72,7 +72,7 @@ impl Completeness {
     pub fn complete_slots(&self, ctx: &Context) -> impl Iterator<Item = Slot> {
         let runs = ctx
             .placement
-            // A forced layout can return slots to a lost node that has already removed their data.
+            // A forced layout can reassign slots to a lost node after the node has deleted their data.
             .filter(|placement| !placement.layout().is_lost(ctx.me()))
             .into_iter()
             .flat_map(|placement| placement.runs().filter(|run| placement.owns(ctx.me(), Slot(run.start))));
@@ -140,7 +140,7 @@ mod tests {
     use crate::ring::layout::Layout;
 
     #[test]
-    fn the_record_of_sent_slots_is_valid_only_for_the_same_loss() {
+    fn the_record_of_received_slots_applies_to_only_one_data_loss() {
         let mut bench = Bench::new(3);
         let lose = |bench: &mut Bench, since| {
             bench.shared.identity.memory = Memory::Less { since: Generation::nth(since) };
@@ -168,7 +168,7 @@ mod tests {
 
     /// The other replicas of the slot have acknowledged writes that the new replica does not have yet.
     #[test]
-    fn a_node_that_gains_a_slot_is_incomplete_until_it_has_received_the_slot() {
+    fn a_newly_gained_slot_is_incomplete_until_its_data_arrives() {
         let mut bench = Bench::new(4);
         let (all, ours) = (bench.placement.layout().clone(), bench.shared.identity.node);
         let others = all.members().iter().filter(|member| member.node != ours).cloned().collect();

@@ -1,14 +1,14 @@
 //! The fence: a ballot that takes the place of the promises lost in a damaged table.
 //!
 //! A table repair restores register states from the other replicas but cannot restore this replica's promises or its
-//! record of which states it voted for. Before the repair, the replica therefore promises the fence for all registers
-//! at once. It then rejects every lower ballot and treats every state with a lower ballot as a copy.
+//! record of which states it voted for. Before the repair, the replica therefore promises the fence ballot for all
+//! registers at once. It then rejects every lower ballot and treats every state with a lower ballot as a copy.
 //!
 //! The fence must exceed every lost promise. The replica knows the promises it has made since it started. To cover
 //! earlier promises, it sets the fence's round to at least the wall-clock time in nanoseconds. Ordinary rounds stay
 //! below that time because they grow by only one per change, starting from zero or from an earlier fence. Limitation: a
 //! promise made after another replica raised its fence can exceed this node's new fence if this node has since
-//! restarted and its clock is still behind the time in the other fence.
+//! restarted and its clock is still behind the other fence's round.
 
 use crate::causal::ballot::RegisterBallot;
 use crate::disk::Disk;
@@ -53,7 +53,7 @@ mod tests {
     use crate::quorum::register::Promise;
 
     #[test]
-    fn the_fence_covers_a_lost_promise_and_outlasts_a_restart() {
+    fn the_fence_covers_a_lost_promise_and_survives_a_restart() {
         let ballot = RegisterBallot { newest: 9, round: 7, ..RegisterBallot::default() };
         let (lost, other) = (Bytes::from("strong:a"), Bytes::from("strong:b"));
         let mut held = Siblings::default();

@@ -19,7 +19,7 @@ use crate::storage::{Engine, Position, WriteError};
 #[derive(Clone, Debug, Default, Hash, Encode, Decode)]
 pub struct Floor {
     series: u32,
-    /// The slots that this node replicates and whose data is complete. The floor does not apply to other slots.
+    /// The slots that this node replicates and holds in full. The floor does not apply to other slots.
     slots: SlotSet,
 }
 

@@ -39,7 +39,7 @@ pub const IRREPLACEABLE: [&[u8]; 4] = [FLOOR, SWEPT_SERIES, SWEPT_BALLOT, FENCE]
 /// The engine key of the note holding the [floor](crate::node::replica::floor).
 pub const FLOOR: &[u8] = &[NOTE, b'f', b'l', b'o', b'o', b'r'];
 
-/// The engine key of the note holding the highest ballot of any deleted register whose tombstone has been removed.
+/// The engine key of the note holding the highest ballot of any register whose tombstone has been removed.
 pub const SWEPT_BALLOT: &[u8] = &[NOTE, b'b', b'a', b'l', b'l', b'o', b't'];
 
 /// The engine key of the note holding the highest floor among the replicas that have sent slots to this node.
@@ -92,7 +92,7 @@ pub fn parse_data_key(engine_key: &[u8]) -> Option<(Slot, &[u8])> {
     }
 }
 
-/// Returns the data range from engine key `first` to `last` inclusive, or `None` if that range cannot contain any data.
+/// Returns the data range covered by the engine keys `first..=last`, or `None` if that range cannot contain any data.
 pub fn part(first: &[u8], last: &[u8]) -> Option<Part> {
     let end = (Slot(SLOTS), Bytes::default());
     let from = match parse_data_key(first) {

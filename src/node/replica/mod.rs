@@ -44,8 +44,9 @@ use crate::quorum::write::Ack;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
 
-/// The intervals between attempts to restore the reserved space on a full disk and between chunks within an attempt.
+/// The delay between attempts to restore the reserved space on a full disk.
 const SPACE_AGAIN: Duration = Duration::from_secs(3);
+/// The delay between chunks within one attempt to restore the reserved space.
 const NEXT_PIECE: Duration = Duration::from_millis(1);
 
 /// A single node's data.
@@ -145,9 +146,9 @@ impl Replica {
         }
     }
 
-    /// If the key's latest state is on disk, returns `held`, which the caller sends immediately to the recipient, `to`.
-    /// Otherwise, queues a reply containing `held` and returns `None`. If the recipient has reached its limit of queued
-    /// replies, queues nothing and returns a refusal.
+    /// If the key's latest state is on disk, returns `held` for the caller to send immediately. Otherwise, queues a
+    /// reply containing `held` and returns `None`. If node `to` has reached its limit of queued replies, queues nothing
+    /// and returns a refusal.
     pub fn tell_when_durable(
         &mut self,
         key: &Bytes,
@@ -207,7 +208,7 @@ impl Replica {
         merged
     }
 
-    /// Records that this node has numbered a write with `dot` and logged it at `position`.
+    /// Records that this node has assigned `dot` to a write and logged the write at `position`.
     pub fn note_numbered(&mut self, dot: Dot, position: Position) {
         if dot.actor.is_spare() {
             self.last_spare = position;

@@ -9,8 +9,8 @@
 //! uses a spare actor until all of them have responded.
 //!
 //! The disk may also be an old copy, and the cluster may have swept the series to which the node would assign its new
-//! writes. The other nodes would then treat these writes as deleted. The node therefore uses a spare actor and assigns
-//! its writes to a series that no sweep ever reaches, until its peers confirm that they know of no later run.
+//! writes. The other nodes would then treat these writes as deleted. Until its peers confirm that they know of no later
+//! run, the node therefore uses a spare actor and assigns its writes to a series that no sweep ever reaches.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
@@ -125,8 +125,8 @@ impl Numbering {
     }
 
     /// Returns a lower bound on the counter of `actor`'s next write to a key with the clock `known`. Once an actor has
-    /// written in a series that no sweep reaches, it keeps using such series and must still skip any counters that an
-    /// earlier run may have used.
+    /// written in a series that no sweep reaches, it stays in series of that kind and must still skip any counters that
+    /// an earlier run may have used.
     pub fn base_for(&self, known: &Clock, actor: Actor) -> u64 {
         if is_beyond_sweeps(known, actor) { self.interim_base } else { self.base() }
     }
@@ -143,10 +143,10 @@ impl Numbering {
     }
 
     /// Determines whether this node can be sure that its series has not been swept. Every member must take part in a
-    /// sweep, so it is enough to know the series of a majority of the members, or of one member that is certain of its
-    /// own series. A member needs no confirmation during its first run, because no earlier copy of its disk exists. A
-    /// node that is not yet a member does need confirmation: it may have learned of the cluster from a member that is
-    /// running on an old copy of its disk.
+    /// sweep, so this node needs to learn the current series only from a majority of the members, or from one member
+    /// that is certain of its own series. A member needs no confirmation during its first run, because no earlier copy
+    /// of its disk exists. A node that is not yet a member does need confirmation: it may have learned of the cluster
+    /// from a member that is running on an old copy of its disk.
     ///
     /// A founder that has lost its disk may found a second cluster, which yields to the first once their nodes meet.
     /// The sole node of a new cluster therefore waits before trusting its series.
@@ -285,7 +285,7 @@ impl Numbering {
     }
 
     /// Returns the spare actor for a key, or `None` if the node must query the other replicas first. An old copy of a
-    /// disk may lack writes by the spare actor too, so that actor's first write in each run also waits for the
+    /// disk may lack writes by the spare actor too, so the spare actor's first write in each run also waits for the
     /// responsive replicas.
     fn spare_actor(&mut self, known: &Clock, certainty: Certainty) -> Option<Actor> {
         let spare = self.life.spare();
@@ -319,7 +319,7 @@ impl Numbering {
     ///
     /// The node deletes a hint after handing it off, and the client's context may predate the handed-off write, so
     /// `known` may be missing dots that have already been used. The node reuses its last actor only if it still holds a
-    /// hint for the key and `known` both covers the last dot and includes that dot's actor. Otherwise, the write gets a
+    /// hint for the key and if `known` covers the last dot and includes that dot's actor. Otherwise, the write gets a
     /// new actor. (Two such actors collide with probability 2^-30. Even then, their counters differ unless both actors
     /// were chosen during the same run.)
     pub fn stand_in_actor(&mut self, key: &Bytes, known: &Clock) -> Actor {
@@ -407,12 +407,12 @@ mod tests {
         write(&first, &mut clock, actor);
         assert_eq!(first.actor(&clock, Certainty::Stored, &REPLICAS), Some(actor));
         let mut second = start(&identity, 2);
-        assert_eq!(second.actor(&clock, Certainty::Stored, &REPLICAS), None, "the disk may be an old copy");
+        assert_eq!(second.actor(&clock, Certainty::Stored, &REPLICAS), None, "a restart must force a query");
         second.confirm(NodeId(2));
         assert_eq!(
             second.actor(&clock, Certainty::Stored, &REPLICAS),
             None,
-            "node 3 may know of a later run"
+            "the node should also need confirmation from node 3"
         );
         let spare = second.actor(&clock, Certainty::Alone, &REPLICAS).expect("node 3 does not respond");
         assert!(spare.is_spare());
@@ -422,7 +422,7 @@ mod tests {
         assert_eq!((clock.entries().len(), clock.cloud().len()), (1, 0), "{clock}");
     }
 
-    /// The second run writes once before and once after its disk is copied. The third run starts from the copy.
+    /// The second run writes once before its disk is copied and once afterwards. The third run starts from the copy.
     #[test]
     fn a_spare_actor_from_an_earlier_run_needs_a_query_and_skips_the_counters_of_that_run() {
         let identity = Bench::new(3).shared.identity;
@@ -440,8 +440,12 @@ mod tests {
             assert_eq!(third.actor(&copy, Certainty::Partial, &REPLICAS), None);
             assert_eq!(third.actor(&copy, Certainty::Alone, &REPLICAS), Some(spare));
             write(&third, &mut copy, spare);
-            assert!(copy.highest(spare) > clock.highest(spare), "{copy} reuses a dot of {clock}");
-            assert_eq!(third.actor(&copy, Certainty::Partial, &REPLICAS), Some(spare), "one query is enough");
+            assert!(copy.highest(spare) > clock.highest(spare), "{copy} reuses a dot from {clock}");
+            assert_eq!(
+                third.actor(&copy, Certainty::Partial, &REPLICAS),
+                Some(spare),
+                "one query should be enough"
+            );
         }
     }
 
@@ -465,7 +469,7 @@ mod tests {
             Some(spare),
             "the node should reuse its spare actor"
         );
-        assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None, "the spare actor proves nothing");
+        assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None, "a query should still be needed");
         assert_eq!(after.actor(&clock, Certainty::Asked, &REPLICAS), Some(actor));
         write(&after, &mut clock, actor);
         assert_eq!(
@@ -477,7 +481,7 @@ mod tests {
         assert_eq!(
             after.actor(&clock, Certainty::Stored, &REPLICAS),
             None,
-            "the disk may have lost that write, too"
+            "a further loss should require another query"
         );
     }
 
@@ -486,7 +490,7 @@ mod tests {
     fn a_node_that_regains_a_slot_queries_replicas_for_its_earlier_writes() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);
         numbering.gain();
-        assert_eq!(numbering.loss(), None, "the node has never owned these slots");
+        assert_eq!(numbering.loss(), None, "gaining new slots should not count as a loss");
         numbering.has_dropped();
         numbering.gain();
         assert_eq!(numbering.loss(), Some(OwnLoss::Possible));
@@ -536,7 +540,7 @@ mod tests {
             assert_eq!(numbering.actor(&clock, Certainty::Alone, &REPLICAS), Some(spare), "one is enough");
             numbering.confirm(NodeId(2));
             numbering.look_around(ctx);
-            assert!(!numbering.is_current(), "node 2 has not reported its series");
+            assert!(!numbering.is_current(), "the node should wait for node 2 to report its series");
             numbering.confirm_by_gossip(NodeId(2));
             numbering.look_around(ctx);
             let actor =
@@ -553,7 +557,7 @@ mod tests {
         let actor = numbering.stand_in_actor(&key, &clock);
         let dot = clock.next_dot(actor, numbering.base());
         numbering.numbered_as_stand_in(&key, dot);
-        assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "the last dot is unknown");
+        assert_ne!(numbering.stand_in_actor(&key, &clock), actor, "an unknown dot should force a new actor");
         clock.record(dot);
         assert_eq!(numbering.stand_in_actor(&key, &clock), actor);
         numbering.hint_gone(&key);
@@ -563,7 +567,7 @@ mod tests {
     /// An earlier version of the code tracked only about 4,000 keys and evicted the smallest first. Each subsequent
     /// write to an evicted key got a new actor, until the key's clock filled up and further writes failed.
     #[test]
-    fn a_stand_in_for_many_keys_reuses_the_actor_of_each_key() {
+    fn a_stand_in_reuses_its_actors_even_with_many_keys() {
         let mut numbering = start(&Bench::new(3).shared.identity, 1);
         let mut clocks = alloc::vec![Clock::default(); 6_000];
         let mut all = || -> alloc::vec::Vec<Actor> {

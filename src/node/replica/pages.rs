@@ -1,5 +1,5 @@
-//! Pages of stored data for other replicas. A page holds either keys and fingerprints from a Merkle leaf or whole
-//! sibling sets for a refetch.
+//! Pages of stored data for other replicas. A page for a Merkle leaf holds keys and fingerprints; a page for a refetch
+//! holds whole sibling sets.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

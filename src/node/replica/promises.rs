@@ -31,14 +31,14 @@ fn recorded(
 ) -> Result<Promise, StoreError> {
     match record(key, store, disk)? {
         Some(promise) => Ok(promise),
-        // A promise for this register may have been removed together with the register.
+        // The register may have been removed, along with its promise.
         None if held.is_empty() => Ok(Promise { least: swept(store, disk)?, ..Promise::default() }),
         None => Ok(Promise::default()),
     }
 }
 
-/// Returns a register's promise record. Records are cached because they are needed for every vote, rarely change, and
-/// would usually require a table lookup.
+/// Returns a register's promise record. Records are cached because every vote needs one, they rarely change, and
+/// reading one usually requires a table lookup.
 fn record(key: &[u8], store: &mut Store, disk: &mut dyn Disk) -> Result<Option<Promise>, StoreError> {
     if let Some(&record) = store.promises.get(key) {
         return Ok(record);

@@ -70,8 +70,8 @@ impl DurableQueue {
     }
 }
 
-/// Checks that entries are in log order and are waiting for positions that are written but not yet durable. An entry
-/// for a durable position should have left the queue, and an entry for an unwritten position would wait forever.
+/// Checks that entries are in log order and wait only for positions that are written but not yet durable. An entry for
+/// a durable position should have left the queue, and an entry for an unwritten position would wait forever.
 pub fn in_log_order<T>(
     queue: &VecDeque<(Position, T)>,
     durable: Position,

@@ -30,7 +30,7 @@ pub struct SavedTrees {
 }
 
 impl SavedTrees {
-    /// Saves the trees of a closed store if they match its data and can be written to disk.
+    /// Tries to save a closed store's trees, provided that they match its data.
     pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
         if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()) {
             let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);

@@ -1,4 +1,4 @@
-//! The sibling sets in this node's storage engine and the Merkle forest that summarises them.
+//! This node's stored sibling sets and the Merkle forest that summarises them.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -66,7 +66,7 @@ pub struct FenceState {
     pub promised: RegisterBallot,
 }
 
-/// Buffers for encoding keys and values and for reading a value that is about to change. The contents are meaningless
+/// Buffers for encoding keys and values, and for reading a value before it is modified. The contents are meaningless
 /// between calls, so hashes and clones ignore them.
 #[derive(Debug, Default)]
 struct Scratch {
@@ -136,7 +136,7 @@ pub struct Merged {
     /// them.
     pub beside: Option<Box<Siblings>>,
     /// An empty sibling set with this node's floor, present if the received data belongs to a deleted key whose
-    /// tombstone has been removed. When the sender merges this set, it removes its own copy of the data.
+    /// tombstone has been removed. Merging this set removes the sender's copy of the data.
     pub swept: Option<Siblings>,
 }
 
@@ -341,7 +341,7 @@ impl Store {
     }
 
     /// Merges `news` into a key's stored siblings. `life` is this node's current life. If `news` covers a write from
-    /// that life and the stored siblings do not, sets `missing` to the write's dot.
+    /// that life but the stored siblings do not, `missing` is set to that write's dot.
     pub fn merge(
         &mut self,
         key: &Bytes,

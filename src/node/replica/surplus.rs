@@ -1,4 +1,4 @@
-//! [`Surplus`]: determines what this node may do with the data of slots that it does not own.
+//! [`Surplus`]: determines what this node may do with data in slots that it does not own.
 
 use crate::base::codec::{Decode, Encode};
 

@@ -17,7 +17,7 @@ use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 
-/// Replies to a proposer once everything the reply depends on is on disk.
+/// Replies to a proposer once all the state that the reply depends on is durable.
 pub fn on_ask(
     from: NodeId,
     op: OpId,
@@ -106,7 +106,7 @@ mod tests {
     use crate::ring::strong::StrongPrefixes;
 
     #[test]
-    fn an_outdated_proposer_learns_the_layouts_instead_of_waiting_for_gossip() {
+    fn an_outdated_proposer_learns_the_layouts_without_waiting_for_gossip() {
         let mut bench = Bench::new(3);
         let key = Bytes::from("strong:k");
         let mut ask = |newest| {

@@ -1,6 +1,6 @@
 //! Runs random schedules against one register while its replica set changes. Messages may be delayed, lost or
-//! duplicated, and proposers may give up at any time. Each change appends its own number to the value, so every state
-//! shows which changes it contains.
+//! duplicated, and proposers may give up at any time. Each change to the register appends its own number to the value,
+//! so every state shows which changes it contains.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString};
@@ -19,7 +19,7 @@ use crate::quorum::tally::Level;
 
 const SCHEDULES: u64 = 1_000;
 
-/// The replica sets before and after the change.
+/// The replica sets before and after the layout change.
 const CHANGES: [(&[u64], &[u64]); 6] = [
     (&[0, 1, 2], &[1, 2, 3]),
     (&[0, 1, 2], &[2, 3, 4]),
@@ -406,7 +406,7 @@ fn only_replicas_that_have_the_agreed_state_count_as_acknowledgements() {
 }
 
 #[test]
-fn during_a_change_a_state_needs_a_majority_of_each_replica_set() {
+fn a_state_needs_a_majority_of_each_replica_set_during_a_layout_change() {
     let mut poll = Run { sets: (&[0, 1, 2], &[3, 4, 5]), ..Run::new(0) }.poll(1);
     for node in [0, 1, 2, 3] {
         poll.take(NodeId(node), RegisterAnswer::Accepted);

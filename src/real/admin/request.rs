@@ -57,8 +57,8 @@ impl Response {
     }
 }
 
-/// Parses the request in `bytes`. Returns `None` if the request is incomplete. If the request is rejected, the error is
-/// the response to send.
+/// Parses the request in `bytes`. Returns `None` if the request is incomplete. If the request is rejected, returns the
+/// error response to send.
 pub fn parse(bytes: &[u8]) -> Result<Option<Request>, Response> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
     let mut request = httparse::Request::new(&mut fields);

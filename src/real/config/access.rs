@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_can_be_hashed_and_users_have_rights() {
+    fn users_are_read_with_their_passwords_and_rights() {
         let hashed = format!("sha256:{}", hex::print(&hash(b"secret")));
         let text = format!("password = '{hashed}'\n[users.reader]\npassword = 'r'\nrights = 'read'");
         let users = config(&text).expect("both users are valid").users;

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_can_hold_a_number_list_string_or_confidential_value() {
+    fn variables_can_hold_numbers_lists_strings_and_confidential_values() {
         let found = of(&[
             ("LIMITS_VALUE_MAX", "77"),
             ("SEEDS", "a:1, b:2"),

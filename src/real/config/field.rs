@@ -1,5 +1,5 @@
-//! Readers for the fields of `node.toml`. Each reader checks a value's type and range and lists the allowed values if
-//! the check fails.
+//! Readers for the fields of `node.toml`. Each reader checks a value's type and range. If the check fails, the error
+//! lists the allowed values.
 
 use std::borrow::ToOwned;
 use std::format;

@@ -14,7 +14,7 @@ pub const SMALL_BYTES: u64 = 8 << 20;
 /// of the share.
 const SHARE_RATIO: u64 = 64;
 
-/// Returns the default size for `members` members that keep their data in `data`, which need not exist yet.
+/// Returns the default size for `members` members that share the directory `data`, which need not exist yet.
 pub fn default_bytes(data: &Path, members: u16) -> u64 {
     let data = path::absolute(data).unwrap_or_default();
     let system = data.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());

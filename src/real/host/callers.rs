@@ -41,7 +41,7 @@ impl Callers {
         let (number, count) = (self.next, origins.len());
         assert!(
             (1..=1 << INDEX_BITS).contains(&count),
-            "a batch must have at least one request, and a tag for each"
+            "a batch must be non-empty and small enough for each request to get a tag"
         );
         self.next = (number + 1) % (1 << (u64::BITS - INDEX_BITS));
         self.batches.insert(number, Caller { replies, origins, since, unanswered: count });
@@ -77,7 +77,7 @@ mod tests {
     use tokio::sync::mpsc::unbounded_channel;
 
     #[test]
-    fn outcomes_reach_their_own_requests_in_any_order() {
+    fn each_outcome_reaches_its_request_regardless_of_order() {
         let (mut callers, mut counters) = (Callers::default(), Counters::default());
         let mut enter = |seqs: &[u64]| {
             let (replies, answers) = unbounded_channel();

@@ -11,7 +11,7 @@ use std::sync::mpsc::{self, Sender, SyncSender};
 use std::thread;
 
 /// The maximum number of files waiting to be closed. At this limit, the caller blocks. Each file ties up a descriptor,
-/// and many systems limit a process to about a thousand.
+/// and many systems allow only about a thousand descriptors per process.
 const WAITING_MAX: usize = 128;
 
 enum Task<T> {

@@ -1,4 +1,4 @@
-//! The replies to `KV.CLUSTER`. A reply describes either the members and layout or the effect of an operator's order.
+//! The replies to `KV.CLUSTER`. A reply describes either the cluster's state or the effect of an operator's order.
 //! Replies use JSON so that `kvnode cluster` and other tools can parse them.
 
 use std::collections::BTreeSet;
@@ -26,7 +26,7 @@ pub enum Ask {
     Order(Vec<Change>),
 }
 
-/// Returns the answer to `ask`. For an order, also returns the input that makes the node execute the order.
+/// Returns the answer to `ask`. If `ask` is an order, also returns the input that makes the node execute it.
 pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Input>), String> {
     let status = look.status();
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {

@@ -23,11 +23,11 @@ use crate::real::host::close::Closer;
 use crate::real::host::disk::ahead::ReadAhead;
 use crate::real::host::disk::open::{OpenFile, disk_error, lock};
 
-/// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many per
-/// process.
+/// Once this many files are open, opening another closes an idle one. Most systems allow at least twice as many open
+/// files per process.
 const OPEN_MAX: usize = 512;
 
-/// The number of bytes that [`Disk::pad`] always writes.
+/// The number of bytes of padding that [`Disk::pad`] writes before it tries to allocate the rest.
 const PADDING_WRITTEN: usize = 4 << 10;
 
 /// The name of the file that is locked while a process has the directory open.
@@ -225,7 +225,7 @@ mod tests {
         disk.sync(SyncTarget::File(LOG)).expect("the disk works");
     }
 
-    /// A crash leaves the zero padding behind, so padding must never precede any content.
+    /// The zero padding remains in the log after a crash, so it must never precede any content.
     #[test]
     fn a_log_is_padded_with_zeros_until_it_is_closed() {
         let (mut disk, log) = disk("zeros");

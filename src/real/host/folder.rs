@@ -12,11 +12,11 @@ use std::vec::Vec;
 use crate::disk::FileName;
 use crate::real::host::disk::{LOCK, RealDisk};
 
-/// The entries that a data directory may contain besides the node's own files: the lock file and `lost+found`. (A data
-/// directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
+/// The entries that a data directory may contain in addition to the node's own files: the lock file and `lost+found`.
+/// (A data directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
 const ALSO_OURS: [&str; 2] = [LOCK, "lost+found"];
 
-/// The prefix of each additional member's subdirectory name.
+/// The name prefix for the subdirectories of additional members.
 const MEMBER: &str = "member-";
 
 /// Returns the directory for a member of this process. Member 0 uses the data directory itself so that members can be
@@ -68,8 +68,8 @@ impl fmt::Display for FolderError {
     }
 }
 
-/// Opens `path` for exclusive use by this process, creating the directory if necessary. The node later checks that the
-/// data in the directory is its own.
+/// Opens `path` for exclusive use by this process, creating the directory if necessary. The node later checks that it
+/// owns the data in the directory.
 pub fn open(path: &Path) -> Result<RealDisk, FolderError> {
     let failed = |error| FolderError::Io { path: path.to_path_buf(), error };
     create(path).map_err(failed)?;

@@ -36,12 +36,12 @@ use crate::storage::{JobId, JobResult, SyncTicket};
 const EVENTS_MAX: usize = 8192;
 /// The maximum total size of all queued keys, values and frames, in bytes.
 const BYTES_MAX: usize = 64 << 20;
-/// The two limits above are divided by this number to give the client limits.
+/// Dividing the two limits above by this number gives the limits for clients.
 const CLIENT_SHARE: usize = 2;
 /// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
 /// out clients.
 const REPAIR_MAX: usize = BYTES_MAX / 4;
-/// Once this many client requests are in flight across all connections, each connection is limited to one request.
+/// Once this many client requests are in flight across all connections, each connection may have only one in flight.
 /// Every request triggers responses from two or three peers, which also need room in the inbox.
 const OPEN_MANY: usize = EVENTS_MAX / CLIENT_SHARE / 4;
 /// The fixed-point representation of 100%.
@@ -116,8 +116,8 @@ pub enum Event {
     Stop,
 }
 
-/// Requests that a connection has read together. They reach the node as one event, so a pipeline pays only once for
-/// queueing, updating the load counters and reading the clock.
+/// Requests read from one connection at the same time. They reach the node as one event, so a pipeline pays only once
+/// for queueing, updating the load counters and reading the clock.
 #[derive(Debug)]
 pub struct Batch {
     pub requests: Vec<Asked>,
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_takes_one_place_per_request_and_is_refused_as_a_whole() {
+    fn a_batch_counts_as_one_event_per_request_and_is_refused_as_a_whole() {
         let (inbox, mut outlet) = new();
         let (replies, mut answers) = tokio::sync::mpsc::unbounded_channel();
         inbox.offer_client(gets(EVENTS_MAX as u64 / 2 - 2, &replies));

@@ -16,7 +16,7 @@ pub fn log(facts: &[Fact], generation: u32) {
     for fact in facts {
         match fact {
             Fact::ClusterYielded => info!(
-                "this node's cluster is yielding to another: joining that cluster and handing over the data"
+                "this node's cluster is being dissolved: joining the surviving cluster and handing over data"
             ),
             Fact::LayoutForced => {
                 warn!("an operator has forced a new layout without a majority of the members");

@@ -25,7 +25,7 @@ pub trait Serve: Clone + Send + 'static {
         proof: Proof,
         stop: watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + Send;
-    /// Records a refused connection and returns the message to send before closing it.
+    /// Records a refused connection and returns the message to send before the connection is closed.
     fn refusal(&self) -> &'static [u8];
 }
 

@@ -23,7 +23,7 @@ pub enum Change {
     Force(Vec<String>),
 }
 
-/// Returns the orders that apply all the given changes in a single step.
+/// Converts the given changes into orders that are applied in a single step.
 pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status) -> Result<Orders, String> {
     let mut orders = Orders::default();
     for change in changes {

@@ -93,8 +93,9 @@ impl fmt::Display for Ended {
     }
 }
 
-/// Returns whether an event reads or stores a whole page of a transfer. Such an event ends its batch. The peer can then
-/// work on the next page while this node handles the remaining pages, and clients never wait for more than one page.
+/// Returns whether an event reads or stores a whole page of a transfer. Such an event ends its batch so that the peer
+/// can start on the result while this node handles the remaining pages. Ending the batch also ensures that clients
+/// never wait for more than one page.
 fn is_bulk(event: &Event) -> bool {
     let Event::Peer { message: Message::Exchange(exchange), .. } = event else { return false };
     matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. })
@@ -310,8 +311,8 @@ impl Owner {
         self.compare_settings();
     }
 
-    /// Publishes the strong prefixes to client connections and warns about any of this node's settings that have no
-    /// effect. Runs once for each cluster that the node joins.
+    /// Publishes the strong prefixes to client connections and warns about local settings that have no effect. Runs
+    /// once for each cluster that the node joins.
     fn compare_settings(&mut self) {
         let Some(placement) = self.node.look().placement() else { return };
         let (config, layout) = (self.node.look().config(), placement.layout());

@@ -54,8 +54,8 @@ impl Report {
     }
 
     /// Returns whether this node should receive requests. If some slots lack a quorum because other nodes are down,
-    /// this node is as useful as any other, so it stays ready. The node is not ready if it can serve fewer than half of
-    /// the slots, for example because it is on the minority side of a partition.
+    /// this node is as useful as any other, so it stays ready. However, it is not ready if it can serve fewer than half
+    /// of the slots, for example because it is on the minority side of a partition.
     pub fn is_ready(&self) -> bool {
         self.slots_served >= u32::from(SLOTS) / 2
     }

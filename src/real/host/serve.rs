@@ -123,7 +123,7 @@ impl Process {
     }
 }
 
-/// Returns the reason an owner exited. A task that returned no reason must have panicked.
+/// Returns the reason why an owner task exited. A task that returned no reason must have panicked.
 fn reason(ended: Result<Ended, JoinError>) -> Ended {
     ended.unwrap_or(Ended::Died("node"))
 }

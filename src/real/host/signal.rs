@@ -29,8 +29,8 @@ async fn of(kind: SignalKind) {
     }
 }
 
-/// Uses a separate thread to wait for EOF on standard input. A read from standard input cannot be cancelled, so running
-/// it on a runtime thread would delay process exit.
+/// Uses a separate thread to wait for EOF on standard input. The read cannot be cancelled, so on a runtime thread it
+/// would delay process exit.
 fn end_of_input(wanted: bool) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
     if wanted {

@@ -41,7 +41,7 @@ impl Proof {
     }
 }
 
-/// An entry in the list of strangers, removed when this value is dropped.
+/// An entry in the list of strangers. Dropping this value removes the entry.
 #[derive(Debug)]
 pub struct Stranger {
     strangers: Strangers,

@@ -27,8 +27,8 @@ pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>
     Ok(sender)
 }
 
-/// An alarm held by a thread. If the thread panics, the alarm notifies the owner. Without its sync thread, for example,
-/// a node would appear to be running but would never acknowledge a write.
+/// An alarm held by a thread. If the thread panics, the alarm notifies the owner. Without the alarm, a node whose sync
+/// thread had panicked would appear to be running but would never acknowledge a write.
 #[derive(Debug)]
 pub struct Alarm {
     pub inbox: Inbox,

@@ -22,7 +22,7 @@ use crate::real::peers::record::{EMPTY, Keys, TAG};
 use crate::real::peers::secret::{Secret, Secrets};
 
 const MAGIC: [u8; 3] = *b"kvp";
-/// The newest protocol version, which covers the greeting and subsequent records. Two nodes use the newest version that
+/// The newest version of the protocol for the greeting and subsequent records. Two nodes use the newest version that
 /// both support.
 const VERSION: u8 = 1;
 const NOISE: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";

@@ -121,8 +121,8 @@ impl Links {
         }
     }
 
-    /// Cuts short the backoff before the next attempt to connect to `node`. The owner calls this when `node` connects
-    /// to this node, since that proves `node` is running.
+    /// Cuts short the backoff before the next attempt to connect to `node`. Call this method when a connection arrives
+    /// from `node`, which proves that the peer is running.
     pub fn retry(&self, node: NodeId) {
         if let Some(link) = self.nodes.get(&node).and_then(|address| self.links.get(address)) {
             link.queue.retry.notify_one();
@@ -160,8 +160,8 @@ impl Links {
         true
     }
 
-    /// Wakes the links that have new frames. Calling this once per batch of inputs lets each link send all its new
-    /// frames in a single write.
+    /// Wakes the links that have new frames. Calling this method once per batch of inputs lets each link send all its
+    /// new frames in a single write.
     pub fn flush(&mut self) {
         self.fresh.drain(..).for_each(|queue| queue.filled.notify_one());
     }
@@ -217,7 +217,7 @@ async fn open(address: &Address, trust: &Trust, refusals: usize) -> io::Result<(
 }
 
 /// Writes `frames` and all subsequent frames until the connection closes. After the greeting, the peer never sends
-/// anything on this connection, so a completed read means that the peer has closed the connection.
+/// anything on this connection, so a read completes only when the peer closes the connection.
 async fn carry(stream: Transport, mut keys: Keys, mut frames: Vec<u8>, queue: &Queue) -> io::Result<()> {
     let (mut read, mut write) = tokio::io::split(stream);
     let mut closed = [0u8; 1];

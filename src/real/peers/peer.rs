@@ -1,9 +1,9 @@
 //! Receives frames from peers on incoming connections ([`link`](crate::real::peers::link) is the sending side).
 //!
-//! At the start of a connection, the other end proves that it belongs to the cluster ([`Trust`]). However, if the
-//! cluster requires no proof, anyone who can reach the port can send frames. A frame can be validated only once it is
-//! complete, so its declared length cannot be trusted until then. A connection therefore allocates memory only for
-//! bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Receiving more bytes of the same
+//! At the start of a connection, the peer proves that it belongs to the cluster ([`Trust`]). However, if the cluster
+//! does not require authentication, anyone who can reach the port can send frames. A frame can be validated only once
+//! it is complete, so its declared length cannot be trusted until then. A connection therefore allocates memory only
+//! for bytes that have arrived. Each frame must be complete within [`FRAME_TIMEOUT`]. Receiving more bytes of the same
 //! frame does not extend the deadline.
 //!
 //! Each connection is bound to the sender of its first frame. Per-node limits, such as a node's share of the backlog,
@@ -79,7 +79,7 @@ impl Serve for Peers {
     }
 
     fn refusal(&self) -> &'static [u8] {
-        warn!("refused a peer connection: {MEMBERS_MAX} are already open");
+        warn!("refused a peer connection: {MEMBERS_MAX} connections are already open");
         b""
     }
 }
@@ -89,7 +89,7 @@ impl Serve for Peers {
 enum Refused {
     Wire(WireError),
     /// The connection is bound to one node, but a frame came from another. (Only node IDs are compared: a node may
-    /// change its generation mid-connection on learning that it has already used a higher one.)
+    /// change its generation mid-connection if it learns that an earlier run used a higher one.)
     Sender {
         first: NodeId,
         then: NodeId,
@@ -140,7 +140,7 @@ impl Peers {
         pinned: &mut Option<NodeId>,
     ) -> io::Result<()> {
         let mut input = Vec::new();
-        // The timeout for the first frame starts before its first byte so that a silent connection is closed.
+        // The first frame's timeout starts immediately, so a connection that sends nothing is eventually closed.
         let mut deadline = Some(Instant::now() + patience);
         loop {
             let read = stream.read(&mut input);
@@ -328,7 +328,7 @@ mod tests {
                 tokio::time::sleep(patience / 10).await;
             }
         };
-        assert!(frame(CLUSTER).len() > 20, "sending must take at least twice the timeout");
+        assert!(frame(CLUSTER).len() > 20, "the frame should take at least twice the timeout to send");
         let begun = Instant::now();
         let mut pinned = None;
         tokio::select! {
@@ -360,7 +360,7 @@ mod tests {
             ended = peers.receive(stream, patience, &mut pinned) => panic!("{ended:?}"),
             () = busy => {}
         }
-        assert!(received(&mut outlet) >= 3, "at most the last frame may still be unread");
+        assert!(received(&mut outlet) >= 3, "at least three frames should have been received");
     }
 
     #[tokio::test]

@@ -33,8 +33,8 @@ impl Trust {
     }
 
     /// Sets up an outgoing connection after the peer has refused `refusals` attempts. The peer may accept only one of
-    /// this node's credentials, so the node offers the next one after each refusal. The certificate is offered first so
-    /// that certificate problems appear in the log while the secret still works.
+    /// this node's credentials, so this node offers the next credential after each refusal. The certificate is offered
+    /// first so that certificate problems appear in the log while the secret still works.
     pub async fn open(&self, mut stream: Stream, refusals: usize) -> io::Result<(Transport, Keys)> {
         let secret = match (&self.certificates, refusals % self.proofs().max(1)) {
             (Some(certificates), 0) => {

@@ -43,7 +43,7 @@ pub enum Action {
     Task(Task),
     Transaction(Step),
     /// Watch these registers until the next transaction ends, or reply with this error. Inside a transaction, `WATCH`
-    /// fails regardless of this result.
+    /// always fails.
     Watch(Result<Vec<Bytes>, String>),
     /// Stop watching.
     Unwatch,

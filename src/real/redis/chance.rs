@@ -24,7 +24,7 @@ pub fn count(word: &[u8]) -> Result<i64, String> {
 /// Returns up to `count` distinct elements in random order. If `count` is negative, returns `-count` random elements,
 /// which may include duplicates.
 pub fn pick<T: Clone>(mut all: Vec<T>, count: i64) -> Vec<T> {
-    // If the system cannot provide a random number, the choice is still valid but deterministic.
+    // If the system cannot provide a random number, the sample is deterministic but still valid.
     let mut stream = Stream::new(SysRng.try_next_u64().unwrap_or_default(), "pick", 0);
     if count < 0 {
         let count = count.unsigned_abs().min(REPEATED_MAX);

@@ -81,7 +81,7 @@ impl Clients {
     }
 }
 
-/// Sends an error and closes the connection. Redis in protected mode refuses remote clients with the same error code.
+/// Sends an error and closes the connection. The error code is the one that Redis uses in protected mode.
 async fn refuse(transport: &mut Transport, objection: &str) -> io::Result<()> {
     transport.write_all(format!("-DENIED {objection}\r\n").as_bytes()).await?;
     end(transport).await?;
@@ -253,7 +253,7 @@ mod tests {
     use crate::real::host::socket::{Listener, connect};
     use std::string::{String, ToString};
 
-    /// Returns a new client whose requests go into `inbox`.
+    /// Returns a new client whose requests are queued in `inbox`.
     async fn client(inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
         let any = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         let listener = Listener::open("clients", any).await.expect("a port is available");

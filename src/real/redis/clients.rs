@@ -22,7 +22,7 @@ use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 pub enum About {
     Id,
     Info,
-    /// Lists the connections with these IDs, or all connections if `None`.
+    /// Lists the connections with the given IDs. `None` lists all connections.
     List(Option<Vec<i64>>),
     Name,
     SetName(Bytes),

@@ -41,7 +41,8 @@ impl Serve for Dealer {
     ) -> impl Future<Output = ()> + Send {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
-        // This call precedes the first `await`, so a new connection can never evict one that needs no authentication.
+        // This call precedes the first `await`, so a connection that needs no authentication is accepted before a newer
+        // connection can evict it.
         let proof = clients.demand(proof);
         async move {
             let Ok(stream) = stream.into_std() else { return };

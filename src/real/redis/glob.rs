@@ -38,7 +38,7 @@ enum Element<'a> {
     Class(&'a [u8], bool),
 }
 
-/// Returns the first element of `pattern` and its length.
+/// Returns the first element of `pattern` and the element's length.
 fn element(pattern: &[u8]) -> Option<(Element<'_>, usize)> {
     match pattern {
         [] => None,
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn patterns_match_as_in_redis() {
+    fn pattern_matching_follows_the_redis_rules() {
         for (pattern, text, expected) in [
             ("*", "", true),
             ("h?llo", "hello", true),

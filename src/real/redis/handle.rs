@@ -29,7 +29,7 @@ const TOGETHER: usize = 64;
 /// The maximum total size of the values that a command or a transaction may read, in bytes. Without this limit, a short
 /// command that names the same key many times could exhaust memory.
 const READ_MAX: usize = 128 << 20;
-/// The memory overhead of a read outcome, excluding its values, in bytes.
+/// The size of a read outcome in memory, in bytes, excluding its values.
 const OUTCOME: usize = 256;
 
 /// A connection's handle to the node. Each request uses the command's options, falling back to the connection's.

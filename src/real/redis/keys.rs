@@ -136,7 +136,7 @@ impl Keys {
 mod tests {
     use super::*;
 
-    /// Returns the claims of a read and of a write.
+    /// Returns a read claim and a write claim for `key`.
     fn claims(keys: &Keys, key: Option<&str>) -> [[Claim; 1]; 2] {
         [false, true].map(|writes| [keys.claim(key.map(Bytes::from).as_ref(), writes)])
     }

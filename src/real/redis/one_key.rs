@@ -168,7 +168,7 @@ mod tests {
     use std::vec::Vec;
 
     #[test]
-    fn the_commands_behave_as_in_redis() {
+    fn the_commands_behave_like_their_redis_counterparts() {
         let mut one = OneKey { key: "k".into(), value: None, until: None };
         let mut call = |line: &str| {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();

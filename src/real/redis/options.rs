@@ -14,7 +14,7 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::word::{quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
-/// A class of commands that accept the same options.
+/// A kind of command. Commands of the same kind accept the same options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taker {
     /// `KV.GET`, which returns all siblings.
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn individual_options_take_precedence_over_consistency_in_any_order() {
+    fn individual_options_override_the_consistency_level_regardless_of_order() {
         let (available, quorum) = (Options::of(Word::Available), Options::of(Word::Quorum));
         assert_eq!(single("KV.GET k CONSISTENCY available").0.options, available);
         assert_eq!(single("KV.WITH consistency QUORUM DO SET k v").0.options, quorum);

@@ -37,7 +37,7 @@ pub fn matching(server: &Server, patterns: &[Vec<u8>]) -> Vec<(&'static str, Str
     all(server).into_iter().filter(|(name, _)| is_meant(name)).collect()
 }
 
-/// Checks that the alternating names and values in `words` match the current parameters. Any other value is rejected,
+/// Checks that the name-value pairs in `words` match the current parameters. A different value is rejected,
 /// because parameters can be changed only in `node.toml`.
 pub fn confirm(server: &Server, words: &[Vec<u8>]) -> Result<(), String> {
     for pair in words.chunks(2) {

@@ -11,8 +11,8 @@ use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Met, Shape, Show};
 use crate::real::redis::{options, view};
 
-/// The outcomes of a command's requests. Most commands have only one request, so they pass the outcome in an array to
-/// avoid an allocation.
+/// The outcomes of a command's requests. Most commands have only one request and pass its outcome in an array to avoid
+/// an allocation.
 pub trait Outcomes: AsRef<[Outcome]> + IntoIterator<Item = Outcome> {}
 
 impl<T: AsRef<[Outcome]> + IntoIterator<Item = Outcome>> Outcomes for T {}
@@ -93,7 +93,7 @@ fn old_value(outcome: Outcome) -> Result<Value, String> {
         }
         Outcome::Written { result: 0, .. } | Outcome::Rejected(Rejection::Changed) => Ok(Value::Null),
         Outcome::Written { .. } => {
-            Err("APPLIED an earlier attempt of this request succeeded, but the old value is no longer known"
+            Err("APPLIED an earlier attempt at this request succeeded, but the old value is no longer known"
                 .to_owned())
         }
         failure => Err(error(&failure)),
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn exists_and_del_count_keys() {
+    fn exists_and_del_return_the_number_of_keys() {
         assert_eq!(reply(&Shape::Exists, vec![found(&[("v", 1, 1)]), found(&[])]), Value::Integer(1));
         assert_eq!(reply(&Shape::Del, vec![written(), written()]), Value::Integer(2));
     }

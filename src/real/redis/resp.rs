@@ -66,8 +66,8 @@ fn parse_array(input: &[u8]) -> Result<Parsed<'_>, ProtocolError> {
     let mut args = Few::new();
     while args.len() < count {
         let Some((length, start)) = header(input, at, b'$')? else {
-            // A long request arrives in many chunks. It is reparsed only once enough bytes have arrived to hold all its
-            // arguments.
+            // A long request arrives in many chunks, so it is not reparsed until the input is long enough to hold all
+            // its arguments.
             let needed = (at + (count - args.len()) * ARG_MIN).max(input.len() + 1);
             return Ok(Parsed::Incomplete { needed });
         };
@@ -115,7 +115,7 @@ fn header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, Pr
     unusual_header(input, at, sigil)
 }
 
-/// Like [`header`], but for a line that is incomplete, is invalid or contains a negative number.
+/// Like [`header`], but handles incomplete lines, invalid lines and negative numbers.
 #[cold]
 fn unusual_header(input: &[u8], at: usize, sigil: u8) -> Result<Option<(i64, usize)>, ProtocolError> {
     let Some(line) = input.get(at..).filter(|line| !line.is_empty()) else { return Ok(None) };

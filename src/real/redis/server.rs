@@ -101,7 +101,7 @@ impl Server {
         inbox.offer_client(event);
     }
 
-    /// Returns the inbox for a key. Prefers a member that is a replica of the key, which saves a network hop.
+    /// Returns the inbox for a key. To save a network hop, prefers a member that is a replica of the key.
     fn inbox_for(&self, key: &[u8]) -> &Inbox {
         if let [(_, only)] = &*self.members {
             return only;

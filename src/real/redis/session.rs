@@ -1,5 +1,5 @@
-//! [`Session`]: the state of one client connection, excluding its socket. A session turns input into requests to the
-//! node, and responses from the node into replies.
+//! [`Session`]: the state of one client connection, excluding its socket. A session converts client input into requests
+//! and converts the node's responses into replies.
 //!
 //! Replies are sent in command order, although the node may respond in any order. Commands on a connection run
 //! concurrently, but two commands on the same key run in order if either is a write. Thus, as in Redis, a `GET k`
@@ -80,7 +80,7 @@ pub struct Session {
     writes: u32,
     /// The name of the last command, for `CLIENT LIST`.
     called: Vec<u8>,
-    /// The open transaction, if any. `MULTI` opens it, and `EXEC` or `DISCARD` closes it.
+    /// The current transaction, if any. `MULTI` opens it, and `EXEC` or `DISCARD` closes it.
     transaction: Option<Transaction>,
     watches: Watches,
     /// Whether the session has stopped reading. If so, the connection closes after the last reply.
@@ -113,7 +113,7 @@ impl Session {
     }
 
     /// Starts as many commands from the front of `input` as possible and returns the number of bytes consumed. The
-    /// caller retries with the remaining input once more data arrives, the node responds, or replies have been sent.
+    /// caller retries with the remaining input when more data arrives, the node responds, or replies are sent.
     pub fn feed(&mut self, input: &[u8], output_waiting: usize) -> usize {
         let (mut used, mut commands) = (0, 0);
         let (mut sent, mut depth) = (0, self.server.inbox.depth(OPEN_MAX));
@@ -379,7 +379,7 @@ impl Session {
             (Step::Discard, None) => Value::error("ERR DISCARD without MULTI"),
             // `EXEC` is rejected rather than `MULTI`, because a client may pipeline a whole transaction. If `MULTI`
             // were rejected, the subsequent commands would run immediately, yet the error from `EXEC` would suggest
-            // that they had not run.
+            // that none had run.
             (Step::Exec, Some(_)) if is_refused => {
                 self.transaction = None;
                 Value::error(

@@ -1,4 +1,4 @@
-//! [`Shape`]: the form of a command's reply.
+//! [`Shape`]: the format of a command's reply.
 
 use core::fmt;
 use std::string::String;

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_unique_and_flags_indicate_whether_a_command_writes() {
+    fn commands_have_unique_names_and_consistent_read_write_flags() {
         let names: BTreeSet<&str> = all().map(|spec| spec.name).collect();
         assert_eq!(names.len(), all().count());
         for spec in all().filter(|spec| spec.keys.0 > 0) {

@@ -12,7 +12,7 @@ use crate::real::redis::keys::Touch;
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
 
-/// The steps of a command, as a function that accesses the node through a [`Handle`].
+/// A function that runs the steps of a command, accessing the node through a [`Handle`].
 pub type Steps = Box<dyn FnOnce(Handle) -> Running + Send>;
 type Running = Pin<Box<dyn Future<Output = Result<Value, String>> + Send>>;
 

@@ -185,7 +185,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
     Ok((replies, copy))
 }
 
-/// Returns the key in `touches` if there is exactly one and it is a register.
+/// Returns the key if `touches` refers to exactly one key and that key is a register.
 fn register<'a>(touches: &'a [Touch], strong: &StrongPrefixes) -> Option<&'a Bytes> {
     let key = touches.first()?.key().filter(|key| strong.cover(key))?;
     touches.iter().all(|touch| touch.key() == Some(key)).then_some(key)

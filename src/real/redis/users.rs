@@ -38,7 +38,7 @@ pub struct User {
     pub hash: [u8; 32],
 }
 
-/// Redacts the hash, because it could be used to crack a weak password.
+/// Redacts the hash, which an attacker could use to crack a weak password.
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("User").field("name", &self.name).field("right", &self.right).finish_non_exhaustive()

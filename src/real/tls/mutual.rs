@@ -22,7 +22,7 @@ use crate::real::tls::transport::Transport;
 /// certificate for it.
 pub const NAME: &str = "kvnode-peer";
 
-/// The certificate that a node presents to its peers, and the requirements that their certificates must meet.
+/// A node's own certificate and the requirements for its peers' certificates.
 #[derive(Clone, Debug)]
 pub struct Certificates {
     name: ServerName<'static>,

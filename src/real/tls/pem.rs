@@ -236,8 +236,8 @@ pub fn client_settings(ca: &Pem, identity: Option<(Pem, Pem)>) -> Result<Arc<Cli
 /// Describes why `certificate` is not valid at `now`, or returns `None` if it is valid.
 fn outdated(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<&'static str> {
     let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    // Verification checks the validity period first. If that check passes, verification still fails because there are
-    // no trust anchors, but this function ignores that error.
+    // Verification checks the validity period first. A certificate that passes this check is then rejected for lack of
+    // a trust anchor, but this function ignores that error.
     let algorithms = provider().signature_verification_algorithms.all;
     let none = RootCertStore::empty();
     match verify_server_cert_signed_by_trust_anchor(&certificate, &none, &[], now, algorithms) {

@@ -122,7 +122,7 @@ fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
     if before.len() > 1 && !before.iter().map(Moment::layouts).eq(describe(node)?.iter().map(Moment::layouts))
     {
         let what =
-            "the layout changed during the backup: retry once `kvnode cluster status` shows it has settled";
+            "the layout changed during the backup: retry once `kvnode cluster status` shows a settled layout";
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
     folder::of_members(partial).iter().try_for_each(|member| finish(member))?;

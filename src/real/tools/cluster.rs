@@ -223,7 +223,7 @@ fn plan(reply: &Value) -> String {
         let short = &reply["slots_without_majority"];
         let effect = match is_forced {
             true => "Data stored only on unresponsive replicas may be lost.",
-            false => "Their data will move when more of their replicas respond.",
+            false => "These slots will move when more of their replicas respond.",
         };
         out += &format!("\nWARNING: {short} slots lack a responsive majority. {effect}");
     }

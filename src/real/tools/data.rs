@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_without_data_is_an_error() {
+    fn a_directory_without_data_is_rejected() {
         let path = std::env::temp_dir().join(std::format!("kvnode-no-data-{}", std::process::id()));
         fs::create_dir_all(&path).expect("a temporary directory");
         let error = look(&path, true, false).expect_err("an empty directory must be rejected");

@@ -1,7 +1,7 @@
 //! `kvnode dev`: a small local cluster to experiment with.
 //!
 //! As in production, each node is a separate process, so that it can be killed and restarted manually. A node exits
-//! when its standard input is closed. The pipe closes whenever `kvnode dev` exits or is killed, so no node is orphaned.
+//! when its standard input is closed, which happens whenever `kvnode dev` exits or is killed, so no node is orphaned.
 
 use std::format;
 use std::fs::{self, File, OpenOptions};
@@ -293,7 +293,7 @@ impl Cluster {
         if let Some(http) = first.http {
             text += &format!("  http://{http}/     # open this page in a browser to watch the cluster\n");
         }
-        text += &format!("  kill -9 {}     # the others keep working; restart it with:\n", last.process.id());
+        text += &format!("  kill -9 {}     # the others keep working; to restart, run:\n", last.process.id());
         text += &format!("  kvnode serve --config {}\n", last.folder.join("node.toml").display());
         text += "\nCtrl-C stops all nodes.\n";
         text

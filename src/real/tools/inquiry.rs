@@ -15,7 +15,7 @@ use crate::real::tools::remote::Remote;
 
 /// The timeout for connecting to a node and, separately, for receiving its reply.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The environment variable that holds the node's password, or `file:` followed by the path to a password file. A
+/// The environment variable that holds either the node's password or `file:` followed by the path to a password file. A
 /// password on the command line would be visible to every user on the machine.
 const PASSWORD: &str = "KVNODE_PASSWORD";
 /// The environment variable that holds the username. The `default` user can leave this variable unset.
@@ -74,7 +74,7 @@ fn text_of(reply: &str) -> io::Result<String> {
             let is_denied = ["NOAUTH ", "WRONGPASS ", "NOPERM "].iter().any(|code| error.starts_with(code));
             if is_denied {
                 let error = error.trim_end_matches('.');
-                let advice = format!("{error}: set {PASSWORD}, and {USER} if the user is not `{DEFAULT}`");
+                let advice = format!("{error}: set {PASSWORD} (and {USER} if the user is not `{DEFAULT}`)");
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, advice));
             }
             match error.strip_prefix("DENIED ") {

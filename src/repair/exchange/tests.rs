@@ -129,7 +129,7 @@ fn identical_replicas_exchange_only_one_message() {
 }
 
 #[test]
-fn one_difference_costs_a_few_messages_regardless_of_data_size() {
+fn one_difference_costs_only_a_few_messages_regardless_of_data_size() {
     for stored in [100, 3_000] {
         let mut replicas = [0, 1].map(|_| Replica::holding((0..stored).map(|number| (key(number), 1))));
         replicas[1].put(key(5), 2);
@@ -164,7 +164,7 @@ fn no_differing_slot_is_starved() {
     let mut rng = rng();
     let first = round(&mut replicas, &everything, &mut rng);
     assert!((COMPARED_SLOTS_MAX..2 * COMPARED_SLOTS_MAX).contains(&first.keys), "{first:?}");
-    // Even if a replica cannot store any of the data it receives, the next round must offer it other slots.
+    // Even if a replica cannot store any of the data it receives, the next round must move on to other slots.
     let differing: Vec<(Slot, u64)> = (0..SLOTS).map(|slot| (Slot(slot), 1)).collect();
     let mut offered = |_| {
         let message = Exchange::Slots(differing.clone());

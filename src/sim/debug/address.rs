@@ -1,4 +1,4 @@
-//! An address identifies a moment in a run, for example `19; omit; 40:5be1c07a`.
+//! An address, such as `19; omit; 40:5be1c07a`, identifies a moment in a run.
 //!
 //! An address lists each change to the run and the moment of that change, and ends with the target moment. The
 //! fingerprint after the colon is derived from the trace hash. Without the fingerprint, the same address could silently

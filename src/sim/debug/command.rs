@@ -63,7 +63,7 @@ pub struct Debugger {
 type Answer = Result<String, String>;
 
 impl Debugger {
-    /// Runs a command and returns its output. If the core panics, rewinds to just before the panic.
+    /// Runs a command and returns its output. If the core panics, the session rewinds to just before the panic.
     pub fn obey(&mut self, line: &str) -> Answer {
         catch_unwind(AssertUnwindSafe(|| self.perform(line))).unwrap_or_else(|_| {
             let event = self.session.events();

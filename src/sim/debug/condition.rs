@@ -44,7 +44,7 @@ pub struct Condition {
     was: bool,
 }
 
-/// Returns the zero-based index of a node such as `n3`.
+/// Converts a node name such as `n3` to a zero-based index.
 pub fn node(world: &World, name: &str) -> Result<usize, String> {
     let number = name.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
     let nodes = world.hosts().len();
@@ -80,7 +80,7 @@ impl Condition {
         Ok(Condition { what, watched: of.map(Watched::new), was: false })
     }
 
-    /// Starts observing a world from the current moment.
+    /// Starts observing a world from its current state.
     pub fn begin(&mut self, world: &World) {
         // This initial call records the current data. Otherwise, all data would appear to have changed.
         self.is_met(world);

@@ -42,7 +42,8 @@ pub enum Edit {
     Faults { typed: String, faults: Vec<Fault> },
 }
 
-/// An earlier moment of the run. A snapshot omits the history, which is rebuilt from the current world on restore.
+/// The state of the run at an earlier moment. A snapshot omits the history, which is rebuilt from the current world on
+/// restore.
 struct Snapshot {
     simulation: Simulation,
     history: Bookmark,
@@ -186,7 +187,7 @@ impl Session {
         self.now.world.restore_history(history, later.world);
     }
 
-    /// Returns the moments of all snapshots up to the current moment, latest first.
+    /// Returns the event numbers of all snapshots up to the current moment, latest first.
     pub fn stretches(&self) -> Vec<u64> {
         self.copies.range(..self.events().max(1)).rev().map(|(at, _)| *at).collect()
     }
@@ -291,7 +292,7 @@ mod tests {
 
     /// Snapshots do not contain the history, so restoring a snapshot must reopen the operations that have since ended.
     #[test]
-    fn a_restored_snapshot_has_the_history_of_its_moment() {
+    fn restoring_a_snapshot_also_rewinds_the_history() {
         let mut session = session();
         session.go_to(2_000);
         while session.world().waiting() == 0 {
@@ -323,8 +324,8 @@ mod tests {
     #[test]
     fn an_earlier_change_invalidates_the_nearby_snapshot() {
         let mut session = session();
-        // Stepping does not take a new nearby snapshot, so going back would use a stale one unless it had been
-        // discarded.
+        // Stepping does not take a new nearby snapshot, so a rewind would use the stale one if the change had not
+        // discarded it.
         let revisit = |session: &mut Session| {
             while session.events() < 2 * NEARBY && session.step() {}
             let there = session.world().trace_hash();

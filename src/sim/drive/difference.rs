@@ -1,4 +1,5 @@
-//! Finds the path to the first field in which two values differ: `node 3 / node / store / engine / wal / appended`.
+//! Finds the path to the first field in which two values differ, such as
+//! `node 3 / node / store / engine / wal / appended`.
 //!
 //! The pretty-printed `Debug` output of the two values is compared line by line. The comparison needs no type-specific
 //! code. It is slow, but it runs only once, after two worlds have diverged.
@@ -37,7 +38,7 @@ struct Walk<'a> {
 /// A struct, list or map whose closing line has not been reached yet.
 struct Frame {
     label: Option<String>,
-    /// The number of the line on which the struct, list or map starts.
+    /// The line number at which the struct, list or map starts.
     line: usize,
     /// The number of elements seen so far.
     count: usize,
@@ -168,9 +169,9 @@ mod tests {
         assert!(
             told(|it| it.list[0].deep = None).starts_with("it / list / [0] / deep: Some( in one world, None")
         );
-        let seventh = |it: &mut Outer| it.by_number.get_mut(&Number(7)).expect("there").name = "z";
+        let seventh = |it: &mut Outer| it.by_number.get_mut(&Number(7)).expect("the key exists").name = "z";
         assert!(told(seventh).starts_with("it / by_number / Number(7) / name: \"y\" in one world, \"z\""));
-        let second = |it: &mut Outer| it.by_name.get_mut("k2").expect("there").push(4);
+        let second = |it: &mut Outer| it.by_name.get_mut("k2").expect("the key exists").push(4);
         assert_eq!(told(second), "it / by_name / k2: nothing more in one world, 4 in its twin");
         assert_eq!(told(|it| it.last = Number(8)), "it / last: 9 in one world, 8 in its twin");
     }

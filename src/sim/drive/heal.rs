@@ -41,7 +41,7 @@ pub struct Unhealed {
 pub struct Heals {
     every: Duration,
     last: Instant,
-    /// The total number of fault starts and ends as of the last clone.
+    /// The number of times a fault had started or ended when the last clone was made.
     turns: usize,
     clones: u64,
     events: u64,
@@ -135,7 +135,7 @@ pub fn retell(simulation: &Simulation, tell: &mut dyn FnMut(&World)) {
     tell(&clone.world);
 }
 
-/// Returns the total number of fault starts and ends so far.
+/// Returns the number of times a fault has started or ended.
 fn turns(world: &World) -> usize {
     let effects = world.effects().iter();
     effects.map(|effect| usize::from(effect.began.is_some()) + usize::from(effect.ended.is_some())).sum()
@@ -169,7 +169,7 @@ fn recover_told(simulation: &mut Simulation, end: Instant, tell: &mut dyn FnMut(
 /// Polls a calm cluster for recovery.
 #[derive(Default)]
 pub struct Recovery {
-    /// The value of [`progress`] at the last full key scan that found recovery incomplete.
+    /// The value of [`progress`] when a full key scan last found that the cluster had not recovered.
     stuck_at: Option<u64>,
 }
 
@@ -218,7 +218,7 @@ mod tests {
         let scenario = Scenario::read(text, "small").expect("a valid file");
         let mut simulation = Simulation::new(Arc::new(scenario), seed);
         while simulation.world.now() < Instant::ZERO + until {
-            simulation.step().expect("the event queue is empty");
+            simulation.step().expect("an event should be pending");
         }
         simulation
     }
@@ -260,7 +260,7 @@ mod tests {
         // The test tries several seeds and times until a coordinator crashes before its write reaches all replicas.
         let moments = (0..40).map(|at| (at / 4, Duration::from_millis(5_100 + at % 4 * 200)));
         let unhealed = { moments }.find_map(|(seed, at)| heals().heal(&simulation_of(&text, at, seed)).err());
-        let Unhealed { verdict, reasons, .. } = unhealed.expect("one of the copies must get stuck");
+        let Unhealed { verdict, reasons, .. } = unhealed.expect("one of the clones should get stuck");
         assert_eq!(verdict, Verdict::Liveness);
         assert!(reasons.iter().all(|reason| reason.starts_with("healed at ")), "{reasons:#?}");
         assert!(said(&reasons, "their trees disagree in ") && said(&reasons, "\" is {n"), "{reasons:#?}");
@@ -279,7 +279,7 @@ mod tests {
         assert!(said(&reasons, "still open: "), "{reasons:?}");
     }
 
-    /// The disk on n2 fails while the copy is healing, so a pending disk write never completes.
+    /// The disk on n2 fails while the clone is healing, so a pending disk write never completes.
     #[test]
     fn a_node_that_fails_during_healing_is_reported() {
         let mut simulation = simulation(SMALL, Duration::from_secs(3));
@@ -289,13 +289,13 @@ mod tests {
             failing.world.host_mut(1).disk.fail_after(Some(0));
             heals().heal(&failing).err()
         });
-        let Unhealed { reasons, .. } = unhealed.expect("one of the copies must get stuck");
+        let Unhealed { reasons, .. } = unhealed.expect("one of the clones should get stuck");
         assert!(said(&reasons, "n2"), "{reasons:#?}");
     }
 
-    /// The copy retains every acknowledged write except one that the test fabricated.
+    /// The clone retains every acknowledged write except one that the test fabricated.
     #[test]
-    fn losing_an_acknowledged_write_in_a_copy_breaks_a_promise() {
+    fn a_clone_that_loses_an_acknowledged_write_violates_safety() {
         let mut simulation = simulation(SMALL, Duration::from_millis(2_500));
         assert!(heals().heal(&simulation).is_ok());
         let made_up = simulation.world.history().iter().find_map(|operation| match &operation.result {
@@ -315,14 +315,14 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_due_after_faults_and_at_regular_intervals() {
+    fn clones_are_due_after_faults_and_at_regular_intervals() {
         let mut simulation = simulation(SMALL, Duration::ZERO);
         let mut heals = Heals::new(HealPlan { every: Duration::from_secs(20) });
         let mut due = Vec::new();
         while simulation.world.now() < Instant::ZERO + Duration::from_secs(10) {
             simulation.step();
             if heals.is_due(&simulation.world) {
-                heals.heal(&simulation).expect("the copy must recover");
+                heals.heal(&simulation).expect("the clone should recover");
                 due.push(simulation.world.now().0 / 1_000_000_000);
             }
         }

@@ -32,8 +32,9 @@ fn change(world: &mut World, index: usize, leaver: Option<usize>, orders: Orders
         return world.repeat_order(index);
     };
     let is_needed = leaver.is_none_or(|node| lists(by, node));
-    // An order is lost if its recipient leaves or its cluster yields to another. Another node may also apply an earlier
-    // order after this one. Once all faults have ended, the operator therefore checks the result repeatedly.
+    // An order is lost if its recipient leaves or the recipient's cluster yields to another cluster. A different node
+    // may also apply an earlier order after this one. The operator therefore checks the result repeatedly once all
+    // faults have ended.
     if world.is_calm() {
         world.repeat_order(index);
     }

@@ -1,9 +1,9 @@
 //! Runs a simulation to completion and produces its verdict.
 //!
 //! For the scenario's `duration`, clients send requests and faults occur. The simulation is copied periodically to
-//! check whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). The calm phase follows: clients
-//! stop, faults end, all nodes are started, and the cluster has a limited time to recover. Finally, all checks run
-//! ([`conclude`](crate::sim::drive::conclude)).
+//! check whether the cluster could still recover ([`heal`](crate::sim::drive::heal)). In the calm phase that follows,
+//! clients stop, faults end, all nodes are started, and the cluster has a limited time to recover. Finally, all checks
+//! run ([`conclude`](crate::sim::drive::conclude)).
 
 use std::any::Any;
 use std::format;
@@ -48,7 +48,7 @@ impl Ended {
     }
 }
 
-/// A simulation being run to completion, with a twin if determinism is being verified.
+/// Runs a simulation to completion, optionally alongside a twin that verifies determinism.
 struct Driver<'a> {
     simulation: Simulation,
     twins: Option<Twins>,

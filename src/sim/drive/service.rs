@@ -1,9 +1,9 @@
 //! Checks that a recovered cluster serves clients again.
 //!
 //! Identical replicas prove only that the nodes can talk to each other. A cluster that fails every request could still
-//! recover, and its history would show no broken promise. To detect such a cluster, new clients send requests to a copy
-//! of the recovered world. Each node gets its own client, which must successfully complete at least one read and one
-//! write.
+//! appear to have recovered, and its history would show no broken promise. To detect such a cluster, new clients send
+//! requests to a copy of the recovered world. Each node gets its own client, which must successfully complete at least
+//! one read and one write.
 //!
 //! If the run used registers, the clients must also be able to change the first few of them. A register can be stuck
 //! even if its replicas agree, for example because of a promise that no proposer can outbid.
@@ -25,7 +25,7 @@ use crate::sim::world::workload::script::Script;
 /// The time within which every node must serve a read and a write. Nodes may need most of this time to detect that
 /// another node is back.
 const WITHIN: Duration = Duration::from_secs(60);
-/// The interval at which the check examines the responses, in virtual time.
+/// The interval, in virtual time, at which the check examines the responses.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The maximum number of nodes to test.
 const NODES_MAX: usize = 100;

@@ -1,4 +1,4 @@
-//! [`Simulation`]: a world and the judge that watches it.
+//! [`Simulation`]: a world and the judge that observes it.
 
 use std::format;
 use std::string::String;

@@ -31,7 +31,7 @@ pub fn is_at_rest(world: &World) -> bool {
         && differing(&nodes).next().is_none()
 }
 
-/// Returns the reasons the cluster has not recovered, excluding those already reported by the liveness checks.
+/// Returns the reasons why the cluster has not recovered, excluding those already reported by the liveness checks.
 pub fn explain(world: &World) -> Vec<Finding> {
     let probe = probe(world);
     let nodes: Vec<&Core> = running(world).collect();
@@ -145,7 +145,7 @@ fn keys_apart(probe: &Probe, slot: Slot, one: NodeId, other: NodeId) -> String {
     if apart.is_empty() { "although both hold the same versions".into() } else { apart.join(", ") }
 }
 
-/// Describes what `by` believes about `of`, if that belief prevents the two nodes from comparing data.
+/// Describes what node `by` believes about node `of`, if that belief prevents the two nodes from comparing data.
 fn doubt(outlooks: &BTreeMap<NodeId, Outlook>, by: NodeId, of: NodeId) -> Option<String> {
     match outlooks.get(&by)?.belief(of) {
         Some(belief) if belief.suspected || belief.down => Some(format!("{by} believes {belief}")),

@@ -92,7 +92,7 @@ impl Twins {
     }
 }
 
-/// Describes the event that made the twins diverge: one event with two outcomes, or two different events.
+/// Describes the point of divergence: either one event with two outcomes, or two different events.
 fn event(number: u64, (ours, theirs): (Option<Step>, Option<Step>)) -> String {
     let name = |step: Option<Step>| match step {
         Some(Step { at, kind, whom }) => format!("{kind} {whom} at {at}"),

@@ -22,8 +22,8 @@ pub struct Chance {
     pub times: usize,
 }
 
-/// Returns the chances that were missed every time since the last request or fault, in order. Only steps that involve
-/// one of the `stuck` nodes count. If there are too many missed chances, only the most frequent are kept.
+/// Returns, in order, the chances that were missed on every occasion since the last request or fault. Only steps that
+/// involve one of the `stuck` nodes count. If there are too many missed chances, only the most frequent are kept.
 pub fn missed(rows: &[Row], stuck: &BTreeSet<Lane>) -> Vec<Chance> {
     let calm = rows.iter().rposition(|row| matches!(row.kind, Kind::Request | Kind::Fault));
     let is_involved = |row: &Row| [row.from, row.to].iter().flatten().any(|lane| stuck.contains(lane));

@@ -33,7 +33,8 @@ const STYLE: &str = "\
 .diagram g:hover rect, .diagram g:target rect { opacity: .2 }";
 
 /// Renders the diagram as an `svg` element, which can be saved as a file or embedded in a page. `title` describes the
-/// whole diagram. For example, the first row of event 7 gets the ID `{prefix}-7`, so that a page can link to it.
+/// whole diagram. The first row of each event gets an ID, such as `{prefix}-7` for event 7, so that a page can link to
+/// the row.
 pub fn svg(diagram: &Diagram, title: &str, prefix: &str) -> String {
     let (mut body, mut y, mut last) = (String::new(), 0, None);
     for rows in diagram.rows.chunks(NAMES_EVERY) {

@@ -44,7 +44,7 @@ pub struct Explanation<'a> {
     rows: Vec<Row>,
     needed: Needed,
     /// The last event before the world was copied, and the debugger commands that reproduce the copy. `None` unless the
-    /// rows continue in a copy.
+    /// diagram includes events from a copy.
     copy: Option<(u64, Vec<String>)>,
     /// The frames that nodes receive while the cluster fails to recover.
     last_frames: Option<String>,
@@ -126,7 +126,7 @@ impl<'a> Explanation<'a> {
         Diagram::new(&self.rows, &self.needed.marks, ROWS_MAX)
     }
 
-    /// Returns the reasons the cluster cannot recover, along with each node's view of the cluster. Applies only to
+    /// Returns the reasons why the cluster cannot recover, along with each node's view of the cluster. Applies only to
     /// liveness failures.
     fn stuck(&self) -> Vec<&str> {
         let findings = self.ended.checks.iter().flat_map(|check| &check.findings);
@@ -286,8 +286,7 @@ fn causes(needed: &Needed) -> String {
         tried => format!("{tried} events were omitted, one at a time."),
     };
     let is_tested = |mark: &char| ![MISSED, LOSS].contains(mark);
-    let none =
-        (!needed.marks.values().any(is_tested)).then_some("The failure does not depend on any of them.");
+    let none = (!needed.marks.values().any(is_tested)).then_some("No single omission prevents this failure.");
     none.into_iter()
         .chain(used.map(|(_, meaning)| meaning))
         .fold(tried, |text, meaning| format!("{text} {meaning}"))
@@ -311,7 +310,7 @@ fn show_chances(rows: &mut [Row], chances: &[Chance]) {
     for Chance { event, times } in chances {
         if let Some(Row { to: Some(node), changes, .. }) = rows.iter_mut().find(|row| row.event == *event) {
             changes
-                .push(format!("{node} neither sends nor writes anything, as on all {times} such occasions"));
+                .push(format!("{node} neither sends nor writes anything in any of the {times} such events"));
         }
     }
 }

@@ -42,7 +42,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
         Kind::Fault => Some(4),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(3),
-        // A data change without a message usually means data loss.
+        // A data change that no message caused usually indicates data loss.
         Kind::Job | Kind::Change if !row.changed.is_empty() => Some(3),
         _ if is_marked || !row.changed.is_empty() => Some(2),
         Kind::Lost if row.carries_data => Some(2),

@@ -45,7 +45,7 @@ pub struct Needed {
     pub others: Vec<u64>,
     /// The number of events that were omitted, one at a time.
     pub tried: usize,
-    /// The events that prevent the failure when delayed, each with the shortest effective delay.
+    /// The events that prevent the failure if they are delayed, each with the shortest delay that does so.
     pub late: Vec<Late>,
     /// Groups of frames with the same description. No single frame in a group is necessary for the failure, but the
     /// failure does not occur if the whole group and all later frames with that description are omitted.
@@ -124,7 +124,7 @@ impl Needed {
         }
     }
 
-    /// Keeps only the groups of equivalent frames that the failure depends on.
+    /// Finds the groups of similar frames on which the failure depends.
     fn find_alike(&mut self, trial: &Trial, mut groups: Vec<(&str, Vec<u64>)>, map: &Map) {
         let fails = map(groups.len(), &|place| trial.fails_without_all(groups[place].1[0], groups[place].0));
         let mut fails = fails.into_iter();

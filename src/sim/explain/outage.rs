@@ -49,7 +49,7 @@ impl Outage {
         Some(Outage { after, commands, recorder })
     }
 
-    /// Returns the restarts in which a node loses either its data for the key or writes that it considered durable.
+    /// Returns the restarts in which a node loses its data for the key or loses writes that it considered durable.
     pub fn losses(&self, finding: &Finding) -> Vec<u64> {
         let mistaken = finding.nodes.first().filter(|_| finding.kind == "not-on-disk");
         let mistaken = mistaken.map(|node| Lane::Node(node.0 as u32));

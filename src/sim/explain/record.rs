@@ -82,7 +82,7 @@ pub struct Row {
     pub facts: Vec<&'static str>,
     /// Whether the event involves the key.
     pub concerns_key: bool,
-    /// The indices of the faults that start, strike or end in this event.
+    /// The indices of the faults that start, strike or end during this event.
     #[serde(skip)]
     pub faults: Vec<usize>,
     /// Whether the event is background traffic between nodes: gossip or a hash comparison.
@@ -94,7 +94,7 @@ pub struct Row {
     /// The numbers of the nodes whose data for the key changed during this event.
     #[serde(skip)]
     pub changed: Vec<u32>,
-    /// Whether the node is expected to act on the event: another node is waiting, or a repair is due.
+    /// Whether the node is expected to act on the event because another node is waiting or a repair is due.
     #[serde(skip)]
     pub is_chance: bool,
     /// Whether the node neither sent nor wrote anything as a result of the event.
@@ -414,7 +414,7 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
     (timer.map_or("a timer expires", words::timer), is_chance)
 }
 
-/// Returns false for the deadline of a crash that has already happened.
+/// Returns whether a fault can still strike. A crash can strike only while it is pending.
 fn can_strike(world: &World, fault: usize) -> bool {
     match world.faults()[fault].action {
         Action::Crash { node, .. } => world.hosts()[node].doomed.is_some_and(|doom| doom.fault == fault),

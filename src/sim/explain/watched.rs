@@ -20,8 +20,8 @@ pub struct Watched {
 
 #[derive(Clone, Debug, Default)]
 struct Seen {
-    /// The node's boot count and last write position when its data was last read. The data is reread only if one of the
-    /// two has changed.
+    /// The node's boot count and last write position when its data was last read. The data is reread only if either has
+    /// changed.
     when: Option<(u32, Position)>,
     /// A description of the data, or `None` if it has not been read yet.
     data: Option<String>,

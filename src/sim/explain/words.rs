@@ -1,4 +1,4 @@
-//! Short descriptions of messages and of a node's data for a key.
+//! Short descriptions of messages and stored data.
 
 use std::format;
 use std::string::{String, ToString};
@@ -20,7 +20,7 @@ use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::operation::{End, shown};
 
-/// Describes a node's data for a key, such as `1 and 2`.
+/// Returns a description of a node's data for a key, such as `1 and 2`.
 pub fn data(siblings: &Siblings) -> String {
     let mut values: Vec<String> = Vec::new();
     for version in siblings.versions() {
@@ -118,7 +118,7 @@ pub fn is_routine(message: &Message) -> bool {
 pub fn calls_for_action(message: &Message) -> bool {
     match message {
         Message::Gossip(gossip) => gossip.wants_reply,
-        // Equal hashes need no reply, and the recipient alone knows whether they are equal.
+        // Matching hashes need no reply, and only the recipient can tell whether the hashes match.
         Message::Exchange(_) => !is_routine(message),
         Message::LayoutWanted => true,
         message => operation(message).is_some_and(|(_, is_response)| !is_response),

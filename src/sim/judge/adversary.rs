@@ -157,8 +157,8 @@ fn flushing(world: &World) -> Vec<usize> {
     running(world).map(|(host, _)| host).filter(|&host| world.hosts()[host].syncs_manifest()).collect()
 }
 
-/// Returns the running nodes that other running nodes believe to be down. For a wipe, it instead returns the mistaken
-/// nodes, because a wiped node needs data from the peers that it believes to be down.
+/// Returns the running nodes that other running nodes believe to be down. For a wipe, returns the nodes that hold this
+/// false belief instead, because a wiped node needs data from the peers that it believes to be down.
 fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     let pairs = running(world).flat_map(|(by, node)| {
         node.down().filter_map(|id| (id.0 as usize).checked_sub(1)).map(move |dead| (by, dead))
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_hint_aim_finds_a_target_at_the_available_level() {
+    fn a_sole_keeper_is_targeted_at_consistency_level_available() {
         let (_, told, _) = struck_at("available", Aim::OnlyHint, FaultKind::Crash);
         assert!(told.is_scarce, "the write should be on no more disks than requested");
     }
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_is_struck_only_once_and_a_fault_without_a_target_is_dropped() {
+    fn a_fault_waits_for_a_free_target_and_is_dropped_if_none_appears() {
         let (mut simulation, _, target) = struck(Aim::OnlyHint, FaultKind::Crash);
         let decide = |simulation: &Simulation, since, taken: &[usize]| {
             let aimed = (Aim::OnlyHint, FaultKind::Crash);
@@ -289,7 +289,7 @@ mod tests {
         let now = simulation.world.now();
         assert_eq!(decide(&simulation, now, &[]), Decision::Strike(target));
         assert_eq!(decide(&simulation, now, &[target]), Decision::Wait);
-        // Run until after the clients have stopped, when no more responses arrive.
+        // Run until the clients have stopped and no more responses arrive.
         simulation.run_until(Instant::ZERO + PATIENCE.saturating_mul(2) + Duration::from_secs(2));
         assert_eq!(decide(&simulation, Instant::ZERO, &[]), Decision::Drop);
     }

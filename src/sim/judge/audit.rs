@@ -6,8 +6,8 @@
 //! syncing it, the copies on other replicas hide the mistake. Moreover, a violation usually lasts only a few
 //! milliseconds, so the timing of audits matters:
 //!
-//! - When a coordinator sends an acknowledgement, the judge compares it with the synced part of the replicas' logs
-//!   ([`stable`](crate::sim::judge::stable)).
+//! - When a coordinator sends an acknowledgement, the judge checks the acknowledgement against the synced part of the
+//!   replicas' logs ([`stable`](crate::sim::judge::stable)).
 //! - Every few seconds, all promises made since the last full audit are checked against the disks themselves: every
 //!   disk is cloned, unsynced data is discarded, and a store is opened on each clone to see which writes survive. The
 //!   seed determines when a full audit falls due. The audit then runs just before the next sync completes, when the
@@ -49,8 +49,8 @@ use crate::storage::Position;
 /// The minimum and maximum delay before the next full disk audit falls due. Once due, the audit runs just before the
 /// next sync completes.
 const EVERY: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(16));
-/// The number of broken promises after which acknowledgements are no longer audited individually. By then, the run has
-/// failed, and confirming each additional broken promise is slow.
+/// After this many broken promises, the judge stops auditing individual acknowledgements. By then, the run has failed,
+/// and confirming each additional broken promise is slow.
 const BROKEN_MAX: u32 = 8;
 
 /// The promises made since the last audit, and the findings of all audits.
@@ -206,7 +206,7 @@ impl Audit {
     }
 }
 
-/// Describes any problem with the disk of a host whose node has just shut down. `appended` is the node's last log
+/// Describes any problem with a host's disk just after its node has shut down. `appended` is the node's last log
 /// position. After a clean shutdown, the entire log must survive a power failure, and the next startup must have
 /// nothing to repair.
 pub fn broken_close(host: &Host, appended: Position) -> Option<String> {
@@ -319,9 +319,9 @@ mod tests {
         assert!(!check.ok && check.detail.contains("would leave it on 0"), "{check:?}");
     }
 
-    /// A node does not count as closed if it was killed, or if its log was synced but has no end frame.
+    /// A shutdown is not clean if the node was killed, or if its log was synced but has no end frame.
     #[test]
-    fn a_closed_node_leaves_its_whole_log_on_disk() {
+    fn a_clean_shutdown_leaves_the_whole_log_on_disk() {
         let mut simulation = simulation();
         simulation.run_until(Instant::ZERO + Duration::from_millis(2_500));
         let is_ready = |host: &Host, now| host.is_idle(now) && host.unsynced() > 0;
@@ -349,7 +349,7 @@ mod tests {
     }
 
     /// The third replica stores the write shortly after the acknowledgement, so an audit one second later would not
-    /// notice that a promise of three copies was broken when it was made.
+    /// notice that the promise of three copies was premature.
     #[test]
     fn a_premature_promise_is_detected_immediately() {
         let mut simulation = simulation();
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_floor_stands_in_for_a_deleted_write_but_not_for_a_live_value() {
+    fn a_floor_counts_as_a_copy_of_a_deleted_write_but_not_of_a_live_value() {
         let left = |value: Option<Bytes>| {
             let mut held = Siblings::default();
             let write = Write { actor: Actor::of_life(NodeId(1), 1), above: 0, stamp: WallTime(0), id: None };

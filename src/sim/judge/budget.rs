@@ -6,8 +6,8 @@
 //! that violates either condition is refused. The loss of an acknowledged write therefore always indicates a bug in the
 //! store. Reports show how many faults were refused. If N is ever 1 or the cluster has a single member, no data may be
 //! destroyed at all, because a node can repair damage only with data from another replica. The last copy of the
-//! cluster's layout is always spared, even without a budget. Restoring an old copy of a disk counts as destroying any
-//! write whose dot the node would cover if it resumed writing as its spare actor.
+//! cluster's layout is always spared, even without a budget. After an old copy of a disk is restored, the node may
+//! resume writing as its spare actor. Any write whose dot the node would then cover counts as destroyed.
 
 use crate::base::time::Duration;
 use crate::sim::judge::ghost::{Ghost, Harm};

@@ -1,5 +1,5 @@
-//! The chain check: each ballot of a register belongs to a single state, and each chosen state builds on the previously
-//! chosen one.
+//! The chain check verifies that each ballot of a register belongs to a single state and that each chosen state builds
+//! on the previously chosen one.
 //!
 //! The check sees every proposal on the network, so it detects a fork even if no client happens to read both branches.
 //! A proposal counts as chosen once a client receives an acknowledgement for the proposed value, so deletes, increments
@@ -79,7 +79,8 @@ fn follows(earlier: &Siblings, later: &Siblings) -> bool {
 }
 
 impl Chain {
-    /// Returns the proposed state that holds `value` at `dot`, or `None` if no unique proposal created such a state.
+    /// Returns the proposed state that holds `value` at `dot`, or `None` if there is no such state or its origin is
+    /// ambiguous.
     fn proposal_of(&self, dot: Dot, value: &Bytes) -> Option<Arc<Siblings>> {
         let holds = |state: &&Arc<Siblings>| {
             state.versions().iter().any(|version| version.dot == dot && version.value.as_ref() == Some(value))

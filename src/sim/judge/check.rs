@@ -163,7 +163,7 @@ fn before_forgetting<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Op
     without(history, |operation| !ghost.is_quiet() && !operation.is_write() && ghost.excuses(operation))
 }
 
-/// Returns the history, marking as unknown each outcome that a replica's silent loss of votes may have affected. After
+/// Returns the history, marking an outcome as unknown if a replica's silent loss of votes may have affected it. After
 /// such a loss, replicas may agree on a second state for a register.
 fn before_lost_votes<'a>(history: &'a [Operation], ghost: &Ghost) -> Cow<'a, [Operation]> {
     if ghost.is_quiet() {

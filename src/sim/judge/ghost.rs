@@ -1,10 +1,10 @@
 //! The ghost is an observer that can see every disk. It determines which acknowledged versions a fault would destroy.
 //!
 //! Before a fault destroys data, the ghost clones all disks, applies the fault to the clones, simulates a cluster-wide
-//! power failure, and opens a store on what is left of each disk. The fault would destroy any acknowledged version that
-//! none of these stores contains. The fault is not injected if the [`budget`](crate::sim::judge::budget) forbids this
-//! loss. Without a budget, the ghost records the lost versions, and the judge merely counts them as missing at the end
-//! of the run. If any other acknowledged version is missing, a promise has been broken.
+//! power failure, and opens a store on what is left of each disk. An acknowledged version counts as lost if none of
+//! these stores contains it. The fault is not injected if the [`budget`](crate::sim::judge::budget) forbids the loss.
+//! Without a budget, the ghost records the lost versions, and the judge merely counts them as missing at the end of the
+//! run. If any other acknowledged version is missing, a promise has been broken.
 //!
 //! A hint counts as a copy, just as a replica's data does. Even within the budget, a fault can therefore make the
 //! replicas forget a version: if the version survives only in a hint, no replica has it until the hint is delivered.
@@ -60,7 +60,7 @@ pub struct Losses {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
-    /// The nodes whose disks have been damaged by a fault, even if the disk was attached to another host at the time.
+    /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
     bad_disks: BTreeSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
     /// repair.
@@ -145,7 +145,8 @@ impl Ghost {
         self.has_used_series = true;
     }
 
-    /// Returns whether a clock from this run shows which writes it covers. See [`handover`](super::check::handover).
+    /// Returns whether clocks in this run reliably identify the writes they cover. See
+    /// [`handover`](super::check::handover).
     pub fn are_dots_comparable(&self) -> bool {
         !(self.has_second_cluster() && self.has_used_series)
     }
@@ -200,9 +201,9 @@ impl Ghost {
         self.predicted.contains(&(write.key.clone(), dot)) || disks.len() >= usize::from(acks.max(1))
     }
 
-    /// Returns the history, with the outcome of each predictably lost write changed to unknown. This is necessary
-    /// because a clock that covers a later write by the same actor may also cover the lost write, even though no node
-    /// holds the lost version.
+    /// Returns the history, with the outcome changed to unknown for each write whose loss was expected. This is
+    /// necessary because a clock that covers a later write by the same actor may also cover the lost write, even though
+    /// no node holds the lost version.
     pub fn without_lost<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
         if self.is_quiet() {
             return Cow::Borrowed(history);
@@ -297,8 +298,8 @@ fn is_exposed(dot: Dot, host: usize, held: &Clock) -> bool {
     is_own_spare && held.names(dot.actor) && !held.covers(dot)
 }
 
-/// Returns the nodes that have been ordered to leave. If such a node is down when it leaves, the cluster abandons that
-/// node's data.
+/// Returns the nodes that have been ordered to leave. The cluster abandons the data of any node that leaves while it is
+/// down.
 fn leavers(world: &World) -> Vec<usize> {
     let faults = world.faults().iter().zip(world.effects());
     let leavers = faults.filter_map(|(fault, effect)| match fault.action {

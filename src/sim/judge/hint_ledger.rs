@@ -161,9 +161,9 @@ impl HintLedger {
     }
 }
 
-/// Returns whether `target` gains or loses the key in a layout change, and a list of nodes. At least one of these nodes
-/// must have the hint's data when `keeper` deletes a hint for `target`. The keeper might not have seen the newest
-/// layout yet, so every node's layouts are examined.
+/// Returns a flag and a list of nodes. The flag is set if `target` gains or loses the key in a layout change. When
+/// `keeper` deletes a hint for `target`, at least one of the listed nodes must have the hint's data. The keeper might
+/// not have seen the newest layout yet, so every node's layouts are examined.
 fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, Vec<NodeId>) {
     let Some(own) = keeper.placement() else { return (false, [target].into()) };
     let all = hosts.iter().filter_map(|host| host.node.as_ref()?.placement());
@@ -178,7 +178,7 @@ fn heirs(keeper: &Core, target: NodeId, key: &Bytes, hosts: &[Host]) -> (bool, V
 }
 
 impl Keeper {
-    /// Returns whether the node reported dropping the hint whose deletion was logged at `position`.
+    /// Returns whether the node reported the hint deletion at log position `position` as a drop.
     fn has_dropped(&mut self, position: Position) -> bool {
         while self.drops.pop_front_if(|drops| drops.upto < position).is_some() {}
         let Some(drops) = self.drops.front_mut().filter(|drops| drops.after < position) else { return false };

@@ -14,7 +14,7 @@
 //! - `result`: the result of an edit (`incr`, `sadd` or `srem`). This is the counter's new value, or the number of
 //!   members added or removed.
 //! - `request`: a write's identifier, consisting of the client's number and a client-chosen request number. All
-//!   attempts at a request share an identifier, but each has its own line.
+//!   attempts at a request share an identifier, but each attempt has its own line.
 //! - `acks`: the number of nodes that acknowledged the write.
 //! - `durable`: the number of replicas that acknowledged the write and have it on disk. Defaults to `acks`.
 //! - `hints`: the number of stand-ins that acknowledged the write.
@@ -182,7 +182,7 @@ pub fn read(cluster: ClusterId, text: &str) -> Result<Vec<Operation>, (usize, St
     lines.map(|(index, line)| from_line(cluster, line).map_err(|wrong| (index + 1, wrong))).collect()
 }
 
-/// Parses an operation from a line of JSON, ignoring the reason for a rejection.
+/// Parses an operation from a line of JSON, ignoring any rejection reason.
 fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
     let line: Line = serde_json::from_str(line).map_err(|error| error.to_string())?;
     let token = |text: &str| match text.strip_prefix('{').and_then(|text| text.strip_suffix('}')) {

@@ -1,4 +1,5 @@
-//! [`Inspect`]: how the judge, the operator and the reports read a running node. The world cannot use this interface.
+//! [`Inspect`]: the interface through which the judge, the operator and the reports read a running node. The world
+//! cannot use it.
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::Broken;
@@ -148,7 +149,7 @@ pub trait Inspect {
         self.node().look().next_timer()
     }
 
-    /// Returns this node's view of the cluster and what the node is waiting for.
+    /// Describes how this node sees the cluster and what the node is waiting for.
     fn outlook(&self) -> Outlook {
         self.node().look().outlook()
     }

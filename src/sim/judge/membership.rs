@@ -2,9 +2,9 @@
 //! down.
 //!
 //! A node is *undisturbed* while it is running and no fault affects the node itself or any link. A node must not be
-//! declared down if it has been undisturbed for longer than a grace period: the time that news takes to spread. During
-//! the grace period, the accuser (the node that makes the declaration) may be acting on news that was true when it was
-//! sent. If a fault paused or slowed the accuser, the grace period is extended by the duration of that fault.
+//! declared down if it has been undisturbed for longer than the grace period, which allows news to spread. During
+//! the grace period, the accuser (the node that makes the declaration) may be acting on outdated news that was true
+//! when sent. If a fault paused or slowed the accuser, the grace period is extended by the duration of that fault.
 //!
 //! A node that has never heard of a peer does not depend on that peer and need not learn of its failure.
 

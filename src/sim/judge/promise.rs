@@ -1,4 +1,4 @@
-//! A [`Promise`] records what a write acknowledgement promises: how many disks hold the write and how those disks are
+//! A [`Promise`] records what a write acknowledgement guarantees: how many disks hold the write and how those disks are
 //! distributed across zones.
 //!
 //! The coordinator reports how many disks have the write. The client's request determines how these disks must be
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_promise_can_be_broken() {
+    fn a_violation_of_any_part_of_a_promise_is_detected() {
         let zones = ["a", "a", "b", "c"].map(|name| Site::from(Zone(name.into())));
         let dot = Dot { actor: crate::causal::dot::Actor { node: NodeId(1), epoch: 0 }, counter: 1 };
         let promise = |disks, zones, quorums: &[Quorum]| Promise {

@@ -1,4 +1,4 @@
-//! [`Remains`]: how the judge reads a disk without querying its node.
+//! [`Remains`]: lets the judge read a node's disk without querying the node.
 
 use std::vec::Vec;
 
@@ -46,7 +46,7 @@ pub fn is_closed(host: &Host) -> bool {
     opened.is_ok_and(|(_, recovery)| recovery.clean)
 }
 
-/// The judge never writes to a store, so the configuration reserves no space.
+/// Returns a storage configuration that reserves no space, because the judge never writes to a store.
 fn config(host: &Host) -> storage::Config {
     storage::Config { reserve_bytes: 0, ..host.config().storage.clone() }
 }

@@ -97,8 +97,8 @@ impl StableStorage {
         self.start(number, &hosts[disk_of(number, hosts)]);
     }
 
-    /// Rereads the disk if some durable writes did not appear in the log. A write also becomes durable when its
-    /// memtable is flushed, and the log may then be deleted without ever having been synced.
+    /// Rereads the disk if some durable writes did not appear in the log. Such writes exist because flushing a memtable
+    /// also makes its writes durable, and the log may then be deleted without ever having been synced.
     pub fn catch_up(&mut self, number: usize, hosts: &[Host]) {
         let has_gap = self.disks[number].log.as_ref().is_some_and(DurableLog::has_gap);
         let node = hosts[number].node.as_ref();
@@ -107,7 +107,7 @@ impl StableStorage {
         }
     }
 
-    /// Reads the writes that have become durable since the last call and returns the hints that they deleted.
+    /// Reads the writes that have become durable since the last call. Returns the hints that those writes deleted.
     pub fn follow(&mut self, number: usize, host: &Host) -> Vec<DeletedHint> {
         let mut deleted = Vec::new();
         let StableDisk { log, data, hints, .. } = &mut Arc::make_mut(&mut self.disks)[number];

@@ -1,4 +1,5 @@
-//! [`SteadyPeriods`]: the parts of a run in which all running nodes use the same single layout.
+//! [`SteadyPeriods`]: the parts of a run in which all running nodes use the same layout and no layout change is in
+//! progress.
 //!
 //! During a layout change, a key has old and new replicas, so the replica counts in a reply do not show whether two
 //! quorums overlap. Within a steady period, the checks can be as strict as in a cluster that never changes.
@@ -37,8 +38,8 @@ pub struct SteadyPeriods {
 }
 
 impl SteadyPeriods {
-    /// Must be called whenever a node starts, stops or adopts a layout. Records nothing if the scenario has no layout
-    /// changes, or if it forces a layout and thus voids the guarantees.
+    /// Updates the periods. Must be called whenever a node starts, stops or adopts a layout. Records nothing if the
+    /// scenario has no layout changes, or if it forces a layout and thus voids the guarantees.
     pub fn follow(&mut self, world: &World) {
         let is_forced = world.faults().iter().any(|fault| matches!(fault.action, Action::Force { .. }));
         if is_forced || !world.scenario().changes_layout() {

@@ -102,7 +102,7 @@ impl VoteLedger {
         self.words.retain(|(host, _), _| *host != replica);
     }
 
-    /// Discards all replies about the given registers, for which no copy of the newest state remains.
+    /// Discards all replies about the given registers because no copy of their newest state remains.
     pub fn excuse_keys(&mut self, keys: &[Bytes]) {
         self.words.retain(|(_, key), _| !keys.contains(key));
     }
@@ -185,7 +185,7 @@ mod tests {
     }
     use Reply::{Forget, Promise, Vote};
 
-    /// Returns the kinds of finding that the given replies from one replica produce.
+    /// Checks one replica's `replies` and returns the kind of each finding.
     fn found(replies: Vec<Reply>) -> Vec<&'static str> {
         let mut ledger = VoteLedger::default();
         for (number, reply) in replies.into_iter().enumerate() {
@@ -224,7 +224,7 @@ mod tests {
             |reported, newest| found(vec![Vote(state(LAYOUT, 7)), Promise(ballot(newest, 9), reported)]);
         assert!(after(state(LAYOUT, 7), LAYOUT).is_empty());
         assert_eq!(after(state(LAYOUT, 6), LAYOUT), ["vote-forgotten"]);
-        assert!(after(state(LAYOUT, 6), LAYOUT + 1).is_empty(), "the new replicas have the state");
+        assert!(after(state(LAYOUT, 6), LAYOUT + 1).is_empty(), "a layout change should excuse the loss");
         assert_eq!(after(swept(2), LAYOUT), ["vote-forgotten"]);
         assert!(after(swept(3), LAYOUT).is_empty());
     }

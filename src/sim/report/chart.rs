@@ -27,7 +27,7 @@ const TITLE: f64 = 22.0;
 const GAP: f64 = 16.0;
 /// The number of colours that the page defines for fault kinds.
 const COLOURS: usize = 6;
-/// The minimum height of the band that shows failed operations. The minimum keeps even a single failure visible.
+/// The minimum height of the band of failed operations, chosen so that even a single failure is visible.
 const SEEN: f64 = 1.5;
 
 pub struct Chart<'a> {
@@ -321,8 +321,8 @@ fn mark(svg: &mut String, mark: core::fmt::Arguments<'_>) {
     writeln!(svg, "{mark}").expect("writing to a String never fails");
 }
 
-/// Returns the binary logarithm, interpolated linearly between powers of two. The result is at most 0.09 too low and is
-/// identical on every machine.
+/// Returns the binary logarithm, interpolated linearly between powers of two. The result underestimates the true value
+/// by at most 0.09 and is identical on every machine.
 fn log2(value: u64) -> f64 {
     let whole = value.max(1).ilog2();
     f64::from(whole) + value.max(1) as f64 / (1u64 << whole) as f64 - 1.0

@@ -20,7 +20,7 @@ pub const LINES_MAX: usize = 25;
 /// The maximum number of operations to show.
 const SHOWN: usize = 6;
 const FAULTS_SHOWN: usize = 3;
-/// The manual page whose tables list each check and the promise that it verifies.
+/// The manual page that lists each check and the promise it verifies.
 const MANUAL: &str = include_str!("../../manual/simulation.md");
 
 /// A command line and what it does.
@@ -105,8 +105,8 @@ pub fn suggestions(ended: &Ended, setting: &Setting) -> Vec<Suggestion> {
             false => format!("{}ns", at.0),
         };
         commands.push((with("kvsim explain"), "shows the cause"));
-        commands.push((with("kvsim shrink"), "finds the smallest such run"));
-        commands.push((format!("{} --at {at}", with("kvsim debug")), "debugs from here"));
+        commands.push((with("kvsim shrink"), "finds a minimal failing run"));
+        commands.push((format!("{} --at {at}", with("kvsim debug")), "opens a debugger"));
     }
     commands.push((format!("{} --verbose", setting.replay), "prints the full report"));
     commands

@@ -1,4 +1,4 @@
-//! Renders a run's options as text: everything that was decided before the run started.
+//! Renders a run's options (everything that was decided before the run started) as text.
 
 use std::format;
 use std::string::String;

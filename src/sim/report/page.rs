@@ -121,7 +121,7 @@ fn operations(of: &OfKind) -> Vec<String> {
     [String::from(of.kind.name())].into_iter().chain(counts).chain(latency).chain(shares).collect()
 }
 
-/// Returns the same options as the text report, each with its label.
+/// Returns the options shown in the text report, each with its label.
 fn named_options(world: &World) -> Vec<Named> {
     let lines = options::options(world);
     let named = lines.lines().map(|line| line.split_once(' ').unwrap_or((line, "")));

@@ -96,7 +96,7 @@ pub fn latency<'a>(operations: impl IntoIterator<Item = &'a Operation>) -> Optio
 /// Statistics on reads that missed acknowledged writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Staleness {
-    /// The number of successful reads, including the `stale` reads that missed a write.
+    /// The number of successful reads, including the `stale` reads, which missed a write.
     pub reads: u64,
     pub stale: u64,
     /// The number of acknowledged writes that each read missed.

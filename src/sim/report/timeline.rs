@@ -22,7 +22,7 @@ pub struct Span {
     pub to: Instant,
     /// The fault's start time, end time and effect, as text.
     pub note: String,
-    /// Whether the fault was generated at random, from a fault rate or by a swarm. Such faults can be numerous, so the
+    /// Whether the fault was generated randomly from a fault rate or by a swarm. Such faults can be numerous, so the
     /// text chart groups them into one row per kind.
     pub drawn: bool,
 }

@@ -150,7 +150,7 @@ pub(super) fn check(groups: &Groups, stage: &Stage) -> Checked<Vec<ClientPlan>> 
     groups.0.iter().map(listed).collect()
 }
 
-/// Rejects settings for a random workload if the group lists its operations explicitly.
+/// Rejects random-workload settings if the group lists its operations explicitly.
 fn refuse_random(group: &Group, span: Range<usize>) -> Checked<()> {
     let random = [
         ("count", group.count.is_some()),

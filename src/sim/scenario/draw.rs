@@ -1,8 +1,8 @@
 //! Generates random faults from the seed, for the `[rates]`, `[swarm]` and `[adversary]` tables.
 //!
 //! These faults are generated before the run and then treated like the scenario's explicit faults. Each fault kind has
-//! its own random stream for each node, or a single stream for the whole cluster if the kind affects links or pairs of
-//! nodes. A swarm also randomises which kinds are enabled, because omitting some kinds lets a run reach states that
+//! one random stream per node, except that kinds affecting links or pairs of nodes have one stream for the whole
+//! cluster. A swarm also randomises which kinds are enabled, because omitting some kinds lets a run reach states that
 //! never arise when every kind is enabled (Groce et al., "Swarm testing", 2012).
 
 use std::format;

@@ -84,7 +84,7 @@ pub(super) fn check(file: File) -> Checked<Expect> {
     }
     let availability = match (file.availability, &file.failures) {
         (Some(_), Some(most)) => {
-            let message = "availability and failures limit the same thing".into();
+            let message = "availability and failures cannot both be set".into();
             return refuse(most.span(), message, "only one of the two");
         }
         (Some(least), None) => Some(Availability::Share(least.0)),

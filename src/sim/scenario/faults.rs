@@ -161,7 +161,8 @@ impl Stage<'_> {
             Typed::Restore(it) => {
                 let age = value(&it.age);
                 if age == Duration::ZERO || age > value(&it.at) {
-                    let allowed = format!("more than 0s, up to {}, the time of the fault", value(&it.at));
+                    let allowed =
+                        format!("more than 0s and at most {} (the time of the fault)", value(&it.at));
                     return refuse(it.age.span(), format!("a copy cannot be {age} old"), allowed);
                 }
                 (it.at, it.lasts, Action::Restore { node: self.node(&it.node)?, age })
@@ -177,8 +178,8 @@ impl Stage<'_> {
         let (every, lasts) = (value(&it.every), Some(value(&it.lasts)));
         let clean = it.clean.as_ref().filter(|clean| *clean.get_ref());
         if let Some(spanned) = clean.filter(|_| it.lose.is_some() || it.on.is_some()) {
-            let message = "lose and on do not apply to a clean stop".into();
-            return refuse(spanned.span(), message, "either clean = true, or lose and on");
+            let message = "the keys `lose` and `on` do not apply to a clean stop".into();
+            return refuse(spanned.span(), message, "either `clean = true`, or `lose` and `on`");
         }
         let (lose, on) = (unsynced(it.lose.unwrap_or_default()), moment(it.on.unwrap_or_default()));
         let action =
@@ -221,7 +222,7 @@ impl Stage<'_> {
             return refuse(
                 at.span(),
                 "this fault does not affect any links".into(),
-                "at least two different nodes in from and to",
+                "at least two different nodes in `from` and `to`",
             );
         }
         self.timed(at, lasts, Action::Link { ends: ends(&from, &to, self.nodes.len()), links, what })
@@ -258,14 +259,14 @@ impl Stage<'_> {
         }
         let what = if let Some(spanned) = &it.offset {
             if which == clock::Which::Mono {
-                let allowed = "clock = \"wall\", or a jump: a monotonic clock never goes backwards";
+                let allowed = "clock = \"wall\" or a jump, because a monotonic clock never goes backwards";
                 return refuse(spanned.span(), "a monotonic clock cannot have an offset".into(), allowed);
             }
             ClockFault::Offset(signed(spanned)?)
         } else if let Some(spanned) = &it.jump {
             let by = signed(spanned)?;
             if which == clock::Which::Mono && by < 0 {
-                let allowed = "a jump forward: a monotonic clock never goes backwards";
+                let allowed = "a forward jump";
                 return refuse(spanned.span(), "a monotonic clock cannot jump backwards".into(), allowed);
             }
             if let Some(lasts) = &it.lasts {
@@ -312,7 +313,7 @@ impl Stage<'_> {
                 if cut == Duration::ZERO || whole == Duration::ZERO {
                     return refuse(
                         spanned.span(),
-                        "cut and whole cannot be zero".into(),
+                        "`cut` and `whole` cannot be zero".into(),
                         "more than 0s for both",
                     );
                 }

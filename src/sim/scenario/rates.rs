@@ -6,8 +6,8 @@ use crate::sim::world::fault::FaultKind;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Rate {
     pub kind: FaultKind,
-    /// The mean time between faults of this kind: per node, or cluster-wide for faults that affect links or pairs of
-    /// nodes.
+    /// The mean time between faults of this kind on each node. For faults that affect links or pairs of nodes, the mean
+    /// applies to the whole cluster.
     pub every: Duration,
     pub lasts_min: Duration,
     pub lasts_max: Duration,

@@ -6,7 +6,7 @@
 //! text of an ordinary scenario file, which can be read, run and edited like any other.
 //!
 //! Sizes are drawn log-uniformly, because 3 keys and 3,000 keys reveal different bugs, whereas 2,000 and 3,000 keys
-//! reveal the same ones. Each run omits most kinds of fault, which lets it reach states that never arise when every
+//! reveal the same ones. Each run omits most kinds of fault and can therefore reach states that never arise when every
 //! kind is enabled (Groce et al., "Swarm testing", 2012).
 //!
 //! Each setting has its own random stream, named after the setting's table and key, so adding a setting does not change
@@ -56,7 +56,8 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
         storm::faults::draw(&mut draft, duration, &size);
         storm::disks::draw(&mut draft, duration, &size);
     }
-    // Storms rarely include spares, because a load spike is many times more expensive to simulate than a storm.
+    // Storms rarely include spares, because spares come with a load spike, which is many times more expensive to
+    // simulate than a storm.
     spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
     faults::draw(&mut draft, duration);
     Ok(draft.text())
@@ -75,7 +76,7 @@ mod tests {
 
     #[test]
     fn every_seed_generates_a_valid_scenario() {
-        // The nightly tests use a release build.
+        // The nightly tests use a release build, so they cover more seeds.
         for seed in 0..if cfg!(debug_assertions) { 300 } else { 20_000 } {
             let text = drawn("draw = true", seed);
             if let Err(problem) = Scenario::read(&text, "drawn") {

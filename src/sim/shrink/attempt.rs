@@ -58,7 +58,7 @@ pub struct Miss {
 #[derive(Default)]
 pub struct Tried {
     pub misses: Vec<Miss>,
-    /// The plan, including the timing and seed that reproduce the failure.
+    /// The plan that reproduces the failure, including its timing and seed.
     pub found: Option<(Plan, Seen)>,
 }
 
@@ -115,8 +115,8 @@ pub fn attempt(plan: Plan, budget: u64, failure: &Failure, missed: &BTreeMap<u64
             spent += events;
             continue;
         };
-        // Timing choices made in healed copies are not listed. If the failure depends on those choices, the plan keeps
-        // its random timing.
+        // Timing choices made in healed copies are not recorded in the plan. If the failure depends on those choices,
+        // the plan keeps its random timing.
         let made = ended.world.timing().made();
         let is_enough = ended.heals.effort().0 == 0
             || Seen::of(&run(seed, Timing::listed(made.clone())), failure).is_some();

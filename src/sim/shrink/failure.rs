@@ -19,8 +19,8 @@ pub struct Failure {
     pub check: String,
     /// The kind of finding or, for a panic, the panic message with digits removed.
     pub kind: String,
-    /// Whether a client read the key and only read repair could have fixed it. Without that read, the replicas would
-    /// differ even in a correct store.
+    /// Whether a client read the inconsistent key and only read repair could have fixed that key. Without the read, the
+    /// replicas would differ even in a correct store.
     pub despite_read: bool,
 }
 
@@ -47,8 +47,8 @@ impl Failure {
         let mut all: Vec<(Failure, Option<Finding>)> = Vec::new();
         for check in ended.checks.iter().filter(|check| !check.ok) {
             for finding in &check.findings {
-                // If a copy of the world did not recover, a single check contains the findings of several checks, and
-                // each finding names the check that produced it.
+                // If a copy of the world did not recover, the findings of several checks are combined into one result,
+                // and each finding names the check that produced it.
                 let check = if finding.check.is_empty() { check.name } else { finding.check };
                 let key = finding.key.as_ref().filter(|_| finding.kind == "data-differs");
                 let despite_read = key.is_some_and(|key| awaits_read_repair(&ended.world, key));
@@ -70,7 +70,7 @@ impl Failure {
 }
 
 /// Returns whether the last operation on a key was a successful read and Merkle exchanges are too infrequent to repair
-/// the key. The read must have started long enough after all faults and writes to reach every replica.
+/// the key. The read counts only if it started so long after all faults and writes that it could reach every replica.
 fn awaits_read_repair(world: &World, key: &Bytes) -> bool {
     let scenario = world.scenario();
     if scenario.nodes[0].exchange_every <= scenario.settle {

@@ -17,7 +17,7 @@ use crate::base::time::{Duration, Instant};
 
 /// A plan with at most this many operations is also tried with [crowded](rewrite::crowded) memtables.
 const CROWDED_MAX: usize = 64;
-/// The maximum number of operations for which starved timing is also tried. Starved variants come after all other
+/// A plan with at most this many operations is also tried with starved timing. Starved variants come after all other
 /// variants with up to [`CROWDED_MAX`] operations, because a failure that needs no lost frames is easier to understand.
 const STARVED_MAX: usize = 16;
 /// The numbers of operations to keep before a fault or around an operation.
@@ -91,7 +91,7 @@ impl Focus {
         Focus { bases, proposals }
     }
 
-    /// Returns the indices of the proposals whose number of operations is within `sizes`, in order.
+    /// Returns, in order, the indices of the proposals whose operation count is within `sizes`.
     pub fn sized(&self, sizes: impl RangeBounds<usize>) -> Vec<usize> {
         let is_within = |number: &usize| sizes.contains(&self.proposals[*number].operations.len());
         (0..self.proposals.len()).filter(is_within).collect()
@@ -112,9 +112,10 @@ impl Focus {
 
 /// Returns candidate sets of operations:
 ///
-/// - those that the finding refers to: alone, with their neighbours, or with those just before each of the `faults`;
-/// - those that did not succeed;
-/// - the most recent ones on the finding's key, on all keys that the finding involves, or on any key;
+/// - the operations that the finding refers to: alone, with their neighbours, or with the operations just before each
+///   of the `faults`;
+/// - the operations that did not succeed;
+/// - the most recent operations on the finding's key, on all keys that the finding involves, or on any key;
 /// - all operations on the most recently used keys.
 fn few(operations: &[Timed], faults: &[Duration], seen: &Seen) -> BTreeSet<BTreeSet<Part>> {
     let set =

@@ -26,7 +26,7 @@ use crate::sim::world::World;
 use crate::sim::world::operation::{End, Kind, Operation};
 use crate::sim::world::timing::Timing;
 
-/// The client group settings, besides the consistency knobs, that also apply to listed operations.
+/// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
 const LIMITS: [&str; 6] = ["failures", "throughput", "latency", "staleness", "never", "at_most"];
@@ -37,8 +37,8 @@ pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
     Arc::new(Scenario { timing, ..scenario.clone() })
 }
 
-/// Returns the plan for a run of `scenario`. `text` is the contents of the scenario file, and `failure` is the run's
-/// failure. Repeats the run if its timing was not recorded (see [`recording`]).
+/// Returns the plan for a run of `scenario`. `text` is the contents of the scenario file. The function repeats the run
+/// if its timing was not recorded (see [`recording`]).
 pub fn of(scenario: &Scenario, text: &str, ended: &Ended, failure: &Failure) -> Plan {
     let mut history = ended.world.history().iter();
     if ended.world.timing().is_known() && !history.any(|operation| operation.lifetime.is_some()) {
@@ -96,7 +96,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
 }
 
 /// Drops all expectations that are unrelated to the failure. Also permits runs in which faults have no effect or all
-/// operations fail, because the smallest failing run may be of that kind.
+/// operations fail, because either may be true of the smallest failing run.
 fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };

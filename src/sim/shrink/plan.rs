@@ -48,10 +48,10 @@ pub struct Plan {
     pub redraw: Redraw,
 }
 
-/// The way in which an attempt draws a new timing for a plan.
+/// How an attempt draws new timing choices for a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Redraw {
-    /// As the scenario specifies.
+    /// Draws the choices as the scenario specifies.
     Usual,
     /// See [`Timing::starved`](timing::Timing::starved).
     Starved,

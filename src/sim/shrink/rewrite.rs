@@ -178,8 +178,8 @@ pub fn padded(plan: &Plan, bytes: Option<u32>) -> Plan {
     plan
 }
 
-/// Makes every put fill a memtable, so that a few operations trigger flushes and compactions. Returns `None` if the
-/// plan does not set the memtable size, because the run is then too short to flush anything.
+/// Makes every put fill a memtable, so that even a few operations trigger flushes and compactions. Returns `None` if
+/// the plan does not set the memtable size, because the run is then too short to flush anything.
 pub fn crowded(plan: &Plan) -> Option<Plan> {
     const SMALLEST: u32 = 4_096;
     let sets = |name: &&str| plan.table.get(*name).is_some_and(|table| table.get("memtable_bytes").is_some());
@@ -198,7 +198,7 @@ fn set_end(plan: &mut Plan, end: Duration) {
     plan.set("run", "duration", draws::span(end));
 }
 
-/// Returns the times at which something starts or ends, and the end of the run.
+/// Returns all start and end times in the plan, including the end of the run.
 fn moments(plan: &Plan) -> BTreeSet<u64> {
     let mut moments = BTreeSet::from([0, plan.duration().0]);
     let operations = plan.groups().flatten().filter_map(Value::as_table);

@@ -30,10 +30,10 @@ const EVENTS_TO_FOCUS: u64 = 600_000;
 const EVENTS_TO_REMOVE: u64 = 60_000;
 const EVENTS_TO_REWRITE: u64 = 10_000;
 /// The event budgets for reproducing the failure in random variants: one for a large plan and one for a plan that has
-/// already been reduced. The only other way to shrink a large plan takes many long runs.
+/// already been reduced. The first is larger because shrinking a large plan piece by piece takes many long runs.
 const EVENTS_TO_FIND: u64 = 3_000_000;
 const EVENTS_TO_FIND_AGAIN: u64 = 400_000;
-/// The number of random candidates between two checks of the budget.
+/// The number of random candidates tried between budget checks.
 const BATCH: usize = 128;
 /// Proposals with more operations than this are slow to run, so they are tried only after the random variants.
 const SMALL: usize = 64;
@@ -67,7 +67,7 @@ pub struct Shrinker<'a> {
     pub runs: u64,
     /// The number of events in the runs that did not fail in the same way.
     events: u64,
-    /// The number of random candidates so far.
+    /// The number of random candidates generated so far.
     sampled: u64,
     /// The other failures encountered during the search, with their counts.
     pub met: BTreeMap<Failure, u64>,
@@ -195,7 +195,7 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Tries the proposals whose number of operations is within `sizes`. Returns whether any of them fails in the same
+    /// Tries the proposals whose operation count is within `sizes`. Returns whether any of them fails in the same
     /// way.
     fn focus(&mut self, focus: &Focus, sizes: impl RangeBounds<usize>) -> Progress<bool> {
         let budget = (EVENTS_TO_FOCUS / focus.sized(..).len().max(1) as u64).min(EVENTS_TO_REWRITE * 3);
@@ -203,8 +203,8 @@ impl<'a> Shrinker<'a> {
         Ok(self.adopt(numbers.len(), budget, &|place| focus.plan(numbers[place]))?.is_some())
     }
 
-    /// Tries random variants of the plan. Returns whether any of them fails in the same way. A limit applies only to
-    /// the scenario's own schedule, so a plan that exceeds a limit is never varied.
+    /// Tries random variants of the plan. Returns whether any of them fails in the same way. If the failure is an
+    /// exceeded limit, no variants are tried, because limits apply only to the scenario's own schedule.
     fn vary(&mut self, plan: &Plan, budget: u64) -> Progress<bool> {
         if self.failure.is_over_limit() {
             return Ok(false);
@@ -277,13 +277,13 @@ impl<'a> Shrinker<'a> {
         Ok(())
     }
 
-    /// Removes every part listed by `parts_of` that the failure does not depend on.
+    /// Removes each part listed by `parts_of` unless the failure depends on it.
     fn remove(&mut self, parts_of: fn(&Plan) -> Vec<Part>) -> Progress<()> {
         self.remove_chunks(parts_of, usize::MAX)
     }
 
     /// Removes chunks of the parts that `parts_of` lists, working backwards from the end. The first chunk contains
-    /// every part. The chunks get smaller until they are single parts or there are at least `most` of them.
+    /// every part. The chunks shrink until each holds a single part or there are at least `most` chunks.
     fn remove_chunks(&mut self, parts_of: fn(&Plan) -> Vec<Part>, most: usize) -> Progress<()> {
         let mut size = parts_of(&self.best).len().max(1);
         loop {

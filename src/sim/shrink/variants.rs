@@ -1,11 +1,11 @@
 //! [`Variants`]: random small plans that resemble a large one.
 //!
 //! If a failure depends on a race, almost any removal changes the schedule and makes the failure disappear. It is then
-//! much cheaper to reproduce the failure in a small run than to reduce the large run. Each variant keeps a few
+//! much cheaper to reproduce the failure in a small run than to shrink the large run. Each variant keeps a few
 //! operations from around the failure or a fault, and makes races more likely: it may move all operations to one key,
 //! fill memtables faster, crash nodes at other moments, cut a link, or lose and delay more frames. As in swarm testing
-//! (Groce et al., 2012), these choices are made independently, because nothing is known about what the failure needs.
-//! Half of the variants stay close to the original: they keep the last operations on the affected key.
+//! (Groce et al., 2012), these choices are made independently, because the conditions that trigger the failure are
+//! unknown. Half of the variants stay close to the original: they keep the last operations on the affected key.
 
 use std::collections::BTreeSet;
 use std::vec::Vec;
@@ -44,7 +44,7 @@ pub struct Variants<'a> {
 }
 
 impl<'a> Variants<'a> {
-    /// Returns the variants with at most half as many operations as `plan`.
+    /// Creates a generator of variants that have at most half as many operations as `plan`.
     pub fn new(plan: &'a Plan, seen: &Seen, failure: &Failure) -> Variants<'a> {
         let operations = focus::by_time(plan);
         let finding = seen.finding.as_ref();
@@ -113,7 +113,7 @@ impl<'a> Variants<'a> {
         if !is_close && toss(draws) {
             plan = rewrite::with_crashes_on(&plan, draws.pick(&["sync", "event", "disk", "job"])?);
         }
-        // Healed copies of the world are judged differently from runs, so some failures occur only in a copy.
+        // A healed copy of the world is judged differently from the run itself, so some failures occur only in a copy.
         let has_copies = self.is_in_copy && toss(draws);
         plan.set("run", "heal_every", if has_copies { "1s" } else { "0s" }.into());
         let crowded = toss(draws).then(|| rewrite::crowded(&plan)).flatten();
@@ -172,7 +172,7 @@ mod tests {
     use crate::sim::scenario::verdict::Verdict;
     use crate::sim::shrink::listing;
 
-    /// Returns the variants of a run without faults, as if it had failed at its end with the given verdict.
+    /// Returns the variants of a fault-free run, as if that run had ended with the given verdict.
     fn variants(verdict: Verdict) -> Vec<Plan> {
         let text = "[cluster]\nnodes = 3\n[run]\nduration = \"2s\"\n[clients]\ncount = 4\nkeys = 50\n";
         let scenario = Scenario::read(text, "calm").expect("a scenario");

@@ -9,7 +9,7 @@ use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::sim::world::fault::{Effect, Fault, FaultKind};
 
-/// The period after a fault ends during which facts are still attributed to it.
+/// How long facts are still attributed to a fault after it ends.
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// A set of fault kinds, with one bit per kind.
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_active_faults_are_recomputed_after_a_change() {
+    fn the_active_faults_are_recomputed_when_a_fault_starts() {
         let action = Action::Host { node: 0, what: Impairment::Pause };
         let faults = [Fault { at: Instant(0), lasts: None, action, drawn: false, aim: None }];
         let mut effects = [Effect::default()];

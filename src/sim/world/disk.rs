@@ -57,8 +57,7 @@ enum Covers {
         inode: u64,
         content: Content,
     },
-    /// A directory sync, with the number of directory changes (since the disk was created) that will be durable once
-    /// the sync completes.
+    /// A directory sync, with the total number of directory changes that will be durable once the sync completes.
     Names(u64),
 }
 
@@ -177,7 +176,7 @@ impl SimDisk {
         Err(DiskError::Io)
     }
 
-    /// Returns the number of bytes, up to `wanted`, that fit on the disk.
+    /// Returns how many of the `wanted` bytes fit on the disk.
     fn room(&mut self, wanted: usize) -> usize {
         if !self.faulty.is_empty() {
             let mut faulty = std::mem::take(&mut self.faulty);
@@ -219,7 +218,7 @@ impl SimDisk {
         self.inodes.values().any(|inode| inode.is_damaged)
     }
 
-    /// Returns the number of table files whose contents a fault has changed.
+    /// Returns the number of table files that faults have damaged.
     pub fn damaged_tables(&self) -> usize {
         let tables = self.names.iter().filter(|(file, _)| file.kind == FileKind::Table);
         tables.filter(|(_, inode)| self.inodes[*inode].is_damaged).count()
@@ -258,7 +257,7 @@ impl SimDisk {
         Ok(SyncMark { epoch: self.epoch, ordinal: self.next_ordinal, covers })
     }
 
-    /// Completes a sync and makes the data it covers durable. A sync started before a power failure has no effect.
+    /// Completes a sync, making the covered data durable. A sync started before a power failure has no effect.
     pub fn finish_sync(&mut self, mark: SyncMark) {
         if mark.epoch != self.epoch {
             return;
@@ -386,7 +385,7 @@ impl SimDisk {
         self.name_changes.push(change);
     }
 
-    /// Drops files that have no directory entry, unless a crash could restore one.
+    /// Drops each file that has no directory entry, unless a crash could restore its entry.
     fn forget_unnamed(&mut self) {
         let changes = self.name_changes.iter().flatten().filter_map(|(_, inode)| inode.as_ref());
         let named: std::collections::BTreeSet<u64> =

@@ -22,7 +22,7 @@ pub enum Event {
     Garbled { from: u32, to: u32, sum: u64, frame: Arc<[u8]> },
     /// A host's processor is ready for the next input in its queue.
     Ready { node: u32, boot: u32 },
-    /// A node's deadline may be due.
+    /// A node's deadline may have been reached.
     Wake { node: u32, boot: u32 },
     /// A sync completes.
     Synced { node: u32, boot: u32, sync: u64 },
@@ -53,7 +53,7 @@ pub enum Event {
     Supervise { node: u32, boot: u32 },
     /// Clients stop, all faults end, and all nodes start.
     Calm,
-    /// A running node loses power and restarts at once. This event is scheduled only for debugging or to explain a
+    /// A running node loses power and restarts at once. This event is scheduled only to debug a run or explain a
     /// failure.
     Reboot { node: u32 },
 }

@@ -1,7 +1,7 @@
 //! [`Core`]: the world's only interface to a node.
 //!
-//! The world opens a node, steps it, asks for its next deadline and closes it. It never reads the node's state: the
-//! judge does that, through its own interface.
+//! The world opens a node, steps it, asks for its next deadline and closes it. The world never reads the node's state;
+//! the judge has a separate interface for that.
 
 use crate::base::time::Instant;
 use crate::node::Node;

@@ -1,8 +1,8 @@
 //! Faults and their effects. The [`handlers`](crate::sim::world::handlers) inject and heal them.
 //!
 //! A fault is *effective* if it changed something: for example, a partition dropped a frame, a crash hit a running
-//! node, or a pause delayed an input. A run in which a declared fault had no effect did not test what it was meant to,
-//! so its verdict is `vacuous`.
+//! node, or a pause delayed an input. If a declared fault has no effect, the run does not test what it was meant to
+//! test, so the verdict is `vacuous`.
 
 mod aim;
 mod kind;
@@ -30,7 +30,7 @@ pub struct Fault {
     /// Whether this fault was drawn from the seed (by a fault rate, swarm testing or the adversary). All other faults
     /// are declared in the scenario.
     pub drawn: bool,
-    /// The kind of target that the adversary is looking for, or `None` if this is not one of the adversary's faults.
+    /// The kind of target that the adversary is looking for, or `None` if the adversary did not create this fault.
     /// Until a targeted fault starts, the target in `action` is meaningless.
     pub aim: Option<Aim>,
 }
@@ -234,7 +234,7 @@ pub fn disturbed(faults: &[Fault], effects: &[Effect], node: usize, now: Instant
     spans.map(|(_, ended)| ended).max().unwrap_or_default()
 }
 
-/// Returns the time since which `node` may have been too impaired to keep up with events, or `now` if it is healthy.
+/// Returns the start of `node`'s current impairment, or `now` if it is healthy. An impaired node may lag behind events.
 /// Successive faults on the node count as one impairment if the gaps between them are at most `close`. The last fault
 /// counts only if it ended at most `close` before `now`.
 pub fn ill_since(

@@ -31,7 +31,7 @@ impl World {
         let current = |world: &World, node: u32, boot: u32| world.hosts[node as usize].boot == boot;
         match event {
             Event::Start { node } => {
-                // In a very short run, the node may already have started because the calm phase has begun.
+                // In a very short run, the calm phase may already have started the node.
                 if !self.hosts[node as usize].is_up() {
                     self.start(node as usize);
                 }

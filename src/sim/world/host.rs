@@ -26,14 +26,15 @@ use crate::storage::{Job, JobId, Progress, SyncRequest, SyncTicket};
 /// The maximum number of queued inputs that a node handles before it starts a sync.
 const BATCH: u8 = 4;
 
-/// Bounds on the CPU time per step. The time is drawn once per host, so the same node is the slowest throughout a run.
+/// Bounds on the CPU time per step. The time is drawn once per host, so the same node remains the slowest throughout a
+/// run.
 const CPU_MIN: Duration = Duration::from_micros(2);
 const CPU_MAX: Duration = Duration::from_micros(6);
 /// The fixed cost of a read or an append. It is low because most calls hit the page cache.
 const DISK_CALL: Duration = Duration::from_nanos(500);
 /// The time to read or append one byte, in nanoseconds (1 GB/s).
 const DISK_BYTE: u64 = 1;
-/// How many times longer a slow sync takes than a normal one.
+/// The ratio of a slow sync's duration to a normal sync's duration.
 const SLOW_SYNC_FACTOR: u64 = 20;
 /// The approximate number of bytes that a job reads and writes in one time slice.
 const SLICE: u32 = 64 << 10;
@@ -47,7 +48,7 @@ pub struct DiskPlan {
     pub slow: Ppm,
 }
 
-/// A sync in progress and the node or job that requested it.
+/// A sync in progress, together with the node or job that requested it.
 #[derive(Clone, Debug, Hash)]
 struct Sync {
     target: SyncTarget,
@@ -103,7 +104,8 @@ pub struct Host {
     pub busy_until: Instant,
     /// The inputs waiting for the processor.
     pub inbox: VecDeque<Input>,
-    /// The number of steps in the current batch. At each of them, the host told the node that more input would follow.
+    /// The number of steps in the current batch. In each of these steps, the host told the node that more input would
+    /// follow.
     batched: u8,
     /// The time of the scheduled wake-up, if any.
     pub wake_at: Option<Instant>,

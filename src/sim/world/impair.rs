@@ -32,7 +32,7 @@ impl Impairment {
     }
 }
 
-/// A host's active impairments and the work suspended until they end.
+/// A host's active impairments and the work that they have suspended.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Impairments {
     active: Vec<(usize, Impairment)>,

@@ -1,7 +1,7 @@
 //! The network between nodes: latency, loss, duplication, reordering and cuts.
 //!
-//! Each directed link has a separate random stream for each purpose. Every frame consumes one number from each stream,
-//! whatever its fate. Changing one rate therefore does not change any other draw: if more frames are lost, the
+//! Each directed link has a separate random stream for each kind of decision. Every frame consumes one number from each
+//! stream, whatever its fate. Changing one rate therefore does not change any other draw: if more frames are lost, the
 //! surviving frames keep their latencies. Each frame has its own latency, so frames can overtake one another.
 
 mod disturb;
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_blocks_one_direction_until_its_own_fault_is_healed() {
+    fn a_link_stays_cut_in_one_direction_until_all_its_faults_are_healed() {
         let mut network = Network::new(PLAN, 2, 1);
         network.cut(7, &[(0, 1)], NOW, None);
         network.cut(8, &[(0, 1)], NOW, None);

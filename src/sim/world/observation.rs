@@ -1,4 +1,4 @@
-//! [`Observation`]: a detail of an event that cannot be recovered from the world's state afterwards.
+//! [`Observation`]: an event detail that cannot be recovered from the world's state afterwards.
 
 use std::string::String;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ pub enum Observation {
         dot: Dot,
         /// The number of replicas that have the write on disk, according to the coordinator.
         durable: u8,
-        /// The number of stand-ins that have the write on disk as a hint and count towards the quorum.
+        /// The number of stand-ins whose on-disk hints for the write count towards the quorum.
         hints: u8,
     },
     /// A coordinator answered a read while the client was still waiting for the response.
@@ -59,7 +59,7 @@ pub enum Observation {
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.
     SeriesUsed,
-    /// A node left its cluster for another one with the same name.
+    /// A node left its cluster to join another cluster with the same name.
     Yielded,
     /// A node behaved in a way that no injected fault explains.
     Unexplained { host: usize, kind: &'static str, what: String },

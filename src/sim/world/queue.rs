@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn every_event_changes_the_hash() {
+    fn scheduling_an_event_changes_the_hash() {
         let mut one = Queue::default();
         one.schedule(Instant(1), 'a');
         let mut other = one.clone();

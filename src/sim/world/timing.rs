@@ -245,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_starved_source_records_the_repairs_that_it_loses() {
+    fn a_starved_source_records_the_repair_frames_that_it_drops() {
         let frame = |kind| Subject { kind, from: 0, to: 1 };
         let mut timing = Timing::recorded().starved();
         let mut is_lost = |kind, is_idle| timing.starve(frame(kind), Instant(7), || is_idle).is_some();
@@ -260,7 +260,7 @@ mod tests {
     /// The frames come in bursts, so a calm frame is often close enough to a later frame to consume that frame's
     /// choice.
     #[test]
-    fn the_few_choices_of_a_rough_source_reproduce_all_its_courses() {
+    fn a_short_list_of_choices_reproduces_a_rough_source() {
         let (subject, calm) = (Subject { kind: "store", from: 0, to: 1 }, Course::taking(Duration(1)));
         let courses = |timing: &mut Timing| -> Vec<Course> {
             let at = |frame: u64| Instant::ZERO + Duration::from_millis(frame / 3 * 20 + frame % 3 * 4);

@@ -1,10 +1,10 @@
 //! Simulated clients. Each client sends an operation to one node, waits for a response or a timeout, and then starts
 //! the next operation.
 //!
-//! When a client starts an operation, it draws the operation from its own random streams, so adding a client does not
-//! affect the others. Alternatively, a scenario can list the operations in a [`script`]. No two puts write the same
-//! value, so whenever a client reads a plain value, a checker can identify the put that wrote it. A group's [`plan`]
-//! specifies what its clients do.
+//! Each client draws its operations from its own random streams, so adding a client does not affect the others.
+//! Alternatively, a scenario can list the operations in a [`script`]. No two puts write the same value, so whenever a
+//! client reads a plain value, a checker can identify the put that wrote it. A group's [`plan`] specifies what its
+//! clients do.
 //!
 //! The first letter of a key indicates its type: `k` for plain values, `e` for plain values that expire, `c` for
 //! counters, `s` for sets, and `m` for whatever type the first writer uses. Register keys start with one of the
@@ -89,7 +89,7 @@ pub struct Open {
     /// The request, or `None` once it has reached the node.
     pub request: Option<Request>,
     /// The action's remaining operations, which the client performs once a response arrives. Plain writes carry the
-    /// context of the preceding response.
+    /// context from the preceding response.
     then: &'static [Kind],
     /// The number of retries left, if the request has an ID.
     left: u32,
@@ -124,8 +124,7 @@ pub struct Client {
     /// The time at which the next action is due. In an open loop, the action may start late.
     due: Instant,
     /// For sessions: the context of everything the client has seen for each key. For listed operations without
-    /// sessions: the context of the client's last response for each key. Copies of a world share this map until one of
-    /// them modifies it.
+    /// sessions: the context from the last response for each key. Clones of a world share this map (copy-on-write).
     seen: Arc<BTreeMap<Bytes, Bytes>>,
     next: Option<Next>,
     /// The context of the client's last write to each key, used for writes with stale contexts.
@@ -442,8 +441,8 @@ impl Client {
         Next::first(kind, key, context, then)
     }
 
-    /// Returns the lifetime that the scenario lists for the current operation's value. If none is listed, returns 10 ms
-    /// times a random power of two, up to about 10 s.
+    /// Returns the lifetime of the current operation's value. If the scenario does not list one, returns 10 ms times a
+    /// random power of two, up to about 10 s.
     fn lifetime(&mut self, plan: &ClientPlan) -> Duration {
         let listed = plan.script.get(self.place, self.turns.saturating_sub(1));
         let lifetime = listed.and_then(|listed| listed.expires);

@@ -68,7 +68,7 @@ pub struct Merge {
     sources: Vec<MergeSource>,
     /// The source that produced the last entry.
     current: Option<Contender>,
-    /// The other sources that have entries left, sorted by descending key. On a tie, the newest source comes last.
+    /// The other sources that have entries left, in descending key order. On a tie, the newest source comes last.
     waiting: Vec<Contender>,
 }
 

@@ -1,6 +1,6 @@
 //! Chooses the next compaction. The choice is a pure function of the levels.
 //!
-//! This is leveled compaction. Target level sizes are computed from the last level upwards. (RocksDB calls this
+//! The engine uses leveled compaction. Target level sizes are computed from the last level upwards. (RocksDB calls this
 //! "dynamic level bytes".) The last level holds almost all of the data. The target size of each level above it is a
 //! tenth of the size of the level below, so obsolete entries take up at most about a ninth of the space, however much
 //! data there is. A level whose target size would be smaller than a tenth of a full level 0 stays empty.
@@ -8,8 +8,8 @@
 //! If a level is too large, one of its tables is compacted into the next level. The engine chooses the table with the
 //! least overlap, because overlapping data has to be rewritten. A table with no overlap is moved without being
 //! rewritten. Deletes can also trigger a compaction: a table with many deletes slows down scans, and the data shadowed
-//! by old deletes still occupies disk space. Tables with dense or old deletes therefore move down until the deletes can
-//! be dropped (Sarkar et al., "Lethe", SIGMOD 2020).
+//! by old deletes still occupies disk space. Tables with many deletes or with old ones therefore move down until the
+//! deletes can be dropped (Sarkar et al., "Lethe", SIGMOD 2020).
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -51,7 +51,7 @@ impl Choice {
     }
 }
 
-/// The target size of each level, in bytes, and the base level, into which level 0 is compacted.
+/// The base level (into which level 0 is compacted) and each level's target size in bytes.
 struct Shape {
     targets: [u64; LEVELS],
     base: u8,
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn dense_and_old_deletes_move_down_even_from_a_small_level() {
+    fn a_table_with_many_or_old_deletes_moves_down_even_from_a_small_level() {
         let old = Config::default().delete_age;
         let deleting = |deletes, newest| TableMeta { deletes, newest, ..table(1, "a", "c") };
         let picked = |upper: TableMeta, newest| {

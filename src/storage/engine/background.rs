@@ -118,8 +118,8 @@ impl Engine {
         if bytes <= REPLAY_BYTES || !matches!(self.status, EngineStatus::Open) {
             return Ok(false);
         }
-        // The engine cannot wait for the driver's results, so it repeats any work in progress. A repeated flush uses a
-        // new file number.
+        // The engine cannot wait for the driver's results, so it redoes any unfinished work itself. A repeated flush
+        // uses a new file number.
         for request in [self.log_sync, self.manifest_sync.map(|(request, _)| request)].into_iter().flatten() {
             self.synced(request.ticket, disk.sync(request.target), disk)?;
         }
@@ -343,8 +343,8 @@ impl Engine {
         Ok(JobFate::Full)
     }
 
-    /// Removes the tables with these numbers. Most of the numbers were never assigned to a file. A file that cannot be
-    /// removed now is removed when the store is next opened.
+    /// Removes the tables with the given file numbers. Most of the numbers were never assigned to a file. A file that
+    /// cannot be removed now is removed when the store is next opened.
     fn remove_tables(&mut self, numbers: core::ops::Range<u64>, disk: &mut dyn Disk) {
         for number in numbers {
             let _ = disk.remove(FileName::new(FileKind::Table, number));

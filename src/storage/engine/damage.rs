@@ -95,16 +95,16 @@ impl Engine {
         };
         match self.manifest.append(&edit, disk) {
             Ok(_) => self.unrecorded.clear(),
-            // The engine will record this damage when it next finds damage, or forget it if the node restarts first.
+            // The engine retries the next time it finds damage. If the node restarts first, the record is lost.
             Err(DiskError::Full) => {}
             Err(why) => drop(self.poison(Operation::Append(self.manifest.file()), why)),
         }
     }
 
-    /// Rereads the damaged blocks and returns how many have become readable. (The cause may have been transient, such
-    /// as a loose cable or a controller reset.) Call this function before repairing the blocks from other replicas,
-    /// which may lack some of the blocks' data. The function skips tables that a repair is about to replace. The
-    /// manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
+    /// Rereads the damaged blocks and returns how many have become readable. (A transient fault, such as a loose cable
+    /// or a controller reset, may have caused the read errors.) Call this function before repairing the blocks from
+    /// other replicas, which may lack some of the blocks' data. The function skips tables that a repair is about to
+    /// replace. The manifest continues to list the blocks as damaged, so they have to be rechecked after a restart.
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages::new(disk, None);
         let is_replaced = |table: u64| {
@@ -150,9 +150,9 @@ impl Engine {
     /// ranges that are missing from `entries` read as absent, even if an older table contains them; otherwise, deleted
     /// keys could reappear. Newer writes take precedence over `entries`.
     ///
-    /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The lost data may
-    /// include writes that this node numbered and that no other replica has, so the caller must ensure that the node
-    /// does not reuse those numbers.
+    /// The repair runs as a job. Once it completes, [`Engine::suspects`] no longer lists the table. The damaged blocks
+    /// may have held the only copies of writes coordinated by this node, so the caller must ensure that the node does
+    /// not reuse their dots.
     pub fn repair(
         &mut self,
         suspect: &Suspect,
@@ -199,8 +199,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns a delete for every key in `ranges` that is stored in a table older than `table`. The damaged blocks may
-    /// have contained newer values or deletes for these keys.
+    /// Returns a delete marker for every key in `ranges` that is stored in a table older than `table`. The damaged
+    /// blocks may have contained newer values or delete markers for these keys.
     fn shadows(
         &mut self,
         level: u8,

@@ -75,7 +75,7 @@ impl Arena {
         record::overwrite(&mut self.chunks[chunk][at..], record);
     }
 
-    /// Takes over the unused chunks of a memtable that receives no more writes.
+    /// Takes over the unused chunks of a frozen memtable.
     pub fn take_spare(&mut self, frozen: &mut Arena) {
         self.spare.0.append(&mut frozen.spare.0);
     }

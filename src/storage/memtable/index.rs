@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use crate::storage::memtable::arena::RecordPlace;
 
-/// The number of bytes of expected memtable size per shard.
+/// The expected number of memtable bytes per shard.
 const BYTES_PER_SHARD: u64 = 4 << 20;
 const SHARDS_MAX: u64 = 256;
 const SHARD_ENTRIES_MIN: usize = 16;

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use crate::base::checksum::checksum;
 
-/// The default filter size, which gives a false positive rate of 0.8%.
+/// The default filter size in bits per key, which gives a false positive rate of 0.8%.
 pub const BITS_PER_KEY: usize = 10;
 /// The size of a strict filter, which has a false positive rate of only 0.07%.
 pub const BITS_PER_KEY_STRICT: usize = 16;

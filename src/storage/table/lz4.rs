@@ -90,7 +90,7 @@ mod tests {
         }
 
         #[test]
-        fn damaged_input_gives_the_same_result_as_with_the_library(
+        fn the_decoder_matches_the_library_on_damaged_input(
             data in data(),
             (at, byte, cut) in (any::<usize>(), any::<u8>(), 0..3usize),
         ) {

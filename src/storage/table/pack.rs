@@ -51,7 +51,7 @@ pub fn unpack<'a>(stored: &'a [u8], scratch: &'a mut Vec<u8>) -> Result<&'a [u8]
     }
 }
 
-/// Returns `len` bytes of a reusable buffer. Their contents are unspecified.
+/// Returns a `len`-byte slice of a reusable buffer. The contents are unspecified.
 pub fn room(scratch: &mut Vec<u8>, len: usize) -> &mut [u8] {
     if scratch.len() < len {
         // Blocks differ slightly in size, so the buffer gets some slack.

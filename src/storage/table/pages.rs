@@ -35,8 +35,8 @@ impl<'a> Pages<'a> {
         self.look(file, handle, Bytes::clone)
     }
 
-    /// Like [`Pages::fetch`], but lends the bytes to `look`. A clone would have to update the reference count, which
-    /// costs a CPU cache miss.
+    /// Like [`Pages::fetch`], but lends the bytes to `look`. Cloning them would update the reference count, which costs
+    /// a CPU cache miss.
     pub fn look<T>(
         &mut self,
         file: FileName,

@@ -1,4 +1,4 @@
-//! [`Suspect`]: a damaged table and the keys whose state is unknown as a result.
+//! [`Suspect`]: a damaged table and the keys whose state is unknown because of the damage.
 
 use alloc::vec::Vec;
 

@@ -11,12 +11,13 @@ use crate::storage::table::block::BlockBuilder;
 use crate::storage::table::{BLOCK_MAX, Footer, Handle, TABLE_VERSION, TableMeta, filter, pack};
 
 /// The block size doubles each time the index grows by this many bytes. An index is read and cached in one piece, so it
-/// must stay small even if a large table has long keys.
+/// must stay small even for a large table with long keys.
 const INDEX_STEP: usize = 1 << 20;
 /// The maximum target size of a block after doubling, in bytes.
 const GROWN_BLOCK_MAX: usize = 4 << 20;
-/// A table with at least this many bytes of data gets a stricter filter. Only level 0 has tables of this size. There
-/// are few of them, so the extra bits take little memory, but nearly every lookup has to check all their filters.
+/// A table with at least this many bytes of data gets a stricter filter. Only level 0 has tables of this size. Nearly
+/// every lookup has to check all their filters, and there are so few of these tables that the extra bits take little
+/// memory.
 const STRICT_FROM: u64 = 24 << 20;
 
 #[derive(Clone, Debug, Hash)]

@@ -10,7 +10,7 @@ use redis::cluster_async::ClusterConnection;
 use redis::cluster_read_routing::RandomReplicaStrategy;
 use redis::{AsyncTypedCommands, RedisResult, cmd};
 
-/// Replaces the values covered by the context and returns the new value's context. An empty context covers nothing.
+/// Replaces the values covered by `context` and returns the new value's context. An empty context covers nothing.
 async fn write(client: &mut ClusterConnection, key: &str, value: &str, context: &str) -> RedisResult<String> {
     let mut put = cmd("KV.PUT");
     put.arg(key).arg(value).arg("CONTEXT").arg(context).arg("CONSISTENCY").arg("quorum");

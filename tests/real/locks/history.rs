@@ -75,7 +75,7 @@ pub fn is_linearizable(mut records: Vec<Record>, horizon: impl Fn(Instant) -> In
         let open =
             unknown.iter().filter(|one| Some(one.start) <= latest && horizon(one.start) >= part[0].start);
         // Each operation with an unknown outcome can double the search space, so first try only those whose token
-        // appears in this part. An operation that takes effect usually leaves such a trace.
+        // appears in this part. If an operation takes effect, its token usually appears in another operation.
         let seen = open.clone().filter(|one| part.iter().any(|other| other.act.holder() == one.act.holder()));
         is_part_linearizable(part.iter().chain(seen)) || is_part_linearizable(part.iter().chain(open))
     })

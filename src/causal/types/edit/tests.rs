@@ -147,7 +147,7 @@ fn map_fields_of_all_three_types_can_be_added_and_deleted() {
 }
 
 #[test]
-fn an_edit_of_a_different_type_is_rejected() {
+fn an_edit_of_the_wrong_type_is_rejected() {
     let mut a = Siblings::default();
     edit(&mut a, by(1), &top(Update::Count(1)));
     let holds = Holds::Leaf(Kind::Counter);
@@ -189,7 +189,11 @@ fn a_counter_starts_from_an_assigned_integer() {
     let hits = |update: Update| at("hits", update);
     assert_eq!(edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("7")))), 1);
     assert_eq!(edit(&mut map, by(2), &hits(Update::Count(1))), 8);
-    assert_eq!(edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("text")))), 0, "a new field was added");
+    assert_eq!(
+        edit(&mut map, by(1), &hits(Update::Assign(Bytes::from("text")))),
+        0,
+        "an existing field should not count as added"
+    );
     assert_eq!(
         shown(&map),
         Some(View::Map(vec![("hits".into(), Leaf::Register("text".into()))])),
@@ -222,8 +226,9 @@ fn a_member_added_by_two_attempts_does_not_reappear_after_its_removal() {
     assert_eq!(both, merged(&others, &alone));
 }
 
-/// The first attempt replaced an earlier addition of the same member. The replica that coordinated the second attempt
-/// and the removal had not seen the earlier addition, so the removal did not cover it. The member therefore remains.
+/// The first attempt replaced an earlier addition of the same member. Another replica coordinated both the second
+/// attempt and the removal without having seen the earlier addition. The removal did not cover that addition, so the
+/// member remains.
 #[test]
 fn an_attempt_that_replaced_an_unseen_addition_is_kept() {
     let mut alone = Siblings::default();
@@ -370,8 +375,8 @@ proptest! {
         prop_assert_eq!(shown(&all), if asked.is_empty() { None } else { counter(sum) });
     }
 
-    /// A member remains as long as at least one request that added it has not been undone. A removal undoes a request
-    /// if the removal's coordinator has seen either the request's part or a part that replaced it.
+    /// A member remains until every request that added it has been undone. A removal undoes a request if the removal's
+    /// coordinator has seen either the request's part or a part that replaced it.
     #[test]
     fn no_member_disappears_unless_it_was_removed(
         acts in proptest::collection::vec((0usize..3, 0u64..5, any::<bool>(), 0usize..3), 0..40),
@@ -423,7 +428,7 @@ proptest! {
 }
 
 #[test]
-fn a_replica_reports_other_increments_to_one_that_its_successor_has_overtaken() {
+fn a_replica_reports_concurrent_increments_when_an_increment_arrives_out_of_order() {
     let (mut first, mut other) = (Siblings::default(), Siblings::default());
     edit(&mut first, by(1), &top(Update::Count(1)));
     edit(&mut other, by(2), &top(Update::Count(10)));

@@ -83,7 +83,7 @@ impl Reads {
         self.open(asker, route, (request.key, floor), consistency, deadline, replica, ctx)
     }
 
-    /// Restarts each read against the current replicas if its key's replica set has changed.
+    /// Restarts each unanswered read whose replica set has changed.
     pub fn relocate(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let has_moved = |read: &Read| {
@@ -207,7 +207,7 @@ impl Reads {
                 early.into_iter().for_each(|(node, digest)| compare(read, op, node, digest, ctx));
             }
             Held::Digest(digest) => compare(read, op, node, digest, ctx),
-            // The sender has a layout that this node has not seen yet, in which the sender does not replicate the slot.
+            // The sender does not replicate the slot under a newer layout that this node has not seen yet.
             // The read restarts once this node learns of that layout.
             Held::Hints(_) => return ctx.fact(Fact::FetchLate),
         }
@@ -317,7 +317,7 @@ impl Reads {
         self.open.iter().take(among).find_map(|(&op, read)| read.replied.then_some((op, read.deadline)))
     }
 
-    /// Times out a read and repairs any stale replicas that replied in time.
+    /// Times out a read and repairs any stale replicas that have replied.
     pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(read) = self.open.remove(&op) else { return };
         ctx.fact(Fact::ReadExpired);
@@ -384,8 +384,8 @@ fn read_alone(
     (!matches!(outcome, Outcome::Rejected(_))).then_some(outcome)
 }
 
-/// Returns the replicas other than this node, in preference order. If the read `needs_copy` from one of them, lagging
-/// replicas are ranked last.
+/// Returns the replicas other than this node, in preference order. If `needs_copy` is true, lagging replicas are ranked
+/// last.
 fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerReplica<NodeId> {
     let &Route { placement, slot, zone } = route;
     let mut order = preference::order(placement, slot, ctx.me(), zone, |node| ctx.responds(node));
@@ -397,7 +397,7 @@ fn others_by_preference(route: &Route, needs_copy: bool, ctx: &Context) -> PerRe
     order
 }
 
-/// Starts a read's tally. Every replica receives the request, but once the read has its result, it does not wait for
+/// Starts a read's tally. Every replica receives the request, but a read that has its result does not wait for
 /// replicas that are silent or believed to be down. Otherwise, open reads would pile up whenever a node was down, soon
 /// leaving no room for new ones.
 fn start_tally(tally: &mut ReadTally, op: OpId, key: &Bytes, route: &Route, sloppy: bool, ctx: &mut Context) {

@@ -17,9 +17,9 @@ use crate::node::request::{Outcome, Rejection, Sources};
 use crate::quorum::need::Knob;
 use crate::quorum::read::ReadTally;
 
-/// The timeout divided by this number is how long a replica may be silent before a sloppy read gives up on it. The
-/// delay allows for replicas that are only briefly paused. The rest of the timeout leaves the client time to try
-/// another node, which may be able to reach the replica.
+/// A sloppy read gives up on a replica that has been silent for `timeout / PARTS_OF_TIMEOUT`. The delay allows for
+/// replicas that are only briefly paused. The rest of the timeout leaves the client time to try another node, which may
+/// be able to reach the replica.
 const PARTS_OF_TIMEOUT: u64 = 4;
 
 /// An in-flight read.
@@ -44,7 +44,7 @@ pub struct Read {
     pub copies: Copies,
     /// Each replica's reply, used to determine which replicas need repair.
     pub answers: PerReplica<(NodeId, Arc<Siblings>)>,
-    /// The merged data from all replies; `None` before the first reply.
+    /// The merged data from all replies, or `None` before the first reply.
     pub merged: Option<Arc<Siblings>>,
     pub goal: Option<Goal>,
     pub replied: bool,
@@ -87,7 +87,7 @@ impl Read {
         self.consistency.sloppy && is_long && self.tally.is_silent(replica)
     }
 
-    /// Records the data from a replica or the hints from another node.
+    /// Records a replica's data or another node's hints.
     pub fn take(&mut self, node: NodeId, siblings: Arc<Siblings>) {
         self.tally.answered(node);
         if self.answers.iter().any(|known| known.0 == node) {

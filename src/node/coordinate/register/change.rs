@@ -21,8 +21,8 @@ use crate::node::request::{Alteration, Command, Expiry, Found, Outcome, Rejectio
 
 /// Applies a request to `state` and returns the outcome that the client receives if the resulting state is chosen.
 ///
-/// A value that has expired according to this node's clock is deleted first. Because a read that omits an expired value
-/// also deletes it, no later read can return the value, regardless of the other nodes' clocks.
+/// If the value has expired according to this node's clock, it is deleted first, even by a read. No later read can then
+/// return the value, regardless of the other nodes' clocks.
 pub fn apply(
     state: &mut Siblings,
     request: &Request,

@@ -50,8 +50,8 @@ use crate::ring::token::slot_of;
 
 /// The number of times an outbid read refetches the newest state before requesting promises.
 const REPEATS_MAX: u32 = 2;
-/// The initial backoff limit is the usual resend timeout divided by this number. The limit doubles each time the round
-/// is outbid, up to [`DOUBLED_MAX`] times.
+/// The ratio of the usual resend timeout to the initial backoff limit. The limit doubles each time the round is outbid,
+/// up to [`DOUBLED_MAX`] times.
 const PAUSES_PER_PATIENCE: u64 = 16;
 const DOUBLED_MAX: u32 = 5;
 
@@ -134,8 +134,8 @@ impl Registers {
 
     fn ask_for_promises(&mut self, key: &Bytes, ctx: &mut Context) {
         let (Some(placement), Some(round)) = (ctx.placement, self.rounds.get_mut(key)) else { return };
-        // A read-only round leaves the cached state in place. The new ballot may be the one that was promised along
-        // with that state, and no ballot may be used twice.
+        // Discard any cached state that a read-only round left in place. The new ballot may be the one that was
+        // promised along with that state, and a ballot must never be used twice.
         self.hand.take(key);
         // If this cluster has yielded to another cluster, replicas may have seen ballots with higher versions. The new
         // ballot must outrank those ballots, so it adopts their versions.
@@ -255,8 +255,7 @@ impl Registers {
         }
     }
 
-    /// Completes a round if its tasks do not change the chosen `state`. Otherwise, the round goes on to propose a new
-    /// state.
+    /// Completes a round if its tasks do not change the chosen `state`. Otherwise, goes on to propose a new state.
     fn looked(&mut self, key: &Bytes, state: &Arc<Siblings>, replica: &mut Replica, ctx: &mut Context) {
         let next = self.apply(key, state, replica, ctx);
         let Some(round) = self.rounds.get(key) else { return };

@@ -60,7 +60,7 @@ pub struct Round {
     pub ballot: RegisterBallot,
     /// The changes that the round has proposed. At most one of them ever takes effect.
     pub proposed: Vec<ProposedChange>,
-    /// The tasks' outcomes if the tasks change nothing or if the chosen state already includes their changes. A new
+    /// The outcomes to report if the tasks change nothing or if the chosen state already includes their changes. A new
     /// proposal carries its own outcomes.
     pub outcomes: Vec<(OpId, Outcome)>,
     /// The number of times other proposers have outbid the round.
@@ -75,7 +75,7 @@ pub struct ProposedChange {
     pub ballot: RegisterBallot,
     /// The dot of the version in the proposed state.
     pub dot: Dot,
-    /// The tasks' outcomes if the state takes effect.
+    /// The outcomes to report if the state takes effect.
     pub outcomes: Vec<(OpId, Outcome)>,
 }
 
@@ -83,8 +83,7 @@ pub struct ProposedChange {
 pub enum Fate {
     /// The state includes one of the changes. The payload holds the tasks' outcomes.
     Included(Vec<(OpId, Outcome)>),
-    /// The state includes none of the changes. None of them can take effect once a new change based on this state is
-    /// chosen.
+    /// The state includes none of the changes. Once a successor to this state is chosen, none of them can take effect.
     Missing,
     /// It is impossible to tell whether the state includes any of the changes.
     Unclear,

@@ -99,7 +99,7 @@ fn a_second_change_takes_one_round_trip_and_queued_changes_are_batched() {
     assert!(proposer.registers.is_empty() && proposer.registers.invariants().is_ok());
 }
 
-/// The read has to delete the expired value but times out after its proposal has been sent.
+/// The read has to delete an expired value but times out after its proposal has been sent.
 #[test]
 fn a_change_does_not_reuse_the_ballot_of_a_read() {
     let mut proposer = Proposer::new();
@@ -142,7 +142,7 @@ fn a_retried_request_gets_the_result_of_its_first_attempt() {
     assert_eq!(proposer.results(), [1]);
 }
 
-/// Returns a proposer whose change builds on a stale state, along with the newer state.
+/// Sets up a change that builds on a stale state. Returns the proposer, the operation and the newer state.
 fn outdated() -> (Proposer, OpId, Arc<Siblings>) {
     let mut proposer = Proposer::new();
     proposer.add(1);
@@ -258,8 +258,8 @@ fn a_condition_is_checked_against_a_majority() {
     assert_eq!(proposer.results(), [2], "the promise must still be valid");
 }
 
-/// If a state predates a layout change, replicas reject its ballot. If the proposer merely asked them to accept that
-/// state again, the request would time out.
+/// Replicas reject the ballot of a state that predates a layout change. Merely asking them to accept that state again
+/// would make the request time out.
 #[test]
 fn a_read_reproposes_a_state_from_before_a_layout_change() {
     let (mut proposer, _, newer) = outdated();

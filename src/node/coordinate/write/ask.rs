@@ -41,7 +41,7 @@ pub struct Question {
     is_complete: bool,
 }
 
-/// Returns how much this node knows about its own earlier writes to a key before it has queried any replica.
+/// Returns how certain this node is of its own earlier writes to a key, without querying any replica.
 pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
     let others = route.placement.replicas(route.slot).iter().filter(|&&node| node != ctx.me());
     match (others.clone().count(), others.filter(|&&node| ctx.responds(node)).count()) {
@@ -53,12 +53,12 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
     }
 }
 
-/// The writes that are waiting for answers, indexed by the operation that sent the query.
+/// The writes that are waiting for answers, indexed by the query's operation ID.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
-    /// Requests a key's data from its responsive replicas, and its hints from the nodes that keep hints for replicas.
+    /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas.
     pub fn ask(
         &mut self,
         asker: Asker,
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answers_of_all_other_replicas_are_merged() {
+    fn the_answers_from_all_other_replicas_are_merged() {
         let (mut bench, mut questions, op, key, [first, second]) = asked();
         let held = Held::Siblings(Arc::new(written("own write that was lost")));
         bench.act(|replica, ctx| {

@@ -82,7 +82,7 @@ impl Writes {
 
     /// Coordinates a write. If this node might be missing some of its own earlier writes, it first queries the other
     /// replicas.
-    #[expect(clippy::too_many_arguments, reason = "the arguments of `begin`, and the certainty")]
+    #[expect(clippy::too_many_arguments, reason = "takes the arguments of `begin` plus a `Certainty`")]
     fn begin_if_sure(
         &mut self,
         asker: Asker,
@@ -330,8 +330,8 @@ impl Writes {
         }
     }
 
-    /// Records that a replica has the write in memory or on disk, or has rejected it (in which case `ack` is `None`).
-    /// If the replica had already stored data that the write does not cover, `beside` describes that data.
+    /// Records a replica's response to a write. `ack` is `None` if the replica rejected the write. If the replica had
+    /// already stored data that the write does not cover, `beside` describes that data.
     pub fn on_stored(
         &mut self,
         op: OpId,
@@ -514,8 +514,7 @@ impl Writes {
             .any(|write| !write.replied && write.source == Source::Data && !ctx.is_replica(&write.key))
     }
 
-    /// Returns the oldest write that has already been answered, along with its deadline. Only the `among` oldest writes
-    /// are considered.
+    /// Returns the oldest answered write and its deadline. Considers only the `among` oldest writes.
     pub fn oldest_answered(&self, among: usize) -> Option<(OpId, Instant)> {
         self.open.iter().take(among).find_map(|(&op, write)| write.replied.then_some((op, write.deadline)))
     }
@@ -654,8 +653,8 @@ mod tests {
     use crate::node::testing::{Bench, ME, written};
     use crate::ring::placement::Placement;
 
-    /// Starts a plain write to a key while no replica is responding, and stores this node's hint for the write. Returns
-    /// the write's operation number and dot.
+    /// Starts a plain write while none of the key's replicas is responding, and stores this node's hint for the write.
+    /// Returns the write's operation number and dot.
     fn stand_in(bench: &mut Bench, writes: &mut Writes, hints: &mut Hints, key: &Bytes) -> (OpId, Dot) {
         let (command, replicas) = (Command::put(Bytes::from("new"), None), bench.others(key));
         let request = Request { key: key.clone(), command, options: Options::default(), id: None };
@@ -739,8 +738,8 @@ mod tests {
         messages.collect()
     }
 
-    /// Stores a plain write on two stand-ins. One of them reports that it keeps a hint for an earlier write, which the
-    /// new write has to replace. Returns the siblings from both rounds of the new write.
+    /// Stores a plain write on two stand-ins. One of them reports a hint for an earlier write, which the new write has
+    /// to replace. Returns the siblings from both rounds of the new write.
     fn two_rounds(earlier: &Siblings) -> [Arc<Siblings>; 2] {
         let (mut bench, mut writes) = (Bench::new(5), Writes::default());
         let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
@@ -769,8 +768,8 @@ mod tests {
         assert_eq!(after.stamp, before.stamp, "the second round must not change the stamp");
     }
 
-    /// If a replica that missed the write keeps incrementing the counter, the other replicas need to know the total
-    /// that the write replaced.
+    /// If a replica that missed the write keeps incrementing the counter, the other replicas need to know which total
+    /// the write replaced.
     #[test]
     fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
         let mut counter = Siblings::default();

@@ -26,7 +26,7 @@ pub struct Numbered {
     /// The key's siblings after the write. Every replica merges them with its own.
     pub siblings: Siblings,
     pub dot: Dot,
-    /// The clock for the client's context. It covers this write and everything the client had seen before.
+    /// The clock for the client's context. It covers this write and everything the client had already seen.
     pub seen: Clock,
     /// The result computed for the client. For a delete, this is 1 if the key existed.
     pub result: i64,
@@ -133,8 +133,8 @@ pub fn number_again(
         Source::Data => {
             let replicas = first.tally.replicas().nodes();
             // This node usually reuses the actor of the first dot. If another node assigned that dot, this node needs
-            // an actor of its own. That may have to be a spare actor, because this node has not asked the other
-            // replicas about its earlier writes.
+            // an actor of its own. It may have to use a spare actor, because it has not asked the other replicas about
+            // its earlier writes.
             unused(&siblings, || replica.numbering.actor(siblings.clock(), Certainty::Alone, replicas))
         }
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
@@ -159,9 +159,9 @@ pub fn number_again(
         Source::Hints => Ok(replica.store.appended()),
     };
     let position = position.map_err(|error| refuse(error, ctx))?;
-    // Besides the write itself, the client's context covers only the versions that were on this node when the write
-    // began and those that other nodes have reported since. A clock that exceeds the limits is omitted, because it
-    // would make the context invalid.
+    // The client's context covers only this write, the versions that were on this node when the write began, and the
+    // versions that other nodes have reported since. A clock that exceeds the limits is omitted, because it would make
+    // the context invalid.
     let mut seen = if first.seen.is_valid() { first.seen.clone() } else { Clock::EMPTY };
     seen.join(&met);
     seen.record_after(&before_clock, dot);
@@ -290,8 +290,8 @@ fn seen_by_client<V: Value>(
         return Ok(None);
     };
     let seen = ctx.open_token(&request.key, token)?;
-    // A write that replaces a counter must cover the whole counter. Otherwise, the counter would reappear as soon as an
-    // actor that the write does not cover incremented it.
+    // A write that replaces a counter must cover the whole counter. Otherwise, an increment by an actor that the write
+    // does not cover would make the counter reappear.
     let typed = context::is_typed(token) || before.is_typed();
     if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
 }
@@ -347,7 +347,7 @@ mod tests {
         Bench::new(3).act(|replica, ctx| {
             let basis = Basis::Data(Certainty::Asked, &[]);
             let retried = number(&siblings, basis, &request, &mut replica.numbering, ctx);
-            let retried = retried.expect("a valid request").expect("the request is known");
+            let retried = retried.expect("the request is valid").expect("the request is known");
             let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");
         });

@@ -60,10 +60,10 @@ pub struct WriteOp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Source {
     /// The data that this node stores as a replica. If the client has seen writes that this node coordinated but no
-    /// longer has, this node has lost data.
+    /// longer stores, the node has lost data.
     Data,
-    /// The hints that this node keeps. If the client has seen writes that are missing from these hints, those writes
-    /// are not considered lost, because they may have been handed off.
+    /// The hints that this node keeps. A write that the client has seen may be missing from these hints. Such a write
+    /// is not considered lost, because it may have been handed off.
     Hints,
 }
 
@@ -102,7 +102,7 @@ impl WriteOp {
         is_told && self.keepers.is_empty() && self.tally.is_met()
     }
 
-    /// Records a node's existing versions that the write does not cover.
+    /// Records the versions that a node already stores and that the write does not cover.
     pub fn note_beside(&mut self, beside: Option<&Siblings>) {
         if let Some(beside) = beside {
             self.beside.get_or_insert_default().merge(beside);

@@ -42,7 +42,7 @@ impl Clone for ReadAhead {
 
 impl ReadAhead {
     /// Fills `buffer` from `offset` in `file`, using `fetch` to read the file. `version` must change whenever any file
-    /// changes other than by an append.
+    /// is modified, unless the modification is an append.
     pub fn read(
         &mut self,
         (file, version): (FileName, u64),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_and_a_new_version_read_the_file_again() {
+    fn the_file_is_reread_on_a_retry_or_a_version_change() {
         let mut file = Fake::new();
         (0..2).for_each(|n| assert_eq!(file.read(n * 1000), Ok(true)));
         file.content.fill(1);

@@ -122,8 +122,8 @@ impl<D: Disk + Clone + Send + 'static> Disk for WriteBehind<D> {
 }
 
 impl<D> Drop for WriteBehind<D> {
-    /// Waits for any sync that a failed job has left running. Otherwise, the sync would keep the job's table open, and
-    /// its space allocated, after the engine has removed the table.
+    /// Waits for any sync that a failed job has left running. Otherwise, the sync would keep the job's table open, so
+    /// removing the table would not free its space.
     fn drop(&mut self) {
         let _discarded = self.background.take().map(JoinHandle::join);
     }
@@ -142,7 +142,7 @@ mod tests {
         files: BTreeMap<FileName, Vec<u8>>,
         appends: usize,
         syncs: usize,
-        /// The error for the next sync. As on Linux, later syncs succeed.
+        /// The error that the next sync returns. As on Linux, later syncs succeed.
         next_sync: Option<DiskError>,
     }
 
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn appends_are_combined_and_synced_along_the_way() {
+    fn appends_are_combined_and_synced_in_the_background() {
         let (recorder, content) = (Recorder::default(), b"1234567".repeat(SYNC_EVERY as usize / 6));
         assert_eq!(write(&recorder, &content), Ok(()));
         let seen = lock(&recorder.0);

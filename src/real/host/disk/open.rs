@@ -27,7 +27,7 @@ pub struct OpenFile {
     file: File,
     is_log: bool,
     /// The lock that prevents writes from interleaving. It guards the buffered bytes that are being written. A thread
-    /// that needs both locks takes this one first.
+    /// that also needs `state` takes this lock first.
     writing: Mutex<Vec<u8>>,
     /// The lock that serialises syncs. If two syncs overlapped, the kernel would report a failure to only one of them.
     syncing: Mutex<()>,
@@ -42,7 +42,7 @@ struct State {
     room: u64,
     /// The buffered tail of the log, which no thread has started writing to the file yet.
     pending: Vec<u8>,
-    /// The error from a failed attempt to write buffered bytes or to sync. Such a failure loses data, so every later
+    /// The error from a failed sync or a failed write of buffered bytes. Such a failure loses data, so every later
     /// sync must fail.
     failure: Option<DiskError>,
     /// The number of appends and truncations since the file was opened.

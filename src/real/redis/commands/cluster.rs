@@ -22,8 +22,9 @@ use crate::ring::token::slot_of;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("CLUSTER", -2, "loading stale", NONE, cluster).differs(
-        "Only `SLOTS`, `SHARDS`, `NODES`, `INFO`, `MYID`, `KEYSLOT`, `COUNTKEYSINSLOT` and `GETKEYSINSLOT`. The first \
-         responsive replica of a slot is shown as its master. Use `KV.CLUSTER` to change membership.",
+        "Only `SLOTS`, `SHARDS`, `NODES`, `INFO`, `MYID`, `KEYSLOT`, `COUNTKEYSINSLOT` and `GETKEYSINSLOT` are \
+         supported. The first responsive replica of a slot is shown as its master. Use `KV.CLUSTER` to change \
+         membership.",
     ),
     Spec::new("READONLY", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),
     Spec::new("READWRITE", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),

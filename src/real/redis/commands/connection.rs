@@ -32,7 +32,7 @@ pub const TABLE: &[Spec] = &[
          exist.",
     ),
     Spec::new("ACL", -2, "noscript loading stale", NONE, acl)
-        .differs("Only `WHOAMI`, `LIST` and `USERS`. `node.toml` defines users and their rights."),
+        .differs("Only `WHOAMI`, `LIST` and `USERS` are supported. Users and their rights are defined in `node.toml`."),
     Spec::new("SELECT", 2, "loading stale fast", NONE, select).differs("There is only one database, number 0."),
     Spec::new("CLIENT", -2, "noscript loading stale", NONE, client)
         .differs(
@@ -44,7 +44,7 @@ pub const TABLE: &[Spec] = &[
     Spec::new("MULTI", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Transaction(Step::Multi)))
         .differs(
             "The commands run in order at `EXEC`, but without isolation: other clients can read and write between \
-             them. They form a single, isolated change if they are all string commands on the same key, \
+             them. The transaction is a single, isolated change if it runs only string commands on one key, \
              which must begin with `strong:`. An invalid option aborts the transaction. With \
              `redis.transactions = \"refused\"`, `EXEC` fails instead.",
         ),
@@ -52,7 +52,7 @@ pub const TABLE: &[Spec] = &[
         .but("See `MULTI`."),
     Spec::new("DISCARD", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Transaction(Step::Discard))),
     Spec::strong("WATCH", -2, "readonly noscript loading stale fast", ALL, watch).differs(
-        "Only for keys that begin with `strong:`. The transaction may access only the watched key.",
+        "The key must begin with `strong:`. The transaction may access only the watched key.",
     ),
     Spec::new("UNWATCH", 1, "noscript loading stale fast", NONE, |_| Ok(Action::Unwatch)),
 ];

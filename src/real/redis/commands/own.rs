@@ -30,18 +30,18 @@ pub const TABLE: &[Spec] = &[
         .own("key [CONTEXT token] [read option...]", "Returns a context and all concurrent values."),
     Spec::new("KV.PUT", -3, "write denyoom fast", ONE, |args| kv::put(args[0], args[1], &args[2..])).own(
         "key value [CONTEXT token] [write option...]",
-        "Replaces the versions that the context covers. Returns the new context, the dot and acknowledgement counts.",
+        "Replaces the versions that the context covers. Returns the new context, dot and acknowledgement counts.",
     ),
     Spec::new("KV.DEL", -2, "write fast", ONE, |args| kv::delete(args[0], &args[1..]))
         .own("key [CONTEXT token] [write option...]", "Deletes the versions that the context covers."),
     Spec::strong("KV.CAS", -4, "write denyoom fast", ONE, kv::cas).own(
         "key revision value [write option...]",
-        "Writes a key that begins with `strong:` if it still has this revision. Returns the new revision, or nil. \
+        "Writes a key that begins with `strong:` if its revision still matches. Returns the new revision, or nil. \
          Revision 0 means that the key has no value. `KV.GET` returns the revision in place of a context.",
     ),
     Spec::strong("KV.CAD", -3, "write fast", ONE, kv::cad).own(
         "key revision [write option...]",
-        "Deletes a key that begins with `strong:` if it still has this revision. Returns the new revision, or nil.",
+        "Deletes a key that begins with `strong:` if its revision still matches. Returns the new revision, or nil.",
     ),
     table(Spec::new("KV.WITH", -3, "write", NONE, unreached))
         .own("[option...] DO command...", "Runs any command with the given consistency options."),

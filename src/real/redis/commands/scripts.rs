@@ -22,7 +22,7 @@ use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, is, quoted, upper};
 use crate::ring::strong::StrongPrefixes;
 
-const ONE_KEY: &str = "A script can use one key, which must begin with `strong:`, and only string commands. It \
+const ONE_KEY: &str = "A script can run only string commands on one key, which must begin with `strong:`. It \
                        runs as a single change to that key. Errors do not include the script's hash.";
 
 pub const TABLE: &[Spec] = &[

@@ -130,7 +130,7 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
             match outcome {
                 Outcome::Written { result: 0, .. } => {}
                 Outcome::Written { .. } => taken.push(member),
-                // Return the members popped so far despite the failure, because they are no longer in the set.
+                // Despite the failure, return the members popped so far, because they are no longer in the set.
                 _ if !taken.is_empty() => return Ok(taken),
                 failure => return Err(reply::error(&failure)),
             }

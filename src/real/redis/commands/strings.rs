@@ -25,7 +25,7 @@ use crate::ring::strong::StrongPrefixes;
 
 const RACE: &str = "If two clients use different nodes at the same time, both can get the same reply, and one \
                     change can be lost. (Keys that begin with `strong:` are not affected.)";
-const ONLY_STRONG: &str = "Only for keys that begin with `strong:`.";
+const ONLY_STRONG: &str = "The key must begin with `strong:`.";
 /// The maximum number of attempts to update a register. An attempt fails if another client modifies the register
 /// concurrently.
 pub const ATTEMPTS: usize = 100;

@@ -82,7 +82,7 @@ fn replies_are_sent_in_command_order() {
     assert_eq!(bench.output(), "$2\r\nva\r\n+PONG\r\n$2\r\nvb\r\n");
 }
 
-/// Returns whether each request in each batch asks for a context.
+/// Returns one list per batch, showing which of the batch's requests ask for a context.
 fn batches(input: &[u8]) -> Vec<Vec<bool>> {
     let mut bench = Bench::new();
     assert_eq!(bench.session.feed(input, 0), input.len());
@@ -94,7 +94,7 @@ fn batches(input: &[u8]) -> Vec<Vec<bool>> {
 }
 
 #[test]
-fn a_pipeline_travels_as_one_batch_and_asks_only_for_the_contexts_that_it_shows() {
+fn a_pipeline_is_sent_as_one_batch_and_requests_contexts_only_when_needed() {
     let input = b"GET a\r\nKV.GET b\r\nSET c v\r\nKV.PUT d v\r\nKV.WITH FULL DO GET e\r\n";
     assert_eq!(batches(input), [[false, true, false, true, true]]);
 }
@@ -116,7 +116,7 @@ fn each_member_receives_its_own_keys_as_one_batch() {
 }
 
 #[test]
-fn large_requests_travel_in_several_batches() {
+fn large_requests_are_spread_over_several_batches() {
     let set = |key| format!("SET {key} {}\r\n", "v".repeat(BATCH_BYTES / 2));
     let sizes: Vec<usize> =
         batches((0..5).map(set).collect::<String>().as_bytes()).iter().map(Vec::len).collect();
@@ -188,7 +188,7 @@ fn a_full_inbox_causes_immediate_overloaded_errors() {
         bench.output(),
         "-OVERLOADED too much work is queued; try again later, or try another node\r\n"
     );
-    assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys must have been released");
+    assert_eq!(bench.session.feed(b"DEL a b\r\n", 0), 9, "the keys should have been released");
     assert_eq!(bench.session.open, 2, "only the second command should be open");
 }
 
@@ -208,7 +208,7 @@ fn many_deep_pipelines_complete_with_no_rejected_requests() {
             }
             let used = session.feed(input, 0);
             input.drain(..used);
-            assert!(session.open > 0 || input.is_empty(), "nothing would ever wake the session");
+            assert!(session.open > 0 || input.is_empty(), "the session is stalled with unread input");
             let mut out = Vec::new();
             session.write(&mut out);
             let lines: Vec<&[u8]> = out.split_inclusive(|&byte| byte == b'\n').collect();
@@ -464,7 +464,7 @@ fn guarded() -> Bench {
 }
 
 #[test]
-fn an_unauthenticated_client_can_send_only_handshake_commands() {
+fn an_unauthenticated_client_can_run_only_handshake_commands() {
     let mut bench = guarded();
     bench.session.feed(b"GET k\r\nPING\r\nACL WHOAMI\r\nKV.WITH R 1 DO GET k\r\nMULTI\r\n", 0);
     assert_eq!(bench.output(), "-NOAUTH Authentication required.\r\n".repeat(5));
@@ -482,7 +482,7 @@ fn an_unauthenticated_client_can_send_only_handshake_commands() {
 }
 
 #[test]
-fn a_user_can_send_only_permitted_commands() {
+fn a_user_can_run_only_permitted_commands() {
     let mut bench = guarded();
     bench.session.feed(b"HELLO 2 AUTH reader reader\r\n", 0);
     assert!(bench.output().starts_with("*14\r\n"));
@@ -501,7 +501,7 @@ fn a_user_can_send_only_permitted_commands() {
     }
     bench.session.feed(b"ACL WHOAMI\r\nKV.WITH R 1 DO GET k\r\nMULTI\r\nSET k v\r\nEXEC\r\n", 0);
     assert_eq!(bench.output(), "$6\r\nreader\r\n");
-    assert_eq!(bench.asked().len(), 1, "only the read may reach the node");
+    assert_eq!(bench.asked().len(), 1, "only the read should reach the node");
     bench.session.feed(b"AUTH default\r\nACL USERS\r\n", 0);
     assert!(bench.session.user.right == Right::Admin);
 }
@@ -567,7 +567,7 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     bench.hear().await;
     let refused = "-ERR WATCH inside MULTI is not allowed";
     assert_eq!(bench.output(), format!("+OK\r\n+OK\r\n+QUEUED\r\n{refused}\r\n*-1\r\n"));
-    // Ending the transaction has unwatched the key.
+    // The transaction has ended, so the key is no longer watched.
     bench.session.feed(b"WATCH strong:a\r\nMULTI\r\nSET strong:b x\r\n", 0);
     bench.next().await;
     bench.hear().await;

@@ -63,7 +63,7 @@ impl Tally {
         self.latencies.iter().map(Histogram::len).sum()
     }
 
-    /// Returns the histogram for each request type that occurred.
+    /// Returns the histogram for each request kind that occurred.
     fn kinds(&self) -> impl Iterator<Item = (&'static str, &Histogram<u64>)> {
         KINDS.into_iter().zip(&self.latencies).filter(|(_, latencies)| !latencies.is_empty())
     }

@@ -42,7 +42,7 @@ mod tests {
     use crate::causal::dot::Actor;
     use crate::sim::judge::check::sample::Sample;
 
-    /// Runs the check on a key that has been written once by each of the given actors.
+    /// Runs the check on a key that each of the given actors has written once.
     fn checked(actors: &[Actor], ghost: &Ghost) -> Check {
         let mut sample = Sample::default();
         for &actor in actors {
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_two_actors_per_node_in_a_clock_are_detected() {
+    fn a_clock_with_more_than_two_actors_per_node_is_detected() {
         let quiet = Ghost::default();
         let life = |node, chance| Actor::of_life(NodeId(node), chance);
         let usual = [life(1, 1), life(1, 1).spare(), life(2, 1), life(3, 1)];

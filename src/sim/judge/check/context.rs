@@ -5,10 +5,10 @@
 //! The rule is recursive, so the check needs only the history and does not have to trust the node that issued the
 //! context:
 //!
-//! - If a write carried a context, its response context covers exactly the write itself and whatever the carried
-//!   context covers. This also holds for each attempt of a retried request.
+//! - If a write request includes a context, the response context covers exactly the write itself and whatever the
+//!   request context covers. This rule also applies to each attempt of a retried request.
 //! - An edit's response context covers only the edit, because the response reveals nothing else to the client.
-//! - A write without a context replaces the data that its coordinator holds. Its response context covers that data and
+//! - A write without a context replaces the data that its coordinator holds. The response context covers that data and
 //!   the write itself.
 //! - A read's response context covers the writes that the queried replicas have seen. At a minimum, it covers the
 //!   writes that produced the returned values.
@@ -124,7 +124,7 @@ mod tests {
         let forged = seal(CLUSTER, &sample.history[at].key, &clock(counters));
         let (End::Found { context, .. } | End::Written { context, .. }) = &mut sample.history[at].result
         else {
-            panic!("this operation has no response");
+            panic!("the operation should have a response");
         };
         *context = forged;
         let check = check(CLUSTER, &sample.history);

@@ -13,8 +13,8 @@ use crate::causal::context;
 use crate::causal::dot::{Actor, Dot};
 use crate::sim::world::operation::{End, Operation};
 
-/// Returns the successful reads, each with its response clock. A history without contexts does not show what its reads
-/// observed.
+/// Returns the successful reads, each with its response clock. Reads without a context are omitted, because they do not
+/// show which writes they observed.
 pub fn reads<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> Vec<(&'a Operation, Clock)> {
     let seen = |&operation: &&'a Operation| match &operation.result {
         End::Found { context, .. } if !context.is_empty() => {

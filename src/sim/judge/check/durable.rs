@@ -14,8 +14,8 @@
 //! context, because such a write can replace a version that no client has read. The check is imprecise here: a write
 //! without a context excuses the loss of more versions than it could have replaced.
 //!
-//! If the [`ghost`](crate::sim::judge::ghost) predicted the loss of a write, the loss is counted but not reported as a
-//! finding, because a fault destroyed the last copy.
+//! If a fault destroys the last copy of a write, the [`ghost`](crate::sim::judge::ghost) predicts the loss. Such a loss
+//! is counted but not reported as a finding.
 //!
 //! Sweeps remove tombstones, so a tombstone may be absent if the floor of the replicas' clocks is above the delete's
 //! series. If a sweep removes a tombstone too early, the [`visibility`](super::visibility) check detects any deleted
@@ -226,8 +226,8 @@ mod tests {
         assert!(!checked(&sample).ok);
     }
 
-    /// Checks histories in which a client reads and replaces the version from a request's first attempt, and the
-    /// acknowledged version from the second attempt disappears too.
+    /// Checks histories in which a client reads and replaces the version from a request's first attempt. The
+    /// acknowledged version from the second attempt then disappears too.
     fn replaced_between_tries(kind: Kind) {
         let mut sample = Sample::default();
         let first = sample.write(kind, Some(&Clock::EMPTY));

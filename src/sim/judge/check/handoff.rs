@@ -25,9 +25,9 @@ pub fn check(world: &World, ghost: &Ghost) -> Check {
     check_calm(cluster, world.history(), n, within, &troubles, ghost)
 }
 
-/// Checks the operations that cannot have been affected by a fault: for every fault, such an operation either completed
-/// before the fault began or started more than `within` after the fault ended. `troubles` contains the start and end
-/// times of each fault, and `within` is the maximum time that gossip takes to reach all nodes.
+/// Checks the operations that no fault can have affected. A fault cannot affect an operation that completed before the
+/// fault began or that started more than `within` after the fault ended. `troubles` contains the start and end times of
+/// each fault, and `within` is the maximum time that gossip takes to reach all nodes.
 fn check_calm(
     cluster: ClusterId,
     history: &[Operation],
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_long_after_a_fault_observes_writes_that_only_a_stand_in_has() {
+    fn a_read_long_after_a_fault_must_observe_writes_held_by_stand_ins() {
         let (missed, quiet) = (missed(), Ghost::default());
         assert!(!passes(&missed, &[], &quiet));
         assert!(!passes(&missed, &[(100, 3_999), (5_006, 9_000)], &quiet), "distant faults should not count");
@@ -99,7 +99,7 @@ mod tests {
         assert!(passes(&missed, &[(5_003, 9_000)], &quiet), "a concurrent fault should excuse the read");
         let mut early = missed.clone();
         (early.history[2].start, early.history[2].end) = (Instant(900), Some(Instant(905)));
-        assert!(passes(&early, &[], &quiet), "a read should be excused while news of the hint spreads");
+        assert!(passes(&early, &[], &quiet), "a read should be excused until gossip reports the hint");
         let mut unheard = missed.clone();
         let End::Found { sources, .. } = &mut unheard.history[2].result else { panic!("not a read") };
         sources.unheard = 1;

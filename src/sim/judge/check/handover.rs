@@ -12,8 +12,8 @@ use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
 use crate::sim::world::operation::{Class, Operation};
 
-/// Checks that the nodes hold the value of each acknowledged put that began after all other writes to its key had been
-/// acknowledged, unless the value expires or a fault damaged a disk afterwards.
+/// If an acknowledged put began after all other writes to its key had been acknowledged, checks that the nodes still
+/// hold its value. Skips the put if the value expires or if a fault damaged a disk afterwards.
 pub fn check(history: &[Operation], probe: &Probe, ghost: &Ghost) -> Check {
     let (mut findings, mut count) = (Findings::default(), 0);
     for (key, operations) in by_key(history) {

@@ -1,4 +1,4 @@
-//! Hinted handoff: at the end of the run, no node has any hints left.
+//! Hinted hand-off: at the end of the run, no node has any hints left.
 
 use std::format;
 

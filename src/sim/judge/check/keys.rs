@@ -28,8 +28,8 @@ pub fn by_key<'a>(
     keys.into_iter().collect()
 }
 
-/// What the responses to operations on one key reveal. The dots and clocks are renumbered so that only known writes are
-/// counted ([`Dense`]).
+/// The information extracted from the responses for one key. The dots and clocks are renumbered so that only known
+/// writes are counted ([`Dense`]).
 #[derive(Debug, Default)]
 pub struct Answers<'a> {
     /// The acknowledged writes, each with its end time and dot, sorted by end time.
@@ -38,10 +38,10 @@ pub struct Answers<'a> {
     /// response context covers the write's dot.
     pub reads: Vec<(&'a Operation, Clock)>,
     /// Plain writes, each with a clock that covers the writes whose versions it replaced. A plain write has no context,
-    /// so it replaces everything that its coordinator holds. Plain writes that are concurrent with another write are
-    /// omitted, because the other write may have replaced a plain write's version before the plain write completed. A
-    /// write that a stand-in coordinated after a delete is also omitted: if the key has been swept, no replica has a
-    /// version to report, and a stand-in has no floor that would cover the earlier writes.
+    /// so it replaces everything that its coordinator holds. A plain write is omitted if it overlaps another write,
+    /// which may have replaced the plain write's version before the plain write completed. A write that a stand-in
+    /// coordinated after a delete is also omitted: if the key has been swept, no replica has a version to report, and a
+    /// stand-in has no floor that would cover the earlier writes.
     pub plain: Vec<(&'a Operation, Clock)>,
 }
 

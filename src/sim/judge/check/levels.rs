@@ -50,7 +50,7 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
     let groups = scenario.clients.iter().map(|plan| {
         // During a layout change, the requested zone count applies only to the newest layout. However, the coordinator
         // counts the write's copies separately for each layout and reports the smallest count, which may be less than
-        // the zone count. The zone count is therefore ignored.
+        // requested. This check therefore ignores the zone count.
         let zones = if scenario.changes_layout() { Some(0) } else { plan.options.zones };
         let options = Options { zones, ..plan.options.clone() };
         let asked = Asked::of(&options, &config);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_insufficient_acknowledgement_is_detected() {
+    fn a_write_acknowledged_below_the_requested_level_is_detected() {
         for (clients, least) in [
             ("", (2, 2, 0)),
             ("", (2, 1, 1)),

@@ -48,6 +48,10 @@ mod tests {
             assert_eq!(check(&sample.history).map(|check| check.ok), Some(ok));
         }
         sample.history[0].lifetime = Some(Lifetime::new(start, None));
-        assert_eq!(check(&sample.history).map(|check| check.ok), Some(true), "clock error is unbounded");
+        assert_eq!(
+            check(&sample.history).map(|check| check.ok),
+            Some(true),
+            "the check should pass if clock error is unbounded"
+        );
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! [`copy`] models a single copy of an ordinary key, [`register`] models a single copy of a strong key, and [`search`]
 //! looks for a valid order. An operation of unknown outcome may have taken effect at any time after its start, or
-//! never. All attempts of a request count as one operation ([`attempts`]).
+//! never. All attempts at a request count as one operation ([`attempts`]).
 //!
 //! `tests/sim/second_opinion.rs` compares the verdicts on strong keys with those of an independent checker.
 
@@ -109,14 +109,14 @@ fn first_without_order<'a>(cluster: ClusterId, operations: &[&'a Operation]) -> 
                 false => Operation { end: None, result: End::Silence, ..one.clone() },
             })
             .collect();
-        // If the search is inconclusive, an order is assumed to exist, so the function may return a later operation.
+        // An inconclusive search counts as finding an order, so the function may return a later operation.
         answer(cluster, &begun.iter().collect::<Vec<_>>(), PLACES_MAX).0 != Answer::Violation
     });
     ended[first.min(ended.len() - 1)]
 }
 
 fn unexplained(operation: &Operation) -> Finding {
-    let why = "no order of the operations that started before it ended explains this result";
+    let why = "no order of earlier and concurrent operations explains this result";
     let text = match &operation.result {
         End::Found { values, .. } => {
             let values: Vec<String> = values.iter().map(|value| shown(value)).collect();

@@ -26,7 +26,8 @@ pub fn convictions(membership: &Membership, within: Duration) -> Check {
     findings.conclude("convictions", format!("no undisturbed node was declared down; {excused} excused"))
 }
 
-/// Checks that all news reached all nodes within `rounds_max` gossip rounds. `every` is the gossip interval.
+/// Checks that news of every failure and recovery reached all nodes within `rounds_max` gossip rounds. `every` is the
+/// gossip interval.
 pub fn check(membership: &Membership, rounds_max: u32, every: Duration) -> Check {
     let mut findings = Findings::default();
     let mut told: Vec<String> = Vec::new();
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn news_that_spreads_quickly_enough_passes() {
+    fn the_check_passes_if_news_spreads_quickly_enough() {
         let check = check_of(failure());
         let told = "1000 nodes (log2: 10); \
                     the failure of n7 was noticed after 50ns and was known to all nodes 4 rounds later";
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn declaring_a_running_node_down_is_detected() {
+    fn the_check_fails_if_a_running_node_is_declared_down() {
         let convicted =
             |undisturbed| Conviction { by: 1, node: 2, at: Instant(500), undisturbed: Duration(undisturbed) };
         let convictions_of = |convicted| {

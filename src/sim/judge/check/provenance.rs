@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_value_may_be_read_and_stored() {
+    fn values_with_valid_provenance_pass() {
         let sample = sample();
         assert!(check(&sample.history).ok);
         assert!(held(&sample.history, &sample.probe()).ok);

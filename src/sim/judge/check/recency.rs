@@ -2,8 +2,8 @@
 //! write exceeds N, at least one replica participated in both operations. The read must therefore observe the write.
 //!
 //! The same holds for two reads: the versions that a read returns are durable on every replica counted in the response.
-//! If enough replicas participate, at least one of them responds to both reads. If too few participate, a write of
-//! unknown outcome may be read once and then vanish from later reads until repair copies it to the other replicas.
+//! If enough replicas participate, at least one of them responds to both reads. Otherwise, a write with an unknown
+//! outcome may be read once and then vanish from later reads until repair copies it to the other replicas.
 //!
 //! A plain write (a write without a context) must observe the same writes as a read that starts at the same time. The
 //! plain write replaces the versions of all writes acknowledged before it started, so its response context covers those
@@ -56,8 +56,8 @@ impl Quorums {
         }
     }
 
-    /// Returns whether `operation` must observe `write`: that is, whether the write completed more than `within()`
-    /// before the operation started and the two have a replica in common.
+    /// Returns whether `operation` must observe `write`: that is, whether the two have a replica in common and the
+    /// write completed more than `within()` before the operation started.
     pub fn is_known(self, write: &Operation, operation: &Operation) -> bool {
         write.end.is_some_and(|end| end + self.within() < operation.start)
             && self.known_to(write) + self.of(operation) > self.n()
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_detected_within_a_steady_period_and_between_majorities() {
+    fn a_stale_read_is_detected_within_a_steady_period_or_if_both_quorums_are_majorities() {
         let history = stale().history;
         let passes = |periods: &[Period]| {
             check_some("recency", CLUSTER, &history, Quorums::Of { n: 6 }, periods, |_| true).ok
@@ -332,7 +332,7 @@ mod tests {
 
     /// A stand-in took the place of a replica in either the read or the write.
     #[test]
-    fn a_read_need_not_observe_a_write_with_no_replica_in_common() {
+    fn a_read_need_not_observe_a_write_if_they_share_no_replica() {
         let mut by_read = stale();
         set_replicas(&mut by_read.history[2], 1);
         assert!(check(CLUSTER, &by_read.history, QUORUMS).ok);
@@ -340,6 +340,6 @@ mod tests {
         set_replicas(&mut by_write.history[1], 1);
         assert!(check(CLUSTER, &by_write.history, QUORUMS).ok);
         set_replicas(&mut by_write.history[2], 3);
-        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "a stale read of all replicas should fail");
+        assert!(!check(CLUSTER, &by_write.history, QUORUMS).ok, "a stale read from all replicas should fail");
     }
 }

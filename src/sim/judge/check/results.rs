@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_steady_period_determines_whether_two_increments_have_a_replica_in_common() {
+    fn quorum_overlap_depends_on_the_replica_count_of_the_steady_period() {
         let passes = |periods: &[Period]| {
             let mut history = counted(30).history;
             history[0].start = history[0].start.max(Instant(1));

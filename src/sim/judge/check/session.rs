@@ -13,8 +13,8 @@
 //!   key in that past. The causal past spans all keys: it consists of the earlier steps of the read's session, the
 //!   causal pasts of the writes that those steps observed, and so on.
 //!
-//! Causal consistency implies the other four guarantees, each of which considers only one key at a time. A write of
-//! unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read did.
+//! Causal consistency implies the other four guarantees, each of which considers only one key at a time. A write with
+//! an unknown outcome has no dot in the history, so no read is required to observe it unless an earlier read did.
 
 use std::collections::BTreeMap;
 use std::format;

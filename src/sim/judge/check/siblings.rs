@@ -7,17 +7,18 @@
 //! contained either V or a later version whose write had seen V. A write's version must never appear alongside a
 //! version that the write has seen, even if the write went unanswered.
 //!
-//! What a write has seen is computed lazily, when a response contains a version that the write may have replaced. This
-//! saves time, because most replaced versions are never read again and each run checks many clones of the simulation.
+//! The check computes what a write has seen only when a response contains a version that the write may have replaced.
+//! This saves time, because most replaced versions are never read again and each run checks many clones of the
+//! simulation.
 //!
 //! A write with neither a context nor a response proves nothing, because what it replaced is unknown.
 //!
 //! A retried request may have a second, unknown dot. A write that replaces the version with the known dot also replaces
 //! the version with the unknown dot, so neither version may appear afterwards. The store guarantees this only for
 //! writes with a context, and only as long as it remembers the request. The check therefore skips a retried request if
-//! it has no context or if later requests to the key may have caused the store to forget it. Finally, a replica needs
-//! both attempts to know that they belong to the same request, so the first attempt's version may appear unless the
-//! read reaches one of the replicas that acknowledged the retry.
+//! it has no context or if later requests to the key may have caused the store to forget it. Finally, a replica can
+//! link two attempts to the same request only if it has received both, so the first attempt's version may appear unless
+//! the read reaches one of the replicas that acknowledged the retry.
 
 use core::cell::LazyCell;
 use std::format;

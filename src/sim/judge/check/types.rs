@@ -3,13 +3,13 @@
 //! anything else.
 //!
 //! A read observes an edit if its response context covers the edit's dot. The value must reflect every acknowledged
-//! edit that the read observes and may reflect unanswered edits. The value may also reflect a retried edit whose
-//! acknowledged attempt the read does not observe, because the read may observe a different attempt. All attempts at a
-//! request count as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely
-//! to match any combination of increments.
+//! edit that the read observes and may reflect unanswered edits. The value may also reflect a retried edit if the read
+//! misses the acknowledged attempt, because the read may observe a different attempt. All attempts at a request count
+//! as one edit. Increments are large random numbers, so if one is counted twice, the sum is very unlikely to match any
+//! combination of increments.
 //!
-//! If a client removes a member that only one request added, a retry of that request must not resurrect the member.
-//! This holds as long as the store remembers the request ([`DONE_MAX`]).
+//! If only one request added a member and a client then removes it, a retry of that request must not resurrect the
+//! member. This rule applies as long as the store remembers the request ([`DONE_MAX`]).
 //!
 //! This check has a limitation: after a delete, or if too many increments have an unknown outcome, it verifies only
 //! that the sum lies between a lower and an upper bound.
@@ -32,7 +32,7 @@ use crate::sim::judge::check::keys::by_key;
 use crate::sim::judge::probe::{Key, Probe};
 use crate::sim::world::operation::{Class, End, Kind, Operation};
 
-/// The maximum number of uncertain increments for which every subset is tried.
+/// The check tries every subset of the uncertain increments if there are at most this many.
 const MAYBE_MAX: usize = 16;
 
 /// An edit request and all of its attempts.
@@ -204,7 +204,7 @@ impl<'a> Edits<'a> {
         self.edits.iter().map(|edit| edit.tries).sum::<u32>() <= DONE_MAX as u32
     }
 
-    /// Returns whether the store may have forgotten an increment before applying another attempt at it.
+    /// Returns whether the store may have forgotten one attempt at an increment before applying another.
     fn is_forgotten(&self, edit: &Edit) -> bool {
         let end =
             |edit: &Edit| edit.acknowledged.and_then(|(_, write, _)| write.end).unwrap_or(Instant(u64::MAX));
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_never_added_or_was_removed_is_detected() {
+    fn a_phantom_or_resurrected_member_is_detected() {
         let one = [(Kind::Sadd, "a")];
         fails(&shown(&one, &[(Kind::Sadd, "b")]), "b, which was never added");
         let gone = [(Kind::Sadd, "a"), (Kind::Srem, "a")];

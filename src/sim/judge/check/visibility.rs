@@ -28,7 +28,7 @@ use crate::sim::world::operation::{End, Operation};
 /// read observes, so the check usually examines only the few puts in this list.
 struct Standing {
     puts: Vec<usize>,
-    /// For each actor, the highest counter among the writes that replaced the puts removed from `puts`.
+    /// For each actor, the highest counter of any write that replaced a put no longer listed in `puts`.
     replaced_by: BTreeMap<Actor, u64>,
 }
 
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_hidden_only_by_a_write_that_could_have_replaced_it() {
+    fn a_read_may_omit_a_value_only_if_a_write_could_have_replaced_it() {
         for second in [Kind::Put, Kind::Delete] {
             assert_eq!(kinds(&hidden(second, Some(&Clock::EMPTY))), ["hidden"]);
             let mut first = Clock::EMPTY;
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_the_reader_has_not_observed_hides_nothing() {
+    fn an_unobserved_write_does_not_excuse_a_missing_value() {
         let mut sample = hidden(Kind::Put, None);
         let only_first = context::seal(CLUSTER, b"k", &{
             let mut first = Clock::EMPTY;

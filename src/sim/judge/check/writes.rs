@@ -1,7 +1,7 @@
 //! [`Writes`]: the writes to one key, and what each of them replaced.
 //!
-//! A write with a context replaces what that context covers. A write without a context replaces what its response
-//! context covers. A write with neither a context nor a response may have replaced anything.
+//! A write with a context replaces what that context covers. A write without a context replaces what the context in its
+//! response covers. A write with neither a context nor a response may have replaced anything.
 
 use core::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,9 +146,9 @@ impl<'a> Writes<'a> {
         self.replaced(write).is_some_and(|known| known.covers(dot))
     }
 
-    /// Returns the indices of the writes that replaced the version created by write `number`, whose dot is `dot`. The
-    /// list contains at most `REPLACERS` writes, all with known dots. The search examines only writes that started
-    /// later, because a context is issued after the writes that it covers.
+    /// Returns the indices of the writes that replaced version `dot`, which write `number` created. The list contains
+    /// at most `REPLACERS` writes, all with known dots. The search examines only writes that started later, because a
+    /// context is issued after the writes that it covers.
     pub fn replacers(&self, number: usize, dot: Dot) -> &[usize] {
         self.writes[number].replacers.get_or_init(|| {
             let later = self.writes.iter().enumerate().skip(number + 1);
@@ -157,8 +157,8 @@ impl<'a> Writes<'a> {
         })
     }
 
-    /// Returns a write that could have replaced the version created by write `number`, whose dot is `dot`. Considers
-    /// only writes that the read may have observed.
+    /// Returns a write that could have replaced version `dot`, which write `number` created. Considers only writes that
+    /// the read may have observed.
     pub fn gone_by(&self, number: usize, dot: Dot, known: &Known) -> Option<&Write<'a>> {
         let write = &self.writes[number];
         let is_it = |by: usize| {
@@ -183,9 +183,8 @@ impl<'a> Writes<'a> {
                 || (known.anonymous && (dot.is_none() || write.is_retried || write.is_again)))
     }
 
-    /// Returns whether `by` could have replaced the version that `write` created, whose dot is `dot`. This includes the
-    /// case where `by` replaced the version from another attempt at the same request, even though that version's dot is
-    /// unknown.
+    /// Returns whether `by` could have replaced version `dot`, which `write` created. This includes the case where `by`
+    /// replaced the version from another attempt at the same request, even though that version's dot is unknown.
     fn could_replace(&self, by: &Write, write: &Write, dot: Dot) -> bool {
         let is_same = write.operation.request.is_some() && write.operation.request == by.operation.request;
         let replaced = self.replaced(by).filter(|_| by.operation.context.is_some() || !by.is_retried);
@@ -196,7 +195,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the indices of the writes whose versions were in the response that supplied this write's context.
-    /// Assumes that the context came from the last response that carried it before the write started. Responses to the
+    /// If several responses carried that context before the write started, uses the most recent one. Responses to the
     /// writing client take precedence.
     fn found(&self, number: usize) -> &[usize] {
         let write = &self.writes[number];

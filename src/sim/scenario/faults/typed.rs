@@ -16,8 +16,8 @@ type Time = Spanned<As<Duration>>;
 type Share = Spanned<As<Ppm>>;
 type Names = Vec<Spanned<String>>;
 
-/// One `[[fault]]`: a table whose only key is the fault kind. An internally tagged enum would lose the values'
-/// positions in the file.
+/// One `[[fault]]`: a table whose only key is the fault kind. The enum is externally tagged because internal tagging
+/// would lose the values' positions in the file.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::sim::scenario) enum Fault {

@@ -45,7 +45,7 @@ pub fn span(Duration(nanos): Duration) -> Value {
     Value::String(format!("{}{name}", nanos / unit))
 }
 
-/// Formats a percentage. `hundredths` is in hundredths of a percent.
+/// Formats a percentage given in hundredths of a percent.
 pub fn share(hundredths: u64) -> Value {
     Value::String(format!("{}", Ppm(hundredths as u32 * 100)))
 }

@@ -15,8 +15,8 @@ const SHARE: u32 = 4;
 /// The maximum expected number of fault kinds per run.
 const KINDS_MAX: u64 = 5;
 
-/// Draws rates for some fault kinds, unless the file specifies its own. Each kind occurs during only part of the run,
-/// because a cluster under constant faults never reaches the same states as a healthy one.
+/// Draws rates for some fault kinds, unless the scenario file specifies rates. Each kind occurs during only part of the
+/// run, because a cluster under constant faults never reaches the same states as a healthy one.
 pub fn draw(draft: &mut Draft, duration: Duration) {
     draft.set("expect", "idle", |_| Some(Value::Boolean(true)));
     draft.set("adversary", "every", |draws| {

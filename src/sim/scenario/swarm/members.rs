@@ -10,7 +10,7 @@ use super::draws::{percent, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
 
-/// For some seeds, makes nodes join or one node leave during the run. Does nothing if the file specifies its own
+/// For some seeds, adds nodes or removes one node during the run. Does nothing if the scenario file specifies its own
 /// faults.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
     if draft.made.contains_key("fault") || size.nodes < 2 {

@@ -108,7 +108,7 @@ fn levels(draws: &mut Stream, size: &Size) -> Table {
     levels
 }
 
-/// Returns weights for the first action in `actions` and for most of the others.
+/// Draws weights for a random subset of `actions` that always includes the first action.
 fn mix(draws: &mut Stream, actions: &[&str]) -> Table {
     let weights = actions.iter().enumerate().filter_map(|(place, &action)| {
         let weight = number(log(draws, 4, 60));

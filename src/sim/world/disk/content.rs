@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_file_keeps_synced_bytes_and_reads_lost_sectors_as_zeros() {
+    fn a_crash_keeps_synced_bytes_and_fills_lost_sectors_with_zeros() {
         let durable = content(&[1; 700]);
         let mut now = durable.clone();
         now.append(&[2; 1000]);

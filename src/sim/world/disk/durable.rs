@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn tailing_the_durable_log_sees_a_write_once_its_sync_completes() {
+    fn a_write_appears_in_the_durable_log_once_its_sync_completes() {
         let mut disk = SimDisk::new();
         let (mut engine, _) = Engine::open(Config::default(), &mut disk).expect("a new store");
         let mut tail = LogTail::begin(&mut disk).expect("a log");

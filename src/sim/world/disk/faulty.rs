@@ -1,4 +1,4 @@
-//! Disk faults and the errors that they cause while active.
+//! Disk faults and the errors that they cause.
 
 use std::format;
 use std::vec::Vec;

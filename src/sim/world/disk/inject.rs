@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_changes_as_many_bits_as_it_reports_and_survives_a_crash() {
+    fn damage_changes_the_reported_number_of_bits_and_survives_a_crash() {
         for what in [Damage::Rot { bits: 3 }, Damage::LostWrite { sectors: 1 }, Damage::Misdirect] {
             let mut disk = disk();
             let wrong = disk.damage(what, Files::Tables, &mut draws());

@@ -8,8 +8,8 @@ use super::kind::FaultKind;
 pub enum Aim {
     /// A disk that holds one of the few copies of a newly acknowledged write while another replica is down or paused.
     LastCopy,
-    /// The only node that holds a hint for a newly acknowledged write, provided that the write has no durable copies
-    /// beyond the number that the client requested.
+    /// The only node that holds a hint for a newly acknowledged write, provided that the write has no more durable
+    /// copies than the client requested.
     OnlyHint,
     /// All replicas of a key that a client has just read or written, if none of them has the key's latest write on
     /// disk.

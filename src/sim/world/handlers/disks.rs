@@ -43,8 +43,8 @@ impl World {
         let (host, amount, forgets, disk) = match self.faults[index].action {
             Action::Disk { node, what } => {
                 let mut disk = self.hosts[node].disk.clone();
-                // A node soon replaces unreadable data with copies from other replicas, so the old bytes count as
-                // destroyed.
+                // Unreadable data counts as destroyed, because the node soon replaces it with copies from other
+                // replicas.
                 let amount = disk.begin_fault(index, what, self.draws(index, node)) as u64;
                 (node, amount, false, disk)
             }
@@ -111,7 +111,7 @@ impl World {
         self.effects[index].amount = amount;
     }
 
-    /// Saves a copy of a disk for a fault to restore later.
+    /// Saves a copy of a disk so that a fault can restore it later.
     pub(super) fn copy(&mut self, index: usize) {
         // While a node's disk is swapped out, there is nothing to copy, and the fault that needs the copy will be
         // marked as refused.

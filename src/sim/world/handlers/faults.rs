@@ -1,4 +1,4 @@
-//! Starting and ending faults, and entering the calm phase.
+//! Handlers that start and end faults and begin the calm phase.
 
 use std::sync::Arc;
 
@@ -64,7 +64,8 @@ impl World {
         }
     }
 
-    /// Tells the operator that an order is due. The operator reads the nodes' state, so it is not part of the world.
+    /// Tells the operator that an order is due. The operator is not part of the world, because it reads the nodes'
+    /// state.
     pub(super) fn order(&mut self, index: usize) {
         self.observations.push(Observation::OrderDue { fault: index });
     }

@@ -151,13 +151,14 @@ impl World {
         self.arm(node);
     }
 
-    /// Reschedules the wake-up for a node's next deadline after a change to the node's clock.
+    /// Reschedules a node's next wake-up after its clock has changed.
     pub(super) fn rearm(&mut self, node: usize) {
         self.hosts[node].wake_at = None;
         self.arm(node);
     }
 
-    /// Makes a node lose power and restart before any later event. Unlike a fault, this also works in the calm phase.
+    /// Makes a node lose power and restart before any later event. Unlike a fault, a reboot is allowed in the calm
+    /// phase.
     pub fn reboot_next(&mut self, node: usize) {
         self.queue.schedule(self.now, Event::Reboot { node: node as u32 });
     }

@@ -5,8 +5,8 @@
 //! lost. The resulting damage is rarely visible from outside the node, so before delivering a stale frame, the world
 //! clones the receiver and gives the clone a wake-up instead of the frame. If the receiver reports a stale frame, the
 //! receiver and its clone must be in the same state and must have sent the same number of messages. Gossip messages are
-//! excluded, because the receiver may respond to a stale frame with gossip: this is how a node that has lost its disk
-//! learns of its earlier, higher generation.
+//! excluded, because the receiver may respond to a stale frame with gossip. From that response, a node that has lost
+//! its disk learns of its earlier, higher generation.
 
 use std::boxed::Box;
 use std::format;
@@ -42,7 +42,7 @@ impl World {
         if !same_state || sends(&out) != sends(&self.scratch.outbox) {
             let (name, now) = (node + 1, self.now);
             let what =
-                format!("n{name} acted at {now} on a frame from a process it knew had been superseded");
+                format!("n{name} acted at {now} on a frame that it knew came from a superseded process");
             self.unexplained(node, "outdated-frame", what);
         }
     }

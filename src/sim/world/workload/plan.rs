@@ -36,8 +36,8 @@ pub struct ClientPlan {
     pub strong: StrongPrefixes,
     /// The consistency options for each request. Unset options fall back to the node's defaults.
     pub options: Options,
-    /// Whether a get carries the context of everything its client has seen for the key, so that the response is never
-    /// older than what the client has seen.
+    /// Whether a get carries a context covering everything its client has seen for the key, so that the client never
+    /// reads older data.
     pub sessions: bool,
     /// The maximum number of retries for a write with an unknown outcome. Each retry reuses the first attempt's ID and
     /// goes to a different node. If the limit is nonzero, every write has an ID.
@@ -124,8 +124,8 @@ pub struct Mix {
     pub delete: u32,
     /// A get, a delete with the get's context, and then a put with the delete's context.
     pub recreate: u32,
-    /// A put with the context of the client's own last write to the key, however old that context is and whatever other
-    /// clients have written since.
+    /// A put with the context of the client's own last write to the key, regardless of that context's age or any later
+    /// writes by other clients.
     pub stale: u32,
     /// A counter increment, followed by a get.
     pub incr: u32,
@@ -142,7 +142,7 @@ pub struct Mix {
     pub strong: u32,
     /// Replaces the value of a register and returns the previous one. Uses the same keys as `strong`.
     pub getset: u32,
-    /// Acquires a lock by putting a short-lived value if the key is absent. The holder then releases the lock with a
+    /// Acquires a lock by writing a short-lived value if the key is absent. The holder then releases the lock with a
     /// conditional delete or lets it expire. Sometimes the action only reads the lock.
     pub lock: u32,
 }

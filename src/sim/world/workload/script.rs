@@ -22,7 +22,7 @@ impl Hash for Script {
 }
 
 impl Script {
-    /// Creates a script from each client's operations, in execution order.
+    /// Creates a script from one list of operations per client. Each list is in execution order.
     pub fn new(operations: Vec<Vec<Listed>>) -> Script {
         Script(Some(operations))
     }

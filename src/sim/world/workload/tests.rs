@@ -142,7 +142,7 @@ fn zipf_frequencies_are_inversely_proportional_to_rank() {
 }
 
 #[test]
-fn each_choice_produces_the_expected_distribution() {
+fn each_way_of_choosing_keys_produces_the_expected_distribution() {
     let uniform = chosen(Choice::Uniform, 10);
     assert!(uniform.values().all(|count| (1800..2200).contains(count)), "{uniform:?}");
     let hot = chosen(Choice::Hot { keys: 2, share: Ppm(900_000) }, 10);
@@ -313,7 +313,7 @@ fn edits_use_separate_keys_and_carry_no_context() {
 }
 
 #[test]
-fn added_members_are_new_or_previously_read_and_increments_can_be_negative() {
+fn clients_add_new_or_previously_read_members_and_sometimes_decrement_counters() {
     let mix = Mix { sadd: 1, srem: 1, incr: 1, ..Mix::default() };
     let end = |operation: &Operation, _: usize| match operation.kind {
         Kind::Get => End::Found {

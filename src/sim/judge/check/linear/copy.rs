@@ -4,8 +4,8 @@
 //! The state is a set of sibling values. A put without a context replaces all of these values, as in a plain register.
 //! A put with a context replaces the values that the context covers, and the new value becomes a sibling of the rest. A
 //! delete replaces values in the same way but adds none. A compare-and-set succeeds only if the set contains exactly
-//! the expected value. If it expects the key to have no value, the set must be empty. A get returns exactly the values
-//! in the set. A history without contexts is judged as a register history.
+//! the expected value, or is empty when no value is expected. A get returns exactly the values in the set. A history
+//! without contexts is judged as a register history.
 //!
 //! Versions are identified by their values. If a value is written twice, the judgement is reliable only for histories
 //! in which contexts do not matter.
@@ -105,9 +105,9 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (OneCopy, Vec<Span
     (copy, spans)
 }
 
-/// Returns, for each context, the versions in the response that supplied the context and in the earlier responses on
-/// which the context builds. A write that timed out has no dot in the history, so the only evidence that a context
-/// covers the write is a read that returns its value.
+/// Maps each context to the versions in the response that supplied it and in the earlier responses that it builds on. A
+/// write that timed out has no dot in the history, so the only evidence that a context covers the write is a read that
+/// returns its value.
 fn shown<'a>(
     operations: &[&'a Operation],
     versions: &BTreeMap<&Bytes, Version>,
@@ -179,8 +179,7 @@ impl OneCopy {
         }
     }
 
-    /// Records which versions the operations read and which versions their contexts covered, along with the start time
-    /// of the last operation that read each version.
+    /// Records which versions were read or were covered by a context, and when the last read of each version started.
     fn learn(&mut self, spans: &[Span<Op>]) {
         let (mut covered, mut shown) = (Clock::EMPTY, BTreeSet::new());
         for span in spans {

@@ -137,8 +137,8 @@ pub fn read(cluster: ClusterId, operations: &[&Operation]) -> (Register, Vec<Spa
 
 impl Register {
     /// Returns a delete for each value that may have expired. Like an unanswered write, such a delete may take effect
-    /// at any time after the value's lifetime ends, or never. A value gets no such delete if a conditional write is
-    /// known to have replaced it.
+    /// at any time after the value's lifetime ends, or never. Skips any value that a conditional write is known to have
+    /// replaced.
     fn expiries(&mut self, operations: &[&Operation], spans: &[Span<Op>]) -> Vec<Span<Op>> {
         let replaced = spans.iter().filter_map(|span| match span.op {
             Op::Write { condition: Some(Condition::Is(Some(at))), made: Some(_), .. } => {
@@ -170,8 +170,8 @@ impl Register {
         number
     }
 
-    /// Returns the revision in a response and the key's value at that revision. Returns `None` if the response shows
-    /// only that the key has no value and no tombstone.
+    /// Returns the revision that a response reports, along with the key's value at that revision. Returns `None` if the
+    /// response shows only that the key has no value and no tombstone.
     fn seen(&mut self, cluster: ClusterId, operation: &Operation) -> Option<(u64, Value)> {
         match &operation.result {
             End::Found { values, context, .. } => {

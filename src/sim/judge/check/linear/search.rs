@@ -1,5 +1,5 @@
 //! The search for a linearization: an order in which a single copy could have executed all the operations with the same
-//! results, and in which each operation precedes any that started after it completed.
+//! results, and in which operations that do not overlap keep their real-time order.
 //!
 //! The algorithm of Wing and Gong ("Testing and Verifying Concurrent Objects", 1993) searches by backtracking. Lowe's
 //! version ("Testing for Linearizability", 2017) also memoises visited configurations and applies operations *just in
@@ -38,7 +38,7 @@ pub trait Object {
     /// Returns the initial state.
     fn start(&self) -> Self::State;
 
-    /// Returns the state after `op`; `None` if a copy in `state` could not have returned the recorded result.
+    /// Returns the state after `op`, or `None` if a copy in `state` could not have returned the recorded result.
     fn apply(&mut self, op: &Self::Op, state: Self::State) -> Option<Self::State>;
 
     /// Returns whether `op` never changes the state.
@@ -62,7 +62,7 @@ pub trait Object {
 pub struct Span<Op> {
     pub op: Op,
     pub start: u64,
-    /// The end time; `None` if the operation may take effect at any time after its start, or never.
+    /// The end time, or `None` if the operation may take effect at any time after its start, or never.
     pub end: Option<u64>,
 }
 

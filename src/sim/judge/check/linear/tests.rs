@@ -111,7 +111,7 @@ const KNOWN: &[(&str, Held, &[Line])] = &[
         ],
     ),
     (
-        "a lost update: siblings, although the second write replaced the first",
+        "a read returns siblings even though the second write replaced the first",
         Held::Broken,
         &[(0, "put 1", 1, 2), (1, "put 2", 3, 4), (2, "get 1 2", 5, 6)],
     ),
@@ -178,7 +178,7 @@ fn histories_with_known_verdicts_are_judged_correctly() {
     }
 }
 
-/// With contexts, concurrent versions coexist as siblings, and a single copy returns all of them.
+/// With contexts, concurrent versions coexist as siblings, and the single-copy model returns all of them.
 #[test]
 fn contexts_determine_what_a_write_replaces() {
     let dot = |counter| Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter };

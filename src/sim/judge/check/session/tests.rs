@@ -89,7 +89,7 @@ fn independent_sessions_do_not_constrain_each_other() {
     assert_eq!(broken([put(1, "a", 1), get(2, "a", &[]), get(2, "b", &[]), get(3, "a", &[1])].into()), []);
 }
 
-/// Each history violates one session guarantee, and hence also causal consistency, which implies all four.
+/// Each history violates one session guarantee, and hence also causal consistency, which implies all four guarantees.
 #[test]
 fn each_guarantee_can_be_violated_in_isolation() {
     for (guarantee, history) in [

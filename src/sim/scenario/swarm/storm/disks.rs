@@ -19,7 +19,7 @@ use crate::sim::scenario::swarm::storm::faults::start_of;
 /// A function that draws the settings specific to one kind of fault.
 type Details = fn(&mut Stream) -> String;
 
-/// Each kind of fault, the percentage of storms that use it, and its settings.
+/// The fault kinds, each with its settings and the percentage of storms that use it.
 const KINDS: [(&str, u32, Details); 3] = [
     ("full", 20, |draws| format!(", free = {}", log(draws, 0, 4_000))),
     ("error", 15, |draws| {

@@ -90,7 +90,7 @@ pub fn start_of(fault: &Value) -> Option<u64> {
     Some(Duration::parse(at.as_str()?)?.as_millis())
 }
 
-/// Returns a blow's faults in TOML, one per line. `left` is the time from `at` to the end of the run.
+/// Returns a blow's faults as TOML, one per line. `left` is the time from `at` to the end of the run.
 fn describe(blow: Blow, at: u64, left: u64, nodes: u64, draws: &mut Stream) -> String {
     let mut order: Vec<String> = (1..=nodes).map(|node| format!("n{node}")).collect();
     draws.shuffle(&mut order);

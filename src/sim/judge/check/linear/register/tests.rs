@@ -96,12 +96,12 @@ fn histories_of_strong_keys_are_judged_correctly() {
             &[("put a", 1, 2, 3), ("put x", 3, 0, 0), ("put b if 3", 4, 5, NO), ("put c", 6, 7, 9)],
         ),
         (
-            "a write without a response cannot have taken effect before a read",
+            "a later read shows that an unanswered write cannot explain a rejection",
             Held::Broken,
             &[("put a", 1, 2, 3), ("put x", 3, 0, 0), ("put b if 3", 4, 5, NO), ("get a", 6, 7, 3)],
         ),
         (
-            "a delete without a response takes effect once",
+            "an unanswered delete takes effect twice",
             Held::Broken,
             &[("put a", 1, 2, 3), ("del", 1, 0, 0), ("get", 3, 4, 5), ("put b", 5, 6, 7), ("get", 7, 8, 9)],
         ),
