@@ -95,7 +95,7 @@ bench-lifecycle part number="":
     cargo build --release --bin kvnode
     benches/lifecycle.py {{part}} {{number}}
 
-# If `ten` is 10000, todc-utils takes minutes to check the history of ten clients on one key.
+# `ten` is the length of the history in which ten clients share one key. At 10000, todc-utils needs minutes.
 # Compare the linearizability checker with the todc-utils crate. Runs alternate between the two checkers.
 bench-lin rounds="3" ten="1000":
     cargo bench --bench linear -- {{rounds}} {{ten}}

@@ -346,6 +346,17 @@ impl Siblings {
         }
     }
 
+    /// Replaces an actor's counter part with `earlier`, which must be an earlier part by the same actor.
+    pub(in crate::causal) fn rewind(&mut self, earlier: &TypedPart) {
+        let is_successor = |part: &&mut TypedPart| {
+            matches!(part.content, PartContent::Counted(_))
+                && (part.dot.actor, &part.field) == (earlier.dot.actor, &earlier.field)
+        };
+        if let Some(part) = self.parts.iter_mut().find(is_successor) {
+            *part = earlier.clone();
+        }
+    }
+
     /// Returns the version with the latest stamp, which may be a tombstone. Ties go to the largest dot, so every
     /// replica chooses the same version.
     pub fn last_written(&self) -> Option<&Version> {

@@ -229,9 +229,9 @@ fn two_paused_nodes_do_not_declare_healthy_members_down() {
     assert!((0..5).all(|by| (0..5).all(|node| !party.down(by, node))));
 }
 
-/// Nodes 0 and 1 receive messages only from each other and start rounds at half the usual rate. The delay is too short
-/// to count as a pause. All other nodes appear silent to nodes 0 and 1, but these two wait longer than usual before
-/// making an accusation, because late rounds are a symptom of poor health.
+/// Nodes 0 and 1 receive messages only from each other and start rounds at half the usual rate. The gap between rounds
+/// is too short to count as a pause. All other nodes appear silent to nodes 0 and 1, but these two wait longer than
+/// usual before making an accusation, because late rounds are a symptom of poor health.
 #[test]
 fn slow_nodes_wait_longer_before_accusing() {
     let silent_for = |slow: bool| {

@@ -32,7 +32,7 @@ pub fn doublings(members: usize) -> u32 {
 /// Returns how many times a rumour is repeated in a cluster of size `members`: `per_doubling` times for each doubling
 /// of the cluster size.
 fn times(per_doubling: u8, members: usize) -> u8 {
-    per_doubling * u8::try_from(doublings(members)).expect("a 64-bit number has at most 64 doublings")
+    per_doubling * u8::try_from(doublings(members)).expect("the bit length of a usize is at most 64")
 }
 
 impl Rumours {

@@ -281,7 +281,12 @@ impl Hints {
             let deadline = ctx.now.mono + ctx.config.consistency.timeout;
             let op = ctx.begin_op(deadline);
             self.handoffs.insert(op, Handoff { deadline, target, to, key: key.clone(), version });
-            replica.send_stored(to, Message::Store { op, key, siblings, early: false }, ctx);
+            let is_withheld = replica.withholds(&key, &siblings);
+            let store = Message::Store { op, key, siblings, early: false };
+            match is_withheld {
+                true => replica.reply_when_durable(replica.store.appended(), to, store),
+                false => ctx.send(to, store),
+            }
         }
     }
 

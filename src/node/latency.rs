@@ -94,6 +94,8 @@ pub struct Foreground {
     timed_out: bool,
     /// Whether this node has sent or received a transfer page in this round.
     has_transferred: bool,
+    /// Whether this node sent or received a transfer page in the previous round.
+    had_transferred: bool,
     /// Whether the previous round had enough requests to measure their latency.
     has_clients: bool,
 }
@@ -126,8 +128,8 @@ impl Foreground {
     /// either client requests are now much slower than in quiet periods, or this is the first page and the node has
     /// clients. The effect on clients takes a while to measure, so a transfer starts slowly if clients are active.
     pub fn note_transfer(&mut self) -> bool {
-        let is_first = !core::mem::replace(&mut self.is_busy, true);
-        self.has_transferred = true;
+        let is_first = !self.has_transferred && !self.had_transferred;
+        (self.is_busy, self.has_transferred) = (true, true);
         is_first && self.has_clients || self.is_strained()
     }
 
@@ -143,7 +145,8 @@ impl Foreground {
     /// Starts a round. `is_busy` must be true if background work is in progress during the round.
     pub fn begin_round(&mut self, is_busy: bool) {
         self.has_clients = core::mem::take(&mut self.recent).seen >= ENOUGH;
-        self.is_busy = is_busy | core::mem::take(&mut self.has_transferred);
+        self.had_transferred = core::mem::take(&mut self.has_transferred);
+        self.is_busy = is_busy || self.had_transferred;
     }
 }
 

@@ -5,7 +5,7 @@
 //! growing. The node's latest response time indicates the length of that queue. A coordinator uses this measurement in
 //! two ways:
 //!
-//! - A request that needs only one replica avoids any replica that *lags* (like Cassandra's dynamic snitch).
+//! - A request that needs only one replica avoids any replica that *lags*. (Cassandra's dynamic snitch is similar.)
 //! - A request that is probably still in the queue is not resent, because a duplicate would only lengthen the queue.
 
 use alloc::collections::BTreeMap;

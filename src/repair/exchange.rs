@@ -20,6 +20,7 @@
 //!
 //! Every message is bounded in size; whatever does not fit is deferred to the next round.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -28,6 +29,7 @@ use crate::base::id::{OpId, Slot};
 use crate::base::limits::{KEY_MAX, SLOTS};
 use crate::base::rng::Stream;
 use crate::causal::dot::SERIES_MAX;
+use crate::causal::siblings::Siblings;
 use crate::repair::merkle::{Forest, GROUPS, LEAVES, slots_of};
 use crate::repair::page::{KEYS_MAX, Page, Span};
 use crate::repair::refetch::{Content, Part};
@@ -244,6 +246,15 @@ pub fn next_leaves(forest: &Forest, max: usize, roots: &mut Vec<(Slot, u64)>) ->
 }
 
 impl Exchange {
+    /// Returns the stored data in a page, or nothing for any other message.
+    pub fn entries(&self) -> &[(Bytes, Arc<Siblings>)] {
+        match self {
+            Exchange::Content { content, .. }
+            | Exchange::Transferred { page: TransferPage { content, .. }, .. } => &content.entries,
+            _ => &[],
+        }
+    }
+
     /// Returns the last slot in a `Leaves` message, or `None` for any other message.
     pub fn last_slot(&self) -> Option<Slot> {
         let Exchange::Leaves(leaves) = self else { return None };

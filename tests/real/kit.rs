@@ -20,7 +20,7 @@ impl Scratch {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("kvnode-test-{}-{number}", std::process::id()));
-        fs::create_dir(&path).expect("a new directory");
+        fs::create_dir(&path).expect("the directory should be created");
         Scratch(path)
     }
 }
@@ -54,7 +54,7 @@ pub struct Node {
 impl Node {
     /// Writes a node's configuration file, including the extra settings in `more`. Does not start the node.
     pub fn new(folder: PathBuf, client: u16, peer: u16, seeds: &[u16], more: &str) -> Node {
-        fs::create_dir_all(&folder).expect("a new directory");
+        fs::create_dir_all(&folder).expect("the directory should be created");
         let seeds: Vec<String> = seeds.iter().map(|port| format!("'127.0.0.1:{port}'")).collect();
         let text = format!(
             "cluster = 'test'\ndata = '{}'\nclient = '127.0.0.1:{client}'\npeer = '127.0.0.1:{peer}'\n\
@@ -64,7 +64,7 @@ impl Node {
             seeds.join(", "),
             seeds.len(),
         );
-        fs::write(folder.join("node.toml"), text).expect("a new file");
+        fs::write(folder.join("node.toml"), text).expect("the file should be created");
         let local = |port| SocketAddr::from(([127, 0, 0, 1], port));
         Node { folder, client: local(client), peer: local(peer), process: None }
     }
@@ -83,7 +83,8 @@ impl Node {
         let log = File::options().create(true).append(true).open(self.folder.join("log"));
         let mut command = kvnode(&["serve", "--config"]);
         adjust(command.arg(self.folder.join("node.toml")));
-        self.process = Some(command.stderr(log.expect("a log")).spawn().expect("kvnode starts"));
+        self.process =
+            Some(command.stderr(log.expect("the log file should open")).spawn().expect("kvnode starts"));
     }
 
     pub fn log(&self) -> String {
@@ -91,31 +92,33 @@ impl Node {
     }
 
     pub fn kill(&mut self) {
-        let mut process = self.process.take().expect("it runs");
-        process.kill().expect("SIGKILL");
-        process.wait().expect("it ends");
+        let mut process = self.process.take().expect("the node should be running");
+        process.kill().expect("the node should accept SIGKILL");
+        process.wait().expect("the node should exit");
     }
 
     /// Sends a signal, such as `-STOP`, to the process.
     pub fn signal(&self, name: &str) {
-        let pid = self.process.as_ref().expect("it runs").id().to_string();
+        let pid = self.process.as_ref().expect("the node should be running").id().to_string();
         assert!(Command::new("kill").args([name, &pid]).status().expect("kill starts").success());
     }
 
     /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> ExitStatus {
         self.signal("-TERM");
-        wait(&mut self.process.take().expect("it runs"))
+        wait(&mut self.process.take().expect("the node should be running"))
     }
 
     pub fn is_running(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| process.try_wait().expect("a child process").is_none())
+        self.process
+            .as_mut()
+            .is_some_and(|process| process.try_wait().expect("the exit status should be readable").is_none())
     }
 
     /// Connects to the node, retrying until the connection succeeds.
     pub fn connect(&self) -> Client {
         let stream = eventually("a connection", || TcpStream::connect(self.client).ok());
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("the socket should be usable");
         Client { stream: BufReader::new(stream) }
     }
 
@@ -159,18 +162,18 @@ pub fn refused(node: &Node) -> Output {
     let config = node.folder.join("node.toml");
     let mut process = kvnode(&["serve", "--config"]).arg(config).spawn().expect("kvnode starts");
     let deadline = Instant::now() + PATIENCE;
-    while process.try_wait().expect("a child process").is_none() {
+    while process.try_wait().expect("the exit status should be readable").is_none() {
         if Instant::now() > deadline {
             let _ends = process.kill();
         }
         thread::sleep(Duration::from_millis(10));
     }
-    process.wait_with_output().expect("its output")
+    process.wait_with_output().expect("the output should be readable")
 }
 
 /// Waits for `process` to exit.
 pub fn wait(process: &mut Child) -> ExitStatus {
-    eventually("a process to exit", || process.try_wait().expect("a child process"))
+    eventually("a process to exit", || process.try_wait().expect("the exit status should be readable"))
 }
 
 /// Retries `attempt` until it yields a value, and returns that value.
@@ -197,8 +200,11 @@ pub fn held(client: &mut Client, key: &str) -> Vec<Value> {
 
 /// Returns the names and contents of all files in `folder`.
 pub fn contents(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let entries = fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry").path());
-    let mut files: Vec<_> = entries.map(|path| (path.clone(), fs::read(&path).expect("a file"))).collect();
+    let entries = fs::read_dir(folder)
+        .expect("the directory should be readable")
+        .map(|entry| entry.expect("the entry should be readable").path());
+    let mut files: Vec<_> =
+        entries.map(|path| (path.clone(), fs::read(&path).expect("the file should be accessible"))).collect();
     files.sort();
     files
 }
@@ -256,7 +262,7 @@ impl Client {
     /// Connects to a node. Returns `None` if the node refuses the connection.
     pub fn open(address: SocketAddr) -> Option<Client> {
         let stream = TcpStream::connect(address).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("the socket should be usable");
         Some(Client { stream: BufReader::new(stream) })
     }
 }
@@ -265,7 +271,7 @@ impl<S: Read + Write> Client<S> {
     /// Sends a command and reads its reply.
     pub fn call<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Value {
         self.send(args);
-        self.receive().expect("a reply")
+        self.receive().expect("the node should reply")
     }
 
     /// Like `call`, but returns `None` if the node closes the connection instead of replying.
@@ -300,7 +306,7 @@ impl<S: Read + Write> Client<S> {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let body = line.trim_end();
-        let number = || body[1..].parse::<i64>().expect("a number");
+        let number = || body[1..].parse::<i64>().expect("the value should be a number");
         Ok(match body.as_bytes()[0] {
             b'+' => Value::from(&body[1..]),
             b'-' => Value::from(body),

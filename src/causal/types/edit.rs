@@ -111,6 +111,18 @@ impl<V: Value> SiblingsOf<V> {
         }
     }
 
+    /// Returns the result of `edit`, which produced `dot` and these siblings, including the increments that other
+    /// replicas have `reported`. Later increments by the same actor are left out. Otherwise, two increments through one
+    /// coordinator could return the same number.
+    pub fn counted_with(&self, reported: &Siblings, dot: Dot, edit: &Edit) -> i64 {
+        let mut merged = self.to_owned();
+        merged.join(reported);
+        if let Some(own) = self.parts().iter().find(|part| part.dot == dot) {
+            merged.rewind(own);
+        }
+        merged.counted(edit)
+    }
+
     /// Returns the value that an increment starts from: either the counter's value or an integer assigned by a client.
     fn integer_at(&self, field: Option<&Bytes>) -> i64 {
         let numbers = self.leaves(field).into_iter().filter_map(|leaf| match leaf {

@@ -201,8 +201,8 @@ fn given_up(
         // to respond is sufficient evidence.
         let is_gone = match orders.get(&node) {
             Some(Order::Leave) => !view.usable(node),
-            // The data of a node that has already left is abandoned only if several observers agree that the node is
-            // down. Otherwise, even a brief pause would cause its data to be abandoned.
+            // If a node has already left, the cluster abandons its data only when several observers agree that the node
+            // is down. Otherwise, even a brief pause would lose that data.
             Some(Order::ForceLeave) if is_awaited(node, placement) => view.is_down(node),
             Some(Order::ForceLeave) => !view.usable(node) || is_silent(node, view.generation(node)),
             Some(Order::Join) | None => false,

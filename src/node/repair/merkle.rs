@@ -113,7 +113,8 @@ pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Contex
 }
 
 /// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops after sending [`BATCH_BYTES`],
-/// leaving the remaining keys for the next round.
+/// leaving the remaining keys for the next round. Also skips the keys that the replica
+/// [withholds](Replica::withholds).
 pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Context) {
     let mut bytes = 0;
     for key in keys {
@@ -122,11 +123,11 @@ pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Cont
         }
         if let Ok(siblings) = replica.store.load(key, ctx.disk)
             && !siblings.is_empty()
+            && !replica.withholds(key, &siblings)
         {
             bytes += siblings.value_bytes();
             let siblings = Arc::new(siblings);
-            let message = Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false };
-            replica.send_stored(to, message, ctx);
+            ctx.send(to, Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false });
         }
     }
 }

@@ -153,20 +153,12 @@ impl Repair {
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
                     if let Some(content) = self.gather(part, &shared, replica, ctx) {
-                        replica.send_stored(
-                            from,
-                            Message::exchange(Exchange::Content { layout, content }),
-                            ctx,
-                        );
+                        replica.send_page(from, Exchange::Content { layout, content }, ctx);
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
                     if let Some(page) = self.supply(pass, part, wanted, &shared, replica, ctx) {
-                        replica.send_stored(
-                            from,
-                            Message::exchange(Exchange::Transferred { layout, page }),
-                            ctx,
-                        );
+                        replica.send_page(from, Exchange::Transferred { layout, page }, ctx);
                     }
                 }
                 Action::Receive(page) => self.rebuild.on_page(from, page, replica, ctx),
@@ -263,7 +255,8 @@ fn missing(covered: &Part, replica: &Replica, ctx: &Context) -> Vec<Part> {
 mod tests {
     use super::*;
     use crate::base::id::{Generation, NodeId};
-    use crate::causal::dot::Dot;
+    use crate::base::time::WallTime;
+    use crate::causal::siblings::Siblings;
     use crate::disk::{Disk, FileKind, FileName};
     use crate::node::identity::Memory;
     use crate::node::replica::store::Store;
@@ -320,20 +313,25 @@ mod tests {
         slots.insert(slot_of(&key));
         let wanted = Wanted::new(slots, Slot(0), None, 4);
         let (layout, part) = (layout.number(), transfer::everything());
+        let spare = bench.replica.numbering.life().spare();
+        let mut siblings = Siblings::default();
+        // A comparison skips the key until its next round, whereas a page waits for the disk.
         let requests = [
-            Exchange::Want { slot: slot_of(&key), keys: alloc::vec![key.clone()] },
-            Exchange::Refetch { layout, part: part.clone() },
-            Exchange::Transfer { layout, pass: OpId(1), part, wanted },
+            (Exchange::Want { slot: slot_of(&key), keys: alloc::vec![key.clone()] }, 0),
+            (Exchange::Refetch { layout, part: part.clone() }, 1),
+            (Exchange::Transfer { layout, pass: OpId(1), part, wanted }, 1),
         ];
-        for request in requests {
+        for (request, waiting) in requests {
+            let dot = siblings.write(spare, &siblings.clock().clone(), WallTime(0), Some("value".into()));
             bench.act(|replica, ctx| {
-                let position = replica.store.save(&key, None, &written("value"), ctx.disk);
-                let dot = Dot { actor: replica.numbering.life().spare(), counter: 1 };
+                let position = replica.store.save(&key, None, &siblings, ctx.disk);
                 replica.note_numbered(dot, position.expect("the disk has space"));
-                repair.on_exchange(sender, request.clone(), replica, ctx);
+                (0..2).for_each(|_| repair.on_exchange(sender, request.clone(), replica, ctx));
             });
-            assert_eq!(bench.sent(), [], "the reply to {request:?} must wait for the disk");
-            assert_eq!(bench.sync().len(), 1, "the reply to {request:?} must follow the sync");
+            assert_eq!(bench.sent(), [], "the reply to {request:?} must not precede the sync");
+            assert_eq!(bench.sync().len(), waiting, "{request:?}");
+            bench.act(|replica, ctx| repair.on_exchange(sender, request.clone(), replica, ctx));
+            assert_eq!(bench.sent().len(), 1, "after the sync, {request:?} must be answered immediately");
         }
     }
 

@@ -41,6 +41,7 @@ use crate::node::replica::queue::{DurableQueue, Pending};
 use crate::node::replica::store::{Merged, Store, StoreError};
 use crate::node::timer::Timer;
 use crate::quorum::write::Ack;
+use crate::repair::exchange::Exchange;
 use crate::ring::token::slot_of;
 use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicket};
 
@@ -59,6 +60,8 @@ pub struct Replica {
     jobs: JobPace,
     /// The log position of the latest write by this node's spare actor.
     last_spare: Position,
+    /// The log position for which the latest withheld page had to wait.
+    waiting_page: Position,
     /// Whether the disk was full after the last step.
     was_full: bool,
     /// Whether the newest log contains the notes that no other replica can restore.
@@ -68,7 +71,7 @@ pub struct Replica {
 impl Replica {
     pub fn new(store: Store, numbering: Numbering, completeness: Completeness) -> Replica {
         let (queue, jobs) = (DurableQueue::default(), JobPace::default());
-        let last_spare = Position::default();
+        let (last_spare, waiting_page) = Default::default();
         Replica {
             store,
             numbering,
@@ -76,6 +79,7 @@ impl Replica {
             queue,
             jobs,
             last_spare,
+            waiting_page,
             was_full: false,
             are_notes_logged: false,
         }
@@ -100,7 +104,7 @@ impl Replica {
             Ok(Merged { position, changed, beside, .. }) if op != NO_REPLY => {
                 ctx.out.facts.extend((!changed).then_some(Fact::DataKnown));
                 let is_complete = self.completeness.is_complete(slot_of(key), ctx);
-                if early && is_complete {
+                if early && is_complete && !beside.as_ref().is_some_and(|held| self.withholds(key, held)) {
                     ctx.send(from, Message::Stored { op, ack: Some(Ack::InMemory), beside: beside.clone() });
                 }
                 // The reply is deferred even if nothing has changed, because the stored data may not be durable yet.
@@ -215,20 +219,24 @@ impl Replica {
         }
     }
 
-    /// Returns whether any write by this node's spare actor has yet to reach the disk. Such a write must not leave the
-    /// node. Otherwise, a crash could leave the node with no record of a write that other nodes have. The node's next
-    /// write to the same key would then either need another spare actor or wrongly claim to replace the lost write.
-    pub fn withholds(&self) -> bool {
+    /// Returns whether a key's `siblings` may include a write by this node's spare actor that is not on disk yet. Such
+    /// a write must not leave the node. Otherwise, a crash could leave the node with no record of a write that other
+    /// nodes have. The node's next write to the key would then either need another spare actor or wrongly claim to
+    /// replace the lost write.
+    pub fn withholds(&self, key: &[u8], siblings: &Siblings) -> bool {
         self.last_spare > self.store.engine.durable()
+            && !self.store.is_durable(key)
+            && siblings.clock().of_life(self.numbering.life().spare()).next().is_some()
     }
 
-    /// Sends a message that contains stored data, waiting for the disk first if the replica
-    /// [withholds](Replica::withholds) a write. Drops the message if it would have to wait in a full queue.
-    pub fn send_stored(&mut self, to: NodeId, message: Message, ctx: &mut Context) {
-        if !self.withholds() {
-            ctx.send(to, message);
-        } else if !self.is_backlogged(to, ctx) {
-            self.reply_when_durable(self.store.appended(), to, message);
+    /// Sends a page of stored data. If the replica [withholds](Replica::withholds) one of the entries, the page waits
+    /// for the disk. Pages are large and their requests are retried, so the page is dropped if another is waiting.
+    pub fn send_page(&mut self, to: NodeId, page: Exchange, ctx: &mut Context) {
+        if !page.entries().iter().any(|(key, siblings)| self.withholds(key, siblings)) {
+            ctx.send(to, Message::exchange(page));
+        } else if self.waiting_page <= self.store.engine.durable() {
+            self.waiting_page = self.store.appended();
+            self.reply_when_durable(self.waiting_page, to, Message::exchange(page));
         }
     }
 

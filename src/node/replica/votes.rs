@@ -139,7 +139,7 @@ mod tests {
         }
     }
 
-    /// Before it lost its disk, the node may have accepted a state or promised to ignore other ballots.
+    /// Before it lost its disk, the node may have accepted a state or promised to reject lower ballots.
     #[test]
     fn a_replica_with_a_new_disk_does_not_vote_until_it_has_received_the_slot() {
         let mut bench = Bench::new(3);

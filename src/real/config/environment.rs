@@ -143,6 +143,14 @@ mod tests {
     }
 
     #[test]
+    fn every_knob_of_consistency_is_a_setting() {
+        // The default for `timeout` is set by `limits.request_timeout`.
+        for name in crate::node::consistency::Options::NAMES.iter().filter(|name| **name != "timeout") {
+            assert!(OTHER_SETTINGS.contains(&format!("replication.{name}").as_str()), "{name}");
+        }
+    }
+
+    #[test]
     fn every_setting_has_an_environment_variable() {
         let text = of(&[]).text;
         let settings = explain(&text, &Overrides::default()).expect("the configuration is valid");

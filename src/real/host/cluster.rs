@@ -95,8 +95,8 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
     })
 }
 
-/// Returns what each node would gain and lose if the orders were executed. The sizes assume that all slots hold the
-/// same amount of data.
+/// Returns what each node would gain and lose if the changes in `orders` were applied. The sizes assume that all slots
+/// hold the same amount of data.
 fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), status: &Status) -> Value {
     let count =
         |wanted: &dyn Fn(Slot) -> bool| (0..SLOTS).map(Slot).filter(|&slot| wanted(slot)).count() as u64;

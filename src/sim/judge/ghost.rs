@@ -119,7 +119,7 @@ impl Ghost {
         self.harms.iter().any(|harm| harm.node == node)
     }
 
-    /// Records that a fault has damaged the disk that belongs to `node`.
+    /// Records that a fault has damaged `node`'s disk.
     pub fn note_bad_disk(&mut self, node: usize) {
         self.bad_disks.insert(node);
     }
@@ -325,8 +325,8 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
     stores.collect()
 }
 
-/// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store has it
-/// too.
+/// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store also
+/// has it.
 fn hints(
     remains: &mut [(usize, Remains)],
     live: &mut BTreeMap<usize, Option<Remains>>,
@@ -335,8 +335,8 @@ fn hints(
     for (number, remains) in remains {
         let readable = live.get_mut(number).map(|live| live.as_mut().map(Remains::hints).unwrap_or_default());
         for (target, key, clock) in remains.hints() {
-            let is_same = |other: &(NodeId, Bytes, Clock)| {
-                other.0 == target && other.1 == key && other.2.descends(&clock)
+            let is_same = |(to, of, held): &(NodeId, Bytes, Clock)| {
+                (*to, of) == (target, &key) && held.descends(&clock)
             };
             if readable.as_ref().is_none_or(|readable| readable.iter().any(is_same)) {
                 hinted.entry(key).or_default().push(clock);

@@ -93,7 +93,7 @@ struct Step {
 #[derive(Clone, Debug, Hash)]
 pub struct Host {
     pub node: Option<Core>,
-    /// The sender details for the running node's frames.
+    /// The identity that the running node includes in each frame that it sends.
     pub sender: Option<Sender>,
     /// The final state of a node that has shut down cleanly and has not been restarted.
     pub closed: Option<Core>,

@@ -436,5 +436,6 @@ fn a_replica_reports_concurrent_increments_when_an_increment_arrives_out_of_orde
     edit(&mut second, by(1), &top(Update::Count(2)));
     let beside =
         merged(&other, &second).beside(&first).expect("the first increment has not seen the other actor");
-    assert_eq!(merged(&first, &beside).counted(&top(Update::Count(1))[0]), 13);
+    let result = first.counted_with(&beside, first.parts()[0].dot, &top(Update::Count(1))[0]);
+    assert_eq!(result, 11, "the result must include the other actor's increment but not the later one");
 }

@@ -235,8 +235,7 @@ impl Writes {
     /// Sends a write to the other nodes, unless its siblings may include a version that the replica
     /// [withholds](Replica::withholds). In that case, the write must reach this node's own disk first.
     fn send_out(&mut self, op: OpId, mut write: Box<WriteOp>, replica: &Replica, ctx: &mut Context) {
-        let has_spare = || write.siblings.clock().of_life(replica.numbering.life().spare()).next().is_some();
-        if !(write.source == Source::Data && replica.withholds() && has_spare()) {
+        if write.source == Source::Hints || !replica.withholds(&write.key, &write.siblings) {
             return self.spread(op, write, ctx);
         }
         write.is_held_back = true;
@@ -320,12 +319,12 @@ impl Writes {
             ctx.end_wait(op, write.late);
             write.tally = write.tally.moved(route.replicas(), demands);
             write.is_held_back = false;
-            if write.source == Source::Data && placement.owns(ctx.me(), route.slot) {
-                self.send_out(op, write, replica, ctx);
+            let source = write.source;
+            self.send_out(op, write, replica, ctx);
+            if source == Source::Data {
+                // If this node is no longer a replica, the reply only releases a write that is being held back.
                 let reply = Message::Stored { op, ack: Some(Ack::OnDisk), beside: None };
                 replica.reply_when_durable(replica.store.appended(), ctx.me(), reply);
-            } else {
-                self.spread(op, write, ctx);
             }
         }
     }

@@ -132,11 +132,7 @@ impl WriteOp {
 
     pub fn written(&self, cluster: ClusterId) -> Outcome {
         let result = match (&self.kind, &self.beside) {
-            (WriteKind::Count(edit), Some(beside)) => {
-                let mut merged = (*self.siblings).clone();
-                merged.join(&**beside);
-                merged.counted(edit)
-            }
+            (WriteKind::Count(edit), Some(beside)) => self.siblings.counted_with(beside, self.dot, edit),
             _ => self.result,
         };
         Outcome::Written {

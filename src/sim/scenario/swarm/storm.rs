@@ -19,11 +19,10 @@ use super::draft::Draft;
 use super::draws::{between, log, log_span, number, percent, pick, share, span};
 use crate::base::rng::Stream;
 use crate::base::time::Duration;
+use crate::node::consistency::Options;
 
 /// The percentage of seeds that produce a storm.
 const SHARE: u32 = 90;
-/// The settings that let a client group override the cluster's consistency levels.
-const LEVELS: [&str; 7] = ["r", "w", "pr", "pw", "dw", "zones", "sloppy"];
 const PLAIN: &[&str] = &["get", "update", "put", "add", "delete", "recreate", "stale"];
 const TYPED: &[&str] = &["incr", "sadd", "srem", "clash"];
 const STRONG: &[&str] = &["strong", "getset", "lock"];
@@ -67,9 +66,9 @@ pub fn focus_clients(draft: &mut Draft, duration: Duration, size: &Size) {
     let operations = operations / groups.len() as u64;
     for group in groups.iter_mut().filter_map(Value::as_table_mut) {
         group.retain(|key, _| !["stop", "rate", "choice"].contains(&key));
-        group.retain(|key, _| !(has_defaults && LEVELS.contains(&key)));
+        group.retain(|key, _| !(has_defaults && is_level(key)));
         if !has_defaults && percent(&mut draws, 60) {
-            group.retain(|key, _| !LEVELS.contains(&key));
+            group.retain(|key, _| !is_level(key));
             group.extend(levels(&mut draws, size));
         }
         let clients = log(&mut draws, 2, 12);
@@ -106,6 +105,12 @@ fn levels(draws: &mut Stream, size: &Size) -> Table {
         }
     };
     levels
+}
+
+/// Returns whether a client group's setting overrides one of the cluster's consistency levels. A group's `timeout` is
+/// the client's own patience, not the knob of the same name.
+fn is_level(key: &str) -> bool {
+    key != "timeout" && Options::NAMES.contains(&key)
 }
 
 /// Draws weights for a random subset of `actions` that always includes the first action.

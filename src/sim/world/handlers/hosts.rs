@@ -176,7 +176,7 @@ impl World {
             self.trace.word(fact as u64);
             match fact {
                 Fact::MemberDown | Fact::MemberUp => {
-                    self.observations.push(Observation::Believes { host: node })
+                    self.observations.push(Observation::Believes { host: node });
                 }
                 Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
                 Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
@@ -184,7 +184,7 @@ impl World {
                 Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),
                 Fact::ClusterYielded => self.observations.push(Observation::Yielded),
                 Fact::LayoutAdopted | Fact::LayoutsEnded => {
-                    self.observations.push(Observation::Adopted { host: node })
+                    self.observations.push(Observation::Adopted { host: node });
                 }
                 _ => {}
             }
