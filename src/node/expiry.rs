@@ -41,7 +41,8 @@ impl ExpiredKeys {
                 // The key has been overwritten, deleted or moved to other nodes, so its index entry is obsolete.
                 let engine_key = keyspace::expiry_key(until, &key);
                 let _later = replica.store.engine.put(&engine_key, None, ctx.disk);
-            } else if is_first(&key, ctx) {
+            } else if is_first(&key, ctx) && !self.open.values().any(|(open, _)| *open == key) {
+                // A key has one index entry for each of its past expiry times, but one read is enough.
                 let op = ctx.begin_op(deadline);
                 reads.push((op, request(key.clone(), Command::Get { context: None })));
                 self.open.insert(op, (key, deadline));
@@ -128,6 +129,15 @@ mod tests {
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the key was read twice");
+    }
+
+    #[test]
+    fn a_key_with_several_index_entries_is_read_once() {
+        let ((mut bench, _), mut expiry) = (expiring(), ExpiredKeys::default());
+        let earlier = keyspace::expiry_key(WallTime(1), b"key");
+        assert!(bench.act(|replica, ctx| replica.store.engine.put(&earlier, Some(&[]), ctx.disk)).is_ok());
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
     }
 
     #[test]

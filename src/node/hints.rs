@@ -402,9 +402,9 @@ fn heir(target: NodeId, key: &Bytes, placement: &Placement, ctx: &Context) -> Op
     // Each node that loses the slot has its own successor, so the hints for two such nodes go to different successors.
     let (replicas, me) = (placement.replicas(slot).iter().copied(), ctx.me());
     let rank = replicas.clone().filter(|&node| !placement.keeps(node, slot)).position(|node| node == target);
-    let successor =
-        rank.and_then(|rank| replicas.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
     let kept = replicas.filter(|&node| placement.keeps(node, slot));
+    // If several changes overlap, a node may gain the slot in one and lose it in the next.
+    let successor = rank.and_then(|rank| kept.clone().filter(|&node| placement.gains(node, slot)).nth(rank));
     let preferred = successor.into_iter().chain(Some(me).filter(|&me| placement.keeps(me, slot)));
     preferred.chain(kept).find(|&node| ctx.usable(node))
 }
@@ -603,5 +603,24 @@ mod tests {
         bench.act(|replica, ctx| hints.round(replica, ctx));
         let to: BTreeSet<NodeId> = bench.sent().into_iter().map(|(to, _)| to).collect();
         assert!(to.len() == 2 && to.iter().all(|&node| bench.placement.gains(node, slot_of(&key))), "{to:?}");
+    }
+
+    #[test]
+    fn a_hint_never_goes_to_a_node_that_gains_the_slot_and_then_loses_it() {
+        let mut bench = Bench::new(9);
+        let first = bench.placement.layout().clone();
+        let next = |version, n| {
+            let mut layout = Layout::new(version, n, first.members().to_vec()).expect("a valid layout");
+            layout.founding = first.founding;
+            layout
+        };
+        let history = History::from(first.clone()).followed_by(next(2, 4)).expect("two layouts");
+        let history = history.followed_by(next(3, 1)).expect("three layouts");
+        bench.placement = Placement::during(&history, None).expect("no slot has too many replicas");
+        let (key, placement) = (bench.key(false), bench.placement.clone());
+        for &target in placement.replicas(slot_of(&key)) {
+            let to = bench.act(|_, ctx| heir(target, &key, &placement, ctx)).expect("all nodes are up");
+            assert!(placement.keeps(to, slot_of(&key)), "the hint for {target} goes to {to}");
+        }
     }
 }

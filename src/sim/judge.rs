@@ -32,6 +32,7 @@ pub mod stable;
 pub mod steady;
 pub mod vote_ledger;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
@@ -54,6 +55,7 @@ use crate::sim::judge::stable::{StableStorage, host_of};
 use crate::sim::judge::vote_ledger::VoteLedger;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
+use crate::sim::world::disk::SimDisk;
 use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
 use crate::sim::world::handlers::Destruction;
@@ -145,10 +147,27 @@ impl Judge {
             let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.vote_ledger.excuse_keys(&lost.forgotten);
+            self.excuse_last_votes(world, *host, disk);
             self.ghost.note(harm, lost);
             self.note_bad_disk(world, *host);
         }
         allowed
+    }
+
+    /// Excuses the votes of `host` for states that no disk would hold if `disk` replaced that host's disk. No majority
+    /// has accepted such a state, and no repair can restore it.
+    fn excuse_last_votes(&mut self, world: &World, host: usize, disk: &SimDisk) {
+        let mut stores = LazyCell::new(|| {
+            let stores =
+                world.hosts().iter().enumerate().filter_map(|(number, other)| match number == host {
+                    true => remains::after_kill(other, disk.without_unreadable()),
+                    false => remains::after_power_loss(other),
+                });
+            stores.collect::<Vec<_>>()
+        });
+        self.vote_ledger.excuse_unless(host, |key, ballot| {
+            stores.iter_mut().any(|store| store.load(key).is_some_and(|state| state.ballot() >= Some(ballot)))
+        });
     }
 
     /// Records a fault on the disk in `host`. If disks have been swapped, that disk may belong to a different node.
@@ -166,6 +185,7 @@ impl Judge {
             match observation {
                 Observation::Started { host } => {
                     self.stepped(world, *host, 0);
+                    self.ghost.note_started(*host, now);
                     self.ghost.steady.follow(world);
                     self.membership.started(*host, hosts, now);
                     if !self.stable.is_stopped() {
@@ -176,6 +196,7 @@ impl Judge {
                 &Observation::Stepped { host, dropped_hints } => self.stepped(world, host, dropped_hints),
                 Observation::Stopped { host } => {
                     self.ghost.steady.follow(world);
+                    self.ghost.note_stopped(*host, now);
                     self.membership.stopped(*host, hosts, now);
                     // Unsynced writes may have survived a crash, so the disk is reread.
                     if !self.stable.is_stopped() {

@@ -322,12 +322,12 @@ impl Cluster {
 
     /// Returns whether this node should found the cluster even though it is not its own first seed. This fallback
     /// applies when no node is its own first seed, for example because each node lists only the others. The node with
-    /// the lowest ID then founds the cluster, but only after several gossip rounds and only if it has discovered a node
-    /// at every seed address.
+    /// the lowest ID then founds the cluster after several gossip rounds. Every seed must be up, because a seed that
+    /// has gone silent may have founded a cluster in the meantime.
     fn is_elected(&self, me: NodeId) -> bool {
         let mut up = self.view.members().into_iter().filter(|(_, up)| *up).map(|(card, _)| card.node);
         self.forming >= PATIENCE
-            && self.seeds.iter().all(|seed| seed.stranger().is_none())
+            && self.seeds.iter().all(|seed| seed.member().is_some_and(|node| self.view.usable(node)))
             && up.next() == Some(me)
     }
 
@@ -631,6 +631,22 @@ mod tests {
         assert_eq!((history.newest().version, history.newest().members().len()), (1, 2));
         bench.shared.config.seeds = alloc::vec![card(2).address];
         assert_eq!(found(&mut cluster, &mut bench), None, "only the first seed may found the cluster");
+    }
+
+    #[test]
+    fn a_node_is_elected_founder_only_while_its_seeds_are_up() {
+        for is_silent in [false, true] {
+            let mut bench = Bench::new(1);
+            bench.shared.config.seeds = alloc::vec![card(2).address];
+            let mut cluster = founder(&mut bench, 1);
+            meet(&mut cluster, &mut bench, 2, LayoutId::default());
+            for _ in 0..if is_silent { 100 } else { 0 } {
+                bench.pass(bench.shared.config.gossip_every);
+                cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
+            }
+            let has_founded = (0..=PATIENCE).any(|_| found(&mut cluster, &mut bench).is_some());
+            assert_eq!(has_founded, !is_silent);
+        }
     }
 
     /// A founder that has lost its disk must not found a second cluster alongside the existing one.

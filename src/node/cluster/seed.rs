@@ -28,6 +28,10 @@ impl Seed {
         }
     }
 
+    pub fn member(&self) -> Option<NodeId> {
+        self.member
+    }
+
     /// Returns this seed's address if no known member has that address.
     pub fn stranger(&self) -> Option<&Address> {
         self.member.is_none().then_some(&self.address)

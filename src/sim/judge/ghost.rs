@@ -71,6 +71,8 @@ pub struct Ghost {
     foundings: Vec<Instant>,
     /// Whether any node has raised its floor or renumbered a key.
     has_used_series: bool,
+    /// The periods during which a node was not running: its host, the time it stopped, and the time it restarted.
+    outages: Vec<(usize, Instant, Option<Instant>)>,
     predicted: BTreeSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// of the first such loss.
@@ -131,6 +133,20 @@ impl Ghost {
     /// Returns the number of lives that a node may have had, or `None` if damage to its disk makes this unpredictable.
     pub fn lives(&self, node: usize) -> Option<usize> {
         (!self.bad_disks.contains(&node)).then(|| 1 + self.renewals.get(&node).unwrap_or(&0))
+    }
+
+    pub fn note_stopped(&mut self, host: usize, now: Instant) {
+        self.outages.push((host, now, None));
+    }
+
+    pub fn note_started(&mut self, host: usize, now: Instant) {
+        let open = self.outages.iter_mut().filter(|(down, _, until)| *down == host && until.is_none());
+        open.for_each(|(_, _, until)| *until = Some(now));
+    }
+
+    /// Returns the start and end of each period during which a node was not running. An open period ends at `now`.
+    pub fn outages(&self, now: Instant) -> impl Iterator<Item = (Instant, Instant)> {
+        self.outages.iter().map(move |&(_, from, until)| (from, until.unwrap_or(now)))
     }
 
     pub fn note_founding(&mut self, now: Instant) {

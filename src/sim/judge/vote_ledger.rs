@@ -107,6 +107,18 @@ impl VoteLedger {
         self.words.retain(|(_, key), _| !keys.contains(key));
     }
 
+    /// Forgets that a replica has accepted a state unless `survives` returns true for the state's key and ballot. The
+    /// replica's promises still bind it.
+    pub fn excuse_unless(
+        &mut self,
+        replica: usize,
+        mut survives: impl FnMut(&Bytes, RegisterBallot) -> bool,
+    ) {
+        for ((_, key), word) in self.words.iter_mut().filter(|((host, _), _)| *host == replica) {
+            word.accepted.take_if(|accepted| !survives(key, *accepted));
+        }
+    }
+
     /// Returns the result of the vote check, or `None` if no replica has promised or accepted anything.
     pub fn check(&self) -> Option<Check> {
         let looked_at = format!("{} promises and votes on registers, all kept", self.count);

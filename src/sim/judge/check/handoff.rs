@@ -20,7 +20,9 @@ use crate::sim::world::operation::{End, Operation};
 /// Checks the operations that cannot have been affected by a fault.
 pub fn check(world: &World, ghost: &Ghost) -> Check {
     let scenario = world.scenario();
-    let troubles: Vec<(Instant, Instant)> = spans(world.faults(), world.effects(), world.now()).collect();
+    // A node may stay down after the fault that stopped it has ended.
+    let faults = spans(world.faults(), world.effects(), world.now());
+    let troubles: Vec<(Instant, Instant)> = faults.chain(ghost.outages(world.now())).collect();
     let (cluster, n, within) = (scenario.nodes[0].cluster, scenario.replicas(), scenario.news_within());
     check_calm(cluster, world.history(), n, within, &troubles, ghost)
 }
