@@ -8,6 +8,7 @@ use crate::base::rng::Stream;
 use crate::disk::DiskError;
 use crate::node::arrivals::Arrivals;
 use crate::node::cluster::Cluster;
+use crate::node::cluster::notes::Notes;
 use crate::node::config::{Config, ConfigError};
 use crate::node::context::{OpNumbers, Shared};
 use crate::node::coordinate::Coordinator;
@@ -40,7 +41,8 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     })?;
     let (mut store, recovery) = open_store(&config, &identity, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
-    let cluster = Cluster::open(&config, &identity, &mut store, env);
+    let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
+    let cluster = Cluster::open(notes, &config, &identity, &mut store, env);
     let completeness = Completeness::open(&identity, cluster.layout(), &mut store, env.disk);
     env.out.facts.extend((identity.generation.count > 1).then_some(Fact::Recovered));
     env.out.facts.extend((!completeness.received().is_empty()).then_some(Fact::RebuildResumed));
@@ -135,7 +137,7 @@ pub enum OpenError {
     },
     /// The identity file cannot be used.
     Identity(&'static str),
-    /// The disk failed while the identity was being read or written.
+    /// The disk failed while the identity or the layouts were being read or written.
     Disk(DiskError),
     Storage(storage::OpenError),
     /// The storage engine opened successfully, but the initial scan of its data failed.
@@ -172,7 +174,9 @@ impl fmt::Display for OpenError {
             }
             OpenError::OtherNode { found } => write!(f, "the data belongs to another node ({found})"),
             OpenError::Identity(what) => write!(f, "the identity file cannot be used: {what}"),
-            OpenError::Disk(error) => write!(f, "cannot read or write the identity file: {error}"),
+            OpenError::Disk(error) => {
+                write!(f, "cannot read or write the identity file or the layout file: {error}")
+            }
             OpenError::Storage(error) => write!(f, "{error}"),
             OpenError::Scan(error) => write!(f, "cannot read the stored data: {error}"),
         }

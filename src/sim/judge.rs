@@ -183,16 +183,7 @@ impl Judge {
         }
         for observation in world.observations() {
             match observation {
-                Observation::Started { host } => {
-                    self.stepped(world, *host, 0);
-                    self.ghost.note_started(*host, now);
-                    self.ghost.steady.follow(world);
-                    self.membership.started(*host, hosts, now);
-                    if !self.stable.is_stopped() {
-                        self.stable.start(*host, &hosts[*host]);
-                        self.hint_ledger.start(*host, &hosts[*host], &mut self.stable);
-                    }
-                }
+                Observation::Started { host } => self.started(world, *host),
                 &Observation::Stepped { host, dropped_hints } => self.stepped(world, host, dropped_hints),
                 Observation::Stopped { host } => {
                     self.ghost.steady.follow(world);
@@ -245,6 +236,18 @@ impl Judge {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
+        }
+    }
+
+    fn started(&mut self, world: &World, host: usize) {
+        let (now, hosts) = (world.now(), world.hosts());
+        self.stepped(world, host, 0);
+        self.ghost.note_started(host, now);
+        self.ghost.steady.follow(world);
+        self.membership.started(host, hosts, now);
+        if !self.stable.is_stopped() {
+            self.stable.start(host, &hosts[host]);
+            self.hint_ledger.start(host, &hosts[host], &mut self.stable);
         }
     }
 

@@ -35,6 +35,21 @@ fn a_restarted_node_keeps_its_layout_data_and_actor() {
     assert_eq!((before.series(), after.series()), (1, 2));
 }
 
+/// If the founder treated a read error as the loss of its layouts, it could found a second cluster.
+#[test]
+fn a_node_does_not_start_while_its_layout_file_is_unreadable() {
+    let mut table = Table::new(3);
+    let config = table.crash(1);
+    table.disks.get_mut(&1).expect("n1 has a disk").fail_reads(
+        FileName::new(FileKind::Layout, 0),
+        0,
+        Some(1),
+    );
+    assert!(matches!(table.boot(config.clone()), Err(OpenError::Disk(_))));
+    table.boot(config).expect("the error was transient");
+    assert_eq!(table.nodes[&1].look().status().layout, 1);
+}
+
 /// A node that loses its disk also loses its generation, but its new dots must still differ from its old ones.
 /// Otherwise, replicas would mistake a new write for one they already have.
 #[test]

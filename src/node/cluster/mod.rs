@@ -86,10 +86,14 @@ pub enum Adopted {
 }
 
 impl Cluster {
-    /// Loads the layouts persisted by a previous run. If they are corrupt, the node has to fetch them from other
-    /// members.
-    pub fn open(config: &Config, identity: &Identity, store: &mut Store, env: &mut Env) -> Cluster {
-        let notes = Notes::open(env.disk);
+    /// Restores the state of a previous run. If its `notes` are corrupt, the node has to fetch the layouts from peers.
+    pub fn open(
+        notes: Option<Notes>,
+        config: &Config,
+        identity: &Identity,
+        store: &mut Store,
+        env: &mut Env,
+    ) -> Cluster {
         env.out.facts.extend(notes.is_none().then_some(Fact::LayoutLost));
         let notes = notes.unwrap_or(Notes { has_lost_vote: true, ..Notes::default() });
         let card = Card {
@@ -599,7 +603,8 @@ mod tests {
     fn founder(bench: &mut Bench, founders: u16) -> Cluster {
         bench.shared.config.founders = founders;
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-        Cluster::open(&bench.shared.config, &bench.shared.identity, &mut bench.replica.store, &mut env)
+        let (notes, shared) = (Notes::open(env.disk).expect("the disk is healthy"), &bench.shared);
+        Cluster::open(notes, &shared.config, &shared.identity, &mut bench.replica.store, &mut env)
     }
 
     fn found(cluster: &mut Cluster, bench: &mut Bench) -> Option<History> {
@@ -640,12 +645,11 @@ mod tests {
             bench.shared.config.seeds = alloc::vec![card(2).address];
             let mut cluster = founder(&mut bench, 1);
             meet(&mut cluster, &mut bench, 2, LayoutId::default());
-            for _ in 0..if is_silent { 100 } else { 0 } {
+            for _ in 0..100 * u32::from(is_silent) {
                 bench.pass(bench.shared.config.gossip_every);
                 cluster.beat(Vec::new(), &mut Env::new(bench.now, &mut bench.disk, &mut bench.out));
             }
-            let has_founded = (0..=PATIENCE).any(|_| found(&mut cluster, &mut bench).is_some());
-            assert_eq!(has_founded, !is_silent);
+            assert_eq!((0..=PATIENCE).any(|_| found(&mut cluster, &mut bench).is_some()), !is_silent);
         }
     }
 

@@ -36,12 +36,14 @@ pub struct Notes {
 
 impl Notes {
     /// Loads the notes. Returns `None` if they are corrupt, in which case the node has to request the layouts from
-    /// other members.
-    pub fn open(disk: &mut dyn Disk) -> Option<Notes> {
+    /// other members. A read error may be transient, so it does not count as corruption: a first seed that discarded
+    /// its layouts could found a second cluster.
+    pub fn open(disk: &mut dyn Disk) -> Result<Option<Notes>, DiskError> {
         match FILE.read::<Notes>(disk) {
-            Ok(notes) if notes.history.as_ref().is_none_or(History::is_valid) => Some(notes),
-            Err(FileError::Disk(DiskError::NotFound)) => Some(Notes::default()),
-            Ok(_) | Err(_) => None,
+            Ok(notes) => Ok(notes.history.as_ref().is_none_or(History::is_valid).then_some(notes)),
+            Err(FileError::Disk(DiskError::NotFound)) => Ok(Some(Notes::default())),
+            Err(FileError::Disk(error)) => Err(error),
+            Err(FileError::Damaged | FileError::Format) => Ok(None),
         }
     }
 
@@ -77,5 +79,5 @@ impl Notes {
 
 /// Returns the newest layout on disk, if any.
 pub fn layout(disk: &mut dyn Disk) -> Option<Layout> {
-    Some(Notes::open(disk)?.history?.newest().clone())
+    Some(Notes::open(disk).ok()??.history?.newest().clone())
 }
