@@ -28,7 +28,7 @@ const CLIENTS_MAX: u32 = 10_000;
 pub(super) struct Operation {
     at: Spanned<As<Duration>>,
     client: Spanned<u32>,
-    #[schemars(extend("enum" = ["get", "put", "del", "incr", "sadd", "srem"]))]
+    #[schemars(extend("enum" = ["get", "put", "del", "incr", "sadd", "srem", "getset"]))]
     op: Spanned<String>,
     key: Spanned<String>,
     value: Option<Spanned<String>>,
