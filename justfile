@@ -82,12 +82,12 @@ bench-ops part="" number="":
 
 # Compare a single-node cluster with Redis (needs `redis-server`). Runs alternate between the two servers.
 bench-redis rounds="5":
-    cargo build --profile dist --bin kvnode
+    cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/against_redis.py {{rounds}}
 
 # Compare a three-node cluster with three etcd servers (needs `etcd`). Runs alternate between the two clusters.
 bench-etcd rounds="5" seconds="3":
-    cargo build --profile dist --bin kvnode
+    cargo build --profile dist --no-default-features --features real --bin kvnode
     KVNODE=target/dist/kvnode cargo bench --features compare --bench against_etcd -- {{rounds}} {{seconds}}
 
 # Measure restarts, transfers, repairs or clean shutdowns with real processes (`restart`, `join`, `repair` or `stop`).

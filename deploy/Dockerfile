@@ -9,7 +9,7 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist --bin kvnode
+RUN cargo build --locked --profile dist --no-default-features --features real --bin kvnode
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 10001 kvnode && install -d -o kvnode /data

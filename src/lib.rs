@@ -30,7 +30,7 @@ pub mod real;
 #[cfg(feature = "sim")]
 pub mod sim;
 
-#[cfg(feature = "sim")]
+#[cfg(any(feature = "sim", feature = "real"))]
 pub mod cli;
 
 pub mod manual;

@@ -11,6 +11,7 @@ macro_rules! say {
 
 #[cfg(feature = "real")]
 pub mod kvnode;
+#[cfg(feature = "sim")]
 pub mod kvsim;
 
 /// The exit code for a usage error, an invalid configuration or scenario file, or a file that cannot be read or

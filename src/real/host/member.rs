@@ -1,12 +1,9 @@
 //! [`Member`]: a node running in a process, with its ports and threads.
 
 use std::io;
-use std::thread;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
-use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
 use tracing::info;
 
 use crate::base::id::NodeId;
@@ -20,36 +17,13 @@ use crate::real::host::disk::RealDisk;
 use crate::real::host::error::ServeError;
 use crate::real::host::inbox::{self, Inbox};
 use crate::real::host::info::Counters;
+use crate::real::host::jobs;
 use crate::real::host::owner::Owner;
+use crate::real::host::seat::Seat;
 use crate::real::host::socket::{ListenError, Listener};
+use crate::real::host::sync::Syncs;
 use crate::real::host::usage::Gauges;
-use crate::real::host::{jobs, sync};
 use crate::real::peers::link::Links;
-
-/// The runtime whose thread runs a member and handles its sockets.
-#[derive(Debug)]
-pub struct Seat {
-    pub runtime: Handle,
-    /// The thread exits when this sender is dropped.
-    _keeps_running: Option<oneshot::Sender<()>>,
-}
-
-impl Seat {
-    pub fn on_this_thread() -> Seat {
-        Seat { runtime: Handle::current(), _keeps_running: None }
-    }
-
-    pub fn on_new_thread() -> io::Result<Seat> {
-        let (keep, dropped) = oneshot::channel();
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let seat = Seat { runtime: runtime.handle().clone(), _keeps_running: Some(keep) };
-        thread::Builder::new().name("member".into()).spawn(move || {
-            let _dropped = runtime.block_on(dropped);
-            runtime.shutdown_background();
-        })?;
-        Ok(seat)
-    }
-}
 
 /// A member's ports. The client port is shared by the whole process.
 #[derive(Debug)]
@@ -78,8 +52,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Opens the node and starts its threads. Must be called within the member's runtime.
-    pub fn open(config: &NodeConfig, mut disk: RealDisk) -> Result<Member, ServeError> {
+    /// Opens the node and starts its threads.
+    pub fn open(config: &NodeConfig, mut disk: RealDisk, seat: &Seat) -> Result<Member, ServeError> {
         let clock = Clock::start();
         let mut out = Outbox::default();
         let seed = SysRng.try_next_u64().map_err(io::Error::other)?;
@@ -104,9 +78,9 @@ impl Member {
                 config.node.cluster,
                 config.trust.clone(),
                 config.node.value_max,
-                Handle::current(),
+                seat.runtime.clone(),
             ),
-            syncs: sync::spawn(disk.clone(), inbox.clone())?,
+            syncs: Syncs::new(disk.clone(), inbox.clone(), seat.clone())?,
             jobs: jobs::spawn(&disk, &inbox)?,
             node,
             disk,
@@ -116,7 +90,7 @@ impl Member {
             counters: Counters::default(),
             callers: Callers::default(),
             founding: None,
-            gauges: Gauges::spawn(config.data.clone())?,
+            gauges: Gauges::spawn(config.data.clone(), &seat.runtime)?,
             forwards_ended: None,
         };
         Ok(Member { node: sender.node, inbox, owner })

@@ -19,6 +19,7 @@ pub mod member;
 pub mod orders;
 pub mod owner;
 pub mod report;
+pub mod seat;
 pub mod serve;
 pub mod signal;
 pub mod socket;

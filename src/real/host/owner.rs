@@ -17,6 +17,7 @@ use crate::node::input::{Env, Input};
 use crate::node::message::Message;
 use crate::node::outbox::{Halt, Outbox};
 use crate::node::request::Rejection;
+use crate::quorum::register::RegisterAsk;
 use crate::real::host::backup;
 use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
@@ -26,17 +27,18 @@ use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
 use crate::real::host::report::Report;
+use crate::real::host::sync::Syncs;
 use crate::real::host::topology::Topology;
 use crate::real::host::usage::Gauges;
 use crate::real::peers::link::Links;
 use crate::repair::exchange::Exchange;
 use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
-use crate::storage::{Job, JobId, SyncRequest};
+use crate::storage::{Job, JobId};
 
 /// The number of inputs after which the owner sends the resulting frames and yields to other tasks.
 const BATCH: usize = 256;
-/// The batch size at which the node counts as busy. The owner then polls the sockets once more to enlarge the batch,
+/// The batch size at which the node counts as busy. The owner then polls the sockets again to enlarge the batch,
 /// because a sync or a write to a peer costs about the same regardless of how many inputs it serves.
 const BUSY: usize = 4;
 /// The multiplier that converts the storage engine's inter-write delay into a per-client delay. Clients write in
@@ -52,7 +54,7 @@ pub struct Owner {
     pub clock: Clock,
     pub outlet: Outlet,
     pub links: Links,
-    pub syncs: Sender<SyncRequest>,
+    pub syncs: Syncs,
     pub jobs: Sender<(JobId, Job)>,
     pub counters: Counters,
     pub callers: Callers,
@@ -93,12 +95,33 @@ impl fmt::Display for Ended {
     }
 }
 
-/// Returns whether an event reads or stores a whole page of a transfer. Such an event ends its batch so that the peer
-/// can start on the result while this node handles the remaining pages. Ending the batch also ensures that clients
-/// never wait for more than one page.
-fn is_bulk(event: &Event) -> bool {
-    let Event::Peer { message: Message::Exchange(exchange), .. } = event else { return false };
-    matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. })
+/// Returns how many inputs an event counts as in a batch.
+fn weight(event: &Event) -> usize {
+    match event {
+        // A page of a transfer ends its batch so that the peer can start on the result while this node handles the
+        // remaining pages. Ending the batch also ensures that clients never wait for more than one page.
+        Event::Peer { message: Message::Exchange(exchange), .. }
+            if matches!(**exchange, Exchange::Transfer { .. } | Exchange::Transferred { .. }) =>
+        {
+            BATCH
+        }
+        // The clients that a sync releases usually write again at once, in time for the next sync.
+        Event::Synced { .. } => BUSY,
+        _ => event.count(),
+    }
+}
+
+/// Returns whether an event starts a read.
+fn is_read(event: &Event) -> bool {
+    match event {
+        Event::Client(batch) => batch.requests.iter().any(|asked| !asked.request.command.is_write()),
+        Event::Peer { message: Message::Forward { request, .. }, .. } => !request.command.is_write(),
+        Event::Peer { message: Message::Register { ask, .. }, .. } => matches!(**ask, RegisterAsk::Look),
+        Event::Peer { message: Message::Fetch { .. } | Message::List { .. }, .. } | Event::List { .. } => {
+            true
+        }
+        _ => false,
+    }
 }
 
 impl Owner {
@@ -128,13 +151,18 @@ impl Owner {
             if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
         let (mut left, mut has_polled) = (BATCH, false);
         while let Some(event) = next {
-            left = left.saturating_sub(if is_bulk(&event) { BATCH } else { event.count() });
+            left = left.saturating_sub(weight(&event));
+            if left == 0 || is_read(&event) {
+                self.syncs.note_demand();
+            }
             let ended = self.handle(event);
             if ended.is_some() {
                 return ended;
             }
             next = if left > 0 { self.outlet.take() } else { None };
-            if next.is_none() && (1..=BATCH - BUSY).contains(&left) && !has_polled {
+            // A batch of writes keeps growing for as long as more arrive. Reads must not wait that long for their frames.
+            let may_poll = !has_polled || !self.syncs.is_in_demand();
+            if next.is_none() && (1..=BATCH - BUSY).contains(&left) && may_poll {
                 tokio::task::yield_now().await;
                 (next, has_polled) = (self.outlet.take(), true);
             }
@@ -181,6 +209,7 @@ impl Owner {
             Event::List { from, max, ticket } => self.list(from, max, ticket),
             Event::Synced { ticket, result, took } => {
                 self.counters.sync_times.add(took);
+                self.syncs.note_duration(took);
                 self.step(Input::Synced { ticket, result })
             }
             Event::JobDone { id, result } => self.step(Input::JobDone { id, result }),
@@ -292,13 +321,12 @@ impl Owner {
         if adopted {
             self.follow_layout();
         }
-        // A send fails only if the sync thread or all job threads have panicked. The resulting alarm is already in the
-        // inbox, so the error can be ignored.
         for request in self.out.syncs.drain(..) {
             self.counters.syncs += 1;
-            let _died = self.syncs.send(request);
+            self.syncs.start(request);
         }
         for job in self.out.jobs.drain(..) {
+            // The send fails only if all job threads have panicked. Their alarms are then already in the inbox.
             let _died = self.jobs.send(job);
         }
         None

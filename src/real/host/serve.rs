@@ -1,6 +1,6 @@
 //! Runs the members of a process (usually just one): opens their ports and directories, starts their threads, and
-//! finally shuts everything down in the right order. Each member has one thread that runs its node and handles its
-//! sockets ([`owner`](crate::real::host::owner)). The other threads handle only syncs and background work.
+//! finally shuts everything down in the right order. Each member has its own [`Seat`], which runs its node and handles
+//! its sockets ([`owner`](crate::real::host::owner)). The calling thread only accepts client connections.
 
 use std::io;
 use std::path::absolute;
@@ -17,8 +17,9 @@ use crate::real::config::NodeConfig;
 use crate::real::host::error::ServeError;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::accept;
-use crate::real::host::member::{Member, Ports, Seat};
+use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
+use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
 use crate::real::host::{descriptors, folder};
 use crate::real::peers::peer::Peers;
@@ -40,15 +41,12 @@ const LAST_FRAMES: Duration = Duration::from_millis(20);
 /// directory before opening any data file, and checks which node owns the data before writing.
 pub fn run<S: Future<Output = ()>>(config: &NodeConfig, stop: impl FnOnce() -> S) -> Result<(), ServeError> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(async {
+    runtime.block_on(async {
         let process = Process::start(config).await?;
         let data = absolute(&config.data)?;
         info!(client = %config.client, peer = %config.peer, data = %data.display(), "serving");
         process.serve(config, stop()).await
-    });
-    // Connection attempts to unresponsive peers must not delay the shutdown.
-    runtime.shutdown_background();
-    result
+    })
 }
 
 /// The running members.
@@ -132,7 +130,7 @@ fn reason(ended: Result<Ended, JoinError>) -> Ended {
 async fn open_ports(config: &NodeConfig) -> Result<(Vec<Seat>, Vec<Ports>), ServeError> {
     let (mut seats, mut ports) = (Vec::new(), Vec::new());
     for config in config.of_members() {
-        let seat = if seats.is_empty() { Seat::on_this_thread() } else { Seat::on_new_thread()? };
+        let seat = Seat::spawn()?;
         let opened = seat.runtime.spawn(Ports::open(config)).await.map_err(io::Error::other)?;
         ports.push(opened.map_err(ServeError::Listen)?);
         seats.push(seat);
@@ -143,8 +141,7 @@ async fn open_ports(config: &NodeConfig) -> Result<(Vec<Seat>, Vec<Ports>), Serv
 fn open_members(config: &NodeConfig, seats: &[Seat]) -> Result<Vec<Member>, ServeError> {
     let open = |(config, seat): (NodeConfig, &Seat)| {
         let disk = folder::open(&config.data).map_err(ServeError::Folder)?;
-        let _entered = seat.runtime.enter();
-        Member::open(&config, if config.syncs { disk } else { disk.without_syncs() })
+        Member::open(&config, if config.syncs { disk } else { disk.without_syncs() }, seat)
     };
     let members = config.of_members().zip(seats).map(open).collect::<Result<Vec<_>, _>>()?;
     for unused in folder::of_members(&config.data).iter().skip(members.len()) {

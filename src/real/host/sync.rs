@@ -1,30 +1,90 @@
-//! The sync thread, which runs requested syncs one at a time while the node keeps working.
+//! Runs the syncs that the node requests.
 //!
-//! One thread is enough. The core has at most one log sync in progress, and the next sync covers all writes that
-//! arrived in the meantime (group commit). A second thread would only make syncs compete for the same device.
+//! The sync thread runs them one at a time while the node keeps working. One thread is enough. The core has at most one
+//! log sync in progress, and the next sync covers all writes that arrived in the meantime (group commit). A second
+//! thread would only make syncs compete for the same device.
+//!
+//! On a fast disk, handing a sync to another thread and getting the result back costs almost as much as the sync
+//! itself. If the node has nothing to do but wait for the log, it therefore syncs the log in an errand ([`Seat`]).
 
 use std::io;
 use std::sync::mpsc::{self, Sender};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, FileKind, SyncTarget};
 use crate::real::host::disk::RealDisk;
 use crate::real::host::inbox::{Event, Inbox};
+use crate::real::host::seat::Seat;
 use crate::storage::SyncRequest;
+
+/// The average sync duration up to which the node may sync in an errand. Any request that arrives during an errand has
+/// to wait for it.
+const FAST: Duration = Duration::from_micros(500);
+
+/// Decides where each sync runs, and starts it there. The result arrives in the inbox either way.
+#[derive(Debug)]
+pub struct Syncs {
+    thread: Sender<SyncRequest>,
+    seat: Seat,
+    disk: RealDisk,
+    inbox: Inbox,
+    /// The moving average of the sync durations.
+    usual: Duration,
+    /// Whether the node has had work that needs no disk since the last log sync started.
+    is_in_demand: bool,
+}
+
+impl Syncs {
+    pub fn new(disk: RealDisk, inbox: Inbox, seat: Seat) -> io::Result<Syncs> {
+        let thread = spawn(disk.clone(), inbox.clone())?;
+        Ok(Syncs { thread, seat, disk, inbox, usual: FAST, is_in_demand: false })
+    }
+
+    /// Records that the node is serving reads or has a backlog, so the next log sync must not hold it up.
+    pub fn note_demand(&mut self) {
+        self.is_in_demand = true;
+    }
+
+    pub fn is_in_demand(&self) -> bool {
+        self.is_in_demand
+    }
+
+    /// Records how long a sync took.
+    pub fn note_duration(&mut self, took: Duration) {
+        self.usual = (self.usual * 7 + took) / 8;
+    }
+
+    pub fn start(&mut self, request: SyncRequest) {
+        if self.takes_errand(request.target) {
+            let (mut disk, inbox) = (self.disk.clone(), self.inbox.clone());
+            self.seat.run_errand(move || sync(request, &mut disk, &inbox));
+        } else {
+            // The send fails only if the sync thread has panicked. Its alarm is then already in the inbox.
+            let _died = self.thread.send(request);
+        }
+    }
+
+    fn takes_errand(&mut self, target: SyncTarget) -> bool {
+        let is_log = matches!(target, SyncTarget::File(file) if file.kind == FileKind::Wal);
+        is_log && !core::mem::take(&mut self.is_in_demand) && self.usual < FAST
+    }
+}
 
 /// Starts the sync thread, which exits when the returned sender is dropped.
 pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>> {
     let (sender, requests) = mpsc::channel::<SyncRequest>();
     thread::Builder::new().name("sync".into()).spawn(move || {
         let alarm = Alarm::new(inbox, "sync");
-        for request in requests {
-            let begun = Instant::now();
-            let result = disk.sync(request.target);
-            alarm.inbox.deliver(Event::Synced { ticket: request.ticket, result, took: begun.elapsed() });
-        }
+        requests.into_iter().for_each(|request| sync(request, &mut disk, &alarm.inbox));
     })?;
     Ok(sender)
+}
+
+fn sync(request: SyncRequest, disk: &mut RealDisk, inbox: &Inbox) {
+    let begun = Instant::now();
+    let result = disk.sync(request.target);
+    inbox.deliver(Event::Synced { ticket: request.ticket, result, took: begun.elapsed() });
 }
 
 /// An alarm held by a thread. If the thread panics, the alarm notifies the owner. Without the alarm, a node whose sync

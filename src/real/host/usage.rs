@@ -21,8 +21,8 @@ pub struct Gauges {
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
-    pub fn spawn(folder: PathBuf) -> io::Result<Gauges> {
-        let gauges = Gauges { runtime: Handle::current().metrics(), fill: Arc::default() };
+    pub fn spawn(folder: PathBuf, runtime: &Handle) -> io::Result<Gauges> {
+        let gauges = Gauges { runtime: runtime.metrics(), fill: Arc::default() };
         let shared = Arc::downgrade(&gauges.fill);
         thread::Builder::new().name("fill".into()).spawn(move || {
             while let Some(percent) = shared.upgrade() {

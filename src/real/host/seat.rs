@@ -1,0 +1,149 @@
+//! [`Seat`]: the runtime on which a member runs, and the two threads that take turns driving it.
+//!
+//! The *member* thread normally drives the runtime. A task may ask this thread to leave the runtime and make a blocking
+//! call (an *errand*), which saves the cost of waking another thread and being woken by it. No task runs in the
+//! meantime. If the call does not return promptly, the *deputy* thread drives the runtime until it does. The Go runtime
+//! handles system calls in the same way.
+
+use std::boxed::Box;
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc;
+use std::thread::{self, Thread};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::watch;
+
+/// How often the deputy checks on the member thread while there are errands. The deputy takes over if it finds the same
+/// errand in progress twice in a row, so tasks are held up for at most twice this time.
+const PATIENCE: Duration = Duration::from_millis(2);
+/// The usual stack size of a main thread. Lua scripts run on these threads and may recurse deeply.
+const STACK_BYTES: usize = 8 << 20;
+
+type Errand = Box<dyn FnOnce() + Send>;
+
+/// A handle to a member's runtime. The runtime shuts down when the last handle is dropped.
+#[derive(Clone, Debug)]
+pub struct Seat {
+    pub runtime: Handle,
+    errands: UnboundedSender<Errand>,
+}
+
+impl Seat {
+    /// Creates a runtime and starts its threads.
+    pub fn spawn() -> io::Result<Seat> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (errands, queued) = unbounded_channel();
+        let seat = Seat { runtime: runtime.handle().clone(), errands };
+        let (report, started) = mpsc::channel();
+        thread_named("member").spawn(move || {
+            let (is_away, watched) = watch::channel(false);
+            thread::scope(|scope| {
+                match thread_named("deputy").spawn_scoped(scope, || stand_by(&runtime, watched)) {
+                    Ok(deputy) => {
+                        drop(report);
+                        drive(&runtime, queued, is_away, deputy.thread());
+                    }
+                    Err(error) => drop(report.send(error)),
+                }
+            });
+            // Connection attempts to unresponsive peers must not delay the shutdown.
+            runtime.shutdown_background();
+        })?;
+        started.recv().map_or(Ok(seat), Err)
+    }
+
+    /// Makes a blocking call on the member thread, after the tasks that are ready have had their turn.
+    pub fn run_errand(&self, errand: impl FnOnce() + Send + 'static) {
+        // The send fails only if the member thread has panicked, in which case the runtime is shutting down.
+        let _died = self.errands.send(Box::new(errand));
+    }
+}
+
+fn thread_named(name: &str) -> thread::Builder {
+    thread::Builder::new().name(name.into()).stack_size(STACK_BYTES)
+}
+
+/// The member thread: drives the runtime, and leaves it for each errand.
+fn drive(
+    runtime: &Runtime,
+    mut errands: UnboundedReceiver<Errand>,
+    is_away: watch::Sender<bool>,
+    deputy: &Thread,
+) {
+    while let Some(errand) = runtime.block_on(errands.recv()) {
+        is_away.send_replace(true);
+        // This needs no system call if errands are frequent, because the deputy is then asleep rather than parked.
+        deputy.unpark();
+        if catch_unwind(AssertUnwindSafe(errand)).is_err() {
+            break;
+        }
+        is_away.send_replace(false);
+    }
+    drop(is_away);
+    deputy.unpark();
+}
+
+/// The deputy thread: drives the runtime during slow errands. Returns once the member thread has stopped driving.
+fn stand_by(runtime: &Runtime, mut is_away: watch::Receiver<bool>) {
+    loop {
+        thread::park();
+        let was_away = *is_away.borrow_and_update();
+        thread::sleep(PATIENCE);
+        match is_away.has_changed() {
+            Ok(false) if was_away => drop(runtime.block_on(is_away.changed())),
+            Ok(_) => {}
+            Err(_) => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(30);
+
+    /// Returns the name of the thread on which the seat runs a new task.
+    fn driver(seat: &Seat) -> Option<std::string::String> {
+        let (sender, name) = mpsc::channel();
+        seat.runtime.spawn(async move { sender.send(thread::current().name().map(Into::into)) });
+        name.recv_timeout(LONG).ok().flatten()
+    }
+
+    #[test]
+    fn the_deputy_runs_the_tasks_until_a_slow_errand_ends() {
+        let seat = Seat::spawn().expect("two threads");
+        for _ in 0..20 {
+            let ((began, has_begun), (end, ended)) = (mpsc::channel(), mpsc::channel::<()>());
+            seat.run_errand(|| {});
+            seat.run_errand(move || drop((began.send(()), ended.recv())));
+            has_begun.recv_timeout(LONG).expect("the errand begins");
+            assert_eq!(driver(&seat).as_deref(), Some("deputy"));
+            drop(end);
+            let since = std::time::Instant::now();
+            while driver(&seat).as_deref() != Some("member") {
+                assert!(since.elapsed() < LONG, "the member thread never returns");
+            }
+        }
+    }
+
+    #[test]
+    fn the_tasks_are_dropped_with_the_seat_or_if_an_errand_panics() {
+        for panics in [false, true] {
+            let mut seat = Some(Seat::spawn().expect("two threads"));
+            let (held, dropped) = mpsc::channel::<()>();
+            seat.as_ref().expect("a seat").runtime.spawn(async move {
+                let _held = held;
+                core::future::pending::<()>().await;
+            });
+            match &seat {
+                Some(seat) if panics => seat.run_errand(|| std::panic::resume_unwind(Box::new(()))),
+                _ => drop(seat.take()),
+            }
+            assert_eq!(dropped.recv_timeout(LONG), Err(mpsc::RecvTimeoutError::Disconnected));
+        }
+    }
+}
