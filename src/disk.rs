@@ -173,6 +173,12 @@ pub trait Disk {
     /// when replacing one of its small files (such as its identity), and before joining another cluster. The driver
     /// runs all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
+
+    /// Returns whether a sync is likely to complete. While the disk hangs, the node postpones blocking syncs that can
+    /// wait.
+    fn responds(&mut self) -> bool {
+        true
+    }
 }
 
 /// Reads an entire file. Returns [`DiskError::Io`] if the file is longer than `limit` bytes.

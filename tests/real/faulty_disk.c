@@ -1,7 +1,8 @@
-// A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes and syncs block.
-// While the file $FULL exists, writes fail with a disk-full error.
+// A library that `tests/real/faulty_disk.rs` preloads into a node. While the file $HANG exists, writes, syncs and
+// removals block. While the file $FULL exists, writes fail with a disk-full error.
 #define _GNU_SOURCE
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -15,6 +16,16 @@ static void hang(void) {
 int fdatasync(int file) {
     hang();
     return syscall(SYS_fdatasync, file);
+}
+
+int fsync(int file) {
+    hang();
+    return syscall(SYS_fsync, file);
+}
+
+int unlink(const char *path) {
+    hang();
+    return syscall(SYS_unlinkat, AT_FDCWD, path, 0);
 }
 
 ssize_t pwrite64(int file, const void *bytes, size_t count, off64_t at) {

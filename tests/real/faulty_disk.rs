@@ -16,6 +16,10 @@ fn node(scratch: &Scratch) -> Node {
     let ports = free_ports(2);
     let mut node =
         Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "limits.request_timeout = '500ms'");
+    // The file ends with the `timing` section.
+    let settings = scratch.0.join("n/node.toml");
+    fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '1s'\n")
+        .expect("a disk");
     let environment =
         [("LD_PRELOAD", library), ("HANG", scratch.0.join("hang")), ("FULL", scratch.0.join("full"))];
     node.start_with(|command| {
@@ -40,6 +44,45 @@ fn writes_time_out_but_reads_succeed_while_the_disk_hangs() {
     }
     fs::remove_file(scratch.0.join("hang")).expect("it exists");
     assert_eq!(client.insist(&["SET", "third", "value"]), Value::from("OK"));
+}
+
+/// These writes do not fit in the space that the log has set aside.
+#[test]
+fn large_writes_time_out_while_the_disk_hangs() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let (mut client, large) = (node.connect(), "x".repeat(100_000));
+    fs::write(scratch.0.join("hang"), "").expect("a new file");
+    let pairs = ["a", "b", "c", "d", "e", "f", "g", "large"].into_iter().flat_map(|key| [key, &large]);
+    let reply = client.call(&["MSET"].into_iter().chain(pairs).collect::<Vec<_>>());
+    assert!(reply.bytes().starts_with(b"-UNKNOWN"), "{reply:?}");
+    assert_eq!(client.call(&["GET", "old"]), Value::from("value"));
+    fs::remove_file(scratch.0.join("hang")).expect("it exists");
+    assert_eq!(client.insist(&["GET", "large"]).bytes().len(), large.len());
+}
+
+/// A sweep begins with a blocking write to the identity file.
+#[test]
+fn a_sweep_waits_while_the_disk_hangs() {
+    let scratch = Scratch::new();
+    let node = node(&scratch);
+    let mut client = node.connect();
+    let begun = || node.info("fact_series_begun");
+    let before = begun();
+    // Right after one sweep has begun, the next is not due for a second.
+    client.insist(&["DEL", "old"]);
+    eventually("a sweep", || (begun() > before).then_some(()));
+    client.insist(&["SET", "kept", "value"]);
+    client.insist(&["SET", "other", "value"]);
+    client.insist(&["DEL", "other"]);
+    fs::write(scratch.0.join("hang"), "").expect("a new file");
+    let (before, began) = (begun(), Instant::now());
+    while began.elapsed() < Duration::from_secs(4) {
+        assert_eq!(client.call(&["GET", "kept"]), Value::from("value"));
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    fs::remove_file(scratch.0.join("hang")).expect("it exists");
+    eventually("the postponed sweep", || (begun() > before).then_some(()));
 }
 
 #[test]

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::base::limits::DECODE_LIMIT;
 use crate::disk::{Disk, DiskError, FileKind, FileName, read_all};
 use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::Answer;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -38,8 +39,8 @@ impl Moment {
 }
 
 /// Returns this member's line in the reply to `KV.BACKUP`.
-pub fn describe(disk: &mut RealDisk) -> Answer {
-    let text = moment(disk).map_err(|error| error.to_string()).and_then(|moment| {
+pub fn describe(disk: &mut Impatient) -> Answer {
+    let text = disk.settled().and_then(moment).map_err(|error| error.to_string()).and_then(|moment| {
         // Serialisation fails if the path is not valid UTF-8.
         serde_json::to_string(&moment).map_err(|error| error.to_string())
     });

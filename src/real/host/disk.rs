@@ -7,6 +7,7 @@
 
 mod ahead;
 pub mod behind;
+pub mod impatient;
 mod open;
 
 use std::collections::BTreeMap;
@@ -33,8 +34,8 @@ const PADDING_WRITTEN: usize = 4 << 10;
 /// The name of the file that is locked while a process has the directory open.
 pub const LOCK: &str = "lock";
 
-/// State shared by all handles to a directory. The table of open files is locked only to look up, open, rename or
-/// remove a file, or to free space on a full disk. Reads, writes and syncs do not hold the lock.
+/// State shared by all handles to a directory. A thread that waits for the disk must not hold up the others, so no
+/// thread holds the lock on the table of open files during a system call, except to free space on a full disk.
 #[derive(Debug)]
 struct Folder {
     path: PathBuf,
@@ -42,6 +43,8 @@ struct Folder {
     closer: Closer<Arc<OpenFile>>,
     /// The number of truncations, renames and removals. Each of these operations invalidates all read-ahead buffers.
     version: AtomicU64,
+    /// The number of times that an append has found the disk full.
+    shortages: AtomicU64,
     /// The lock file, which stays locked for as long as any handle exists.
     _lock: File,
 }
@@ -69,8 +72,8 @@ impl RealDisk {
             }
         }
         let (open, closer) = (Mutex::new(BTreeMap::new()), Closer::spawn()?);
-        let folder =
-            Folder { path: path.to_path_buf(), open, closer, version: AtomicU64::new(0), _lock: lock };
+        let (version, shortages) = Default::default();
+        let folder = Folder { path: path.to_path_buf(), open, closer, version, shortages, _lock: lock };
         Ok(RealDisk { folder: Arc::new(folder), syncs: true, ahead: ReadAhead::default() })
     }
 
@@ -84,6 +87,12 @@ impl RealDisk {
     pub fn folder(&self) -> &Path {
         &self.folder.path
     }
+
+    /// Appends `data` to an open log if that needs no system call, and returns the offset.
+    fn append_in_memory(&self, file: FileName, data: &[u8]) -> Option<u64> {
+        let open = lock(&self.folder.open).get(&file)?.clone();
+        open.append_in_memory(data)
+    }
 }
 
 impl Folder {
@@ -93,13 +102,20 @@ impl Folder {
 
     /// Returns the file `name`, opening it if necessary. If `create` is true, creates the file if it does not exist.
     fn file(&self, name: FileName, create: bool) -> Result<Arc<OpenFile>, DiskError> {
-        let mut table = lock(&self.open);
-        if let Some(open) = table.get(&name) {
-            return Ok(open.clone());
-        }
-        let options = OpenOptions::new().read(true).write(true).create(create).clone();
-        let file = options.open(self.path(name)).map_err(disk_error)?;
-        let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
+        let (mut table, open) = loop {
+            let version = self.version.load(Ordering::Acquire);
+            if let Some(open) = lock(&self.open).get(&name) {
+                return Ok(open.clone());
+            }
+            let options = OpenOptions::new().read(true).write(true).create(create).clone();
+            let file = options.open(self.path(name)).map_err(disk_error)?;
+            let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
+            // Another thread may have opened, renamed or removed the file in the meantime.
+            let table = lock(&self.open);
+            if !table.contains_key(&name) && self.version.load(Ordering::Acquire) == version {
+                break (table, open);
+            }
+        };
         if table.len() >= OPEN_MAX {
             // A file that is referenced elsewhere is not idle, because it may be about to change. No new reference can
             // be created while the table is locked.
@@ -116,6 +132,7 @@ impl Folder {
     /// Frees the space that deleted files still hold, and trims unused space from the end of each log that is not being
     /// written to.
     fn make_space(&self) {
+        self.shortages.fetch_add(1, Ordering::Relaxed);
         self.closer.wait();
         for open in lock(&self.open).values() {
             open.trim();
@@ -162,8 +179,8 @@ impl Disk for RealDisk {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
-        let mut table = lock(&self.folder.open);
         fs::rename(self.folder.path(from), self.folder.path(to)).map_err(disk_error)?;
+        let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
         table.remove(&to);
         if let Some(open) = table.remove(&from) {
@@ -175,8 +192,8 @@ impl Disk for RealDisk {
     fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
         // The file is opened first, because unlinking a closed file would free its blocks on this thread.
         let open = self.folder.file(file, false).ok();
-        let mut table = lock(&self.folder.open);
         fs::remove_file(self.folder.path(file)).map_err(disk_error)?;
+        let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
         table.remove(&file);
         drop(table);
@@ -246,6 +263,18 @@ mod tests {
         assert_eq!(disk.append(LOG, &[8]), Ok(499_999));
         drop(disk);
         assert_eq!(on_disk().len(), 500_000);
+        fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
+    }
+
+    #[test]
+    fn a_large_group_of_writes_leaves_room_for_the_next() {
+        let (mut disk, log) = disk("groups");
+        let group = std::vec![7; 4 * AHEAD];
+        assert_eq!(disk.append(LOG, &group), Ok(0));
+        sync(&mut disk);
+        // Some file systems cannot allocate space without writing it.
+        let allocates = disk.folder.file(FileName::REPLACEMENT, true).and_then(|file| file.allocate(1 << 20));
+        assert_eq!(Ok(disk.append_in_memory(LOG, &group).is_some()), allocates);
         fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
     }
 

@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use crate::real::host::disk::RealDisk;
+use crate::disk::Disk;
 use crate::real::host::disk::behind::WriteBehind;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::sync::Alarm;
@@ -18,7 +18,7 @@ const THREADS: usize = 2;
 const SLICE: u32 = 256 << 10;
 
 /// Starts the job threads, which exit when the returned sender is dropped.
-pub fn spawn(disk: &RealDisk, inbox: &Inbox) -> io::Result<Sender<(JobId, Job)>> {
+pub fn spawn(disk: &(impl Disk + Clone + Send + 'static), inbox: &Inbox) -> io::Result<Sender<(JobId, Job)>> {
     let (sender, jobs) = mpsc::channel::<(JobId, Job)>();
     let jobs = Arc::new(Mutex::new(jobs));
     for _ in 0..THREADS {

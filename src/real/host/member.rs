@@ -14,6 +14,7 @@ use crate::real::config::NodeConfig;
 use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::error::ServeError;
 use crate::real::host::inbox::{self, Inbox};
 use crate::real::host::info::Counters;
@@ -72,6 +73,7 @@ impl Member {
             info!("this node last ran at {address}: checking that it is no longer running there");
         }
 
+        let disk = Impatient::spawn(disk)?;
         let (inbox, outlet) = inbox::new();
         let owner = Owner {
             links: Links::new(

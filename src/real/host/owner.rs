@@ -22,7 +22,7 @@ use crate::real::host::backup;
 use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::cluster;
-use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::{Answer, Asked, Batch, Event, Outlet, Ticket};
 use crate::real::host::info::{self, Counters};
 use crate::real::host::journal;
@@ -49,7 +49,7 @@ const REST: u32 = 32;
 #[derive(Debug)]
 pub struct Owner {
     pub node: Node,
-    pub disk: RealDisk,
+    pub disk: Impatient,
     pub out: Outbox,
     pub clock: Clock,
     pub outlet: Outlet,

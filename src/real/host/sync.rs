@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::disk::{Disk, FileKind, SyncTarget};
-use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::impatient::Impatient;
 use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::seat::Seat;
 use crate::storage::SyncRequest;
@@ -27,7 +27,7 @@ const FAST: Duration = Duration::from_micros(500);
 pub struct Syncs {
     thread: Sender<SyncRequest>,
     seat: Seat,
-    disk: RealDisk,
+    disk: Impatient,
     inbox: Inbox,
     /// The moving average of the sync durations.
     usual: Duration,
@@ -36,7 +36,7 @@ pub struct Syncs {
 }
 
 impl Syncs {
-    pub fn new(disk: RealDisk, inbox: Inbox, seat: Seat) -> io::Result<Syncs> {
+    pub fn new(disk: Impatient, inbox: Inbox, seat: Seat) -> io::Result<Syncs> {
         let thread = spawn(disk.clone(), inbox.clone())?;
         Ok(Syncs { thread, seat, disk, inbox, usual: FAST, is_in_demand: false })
     }
@@ -72,7 +72,7 @@ impl Syncs {
 }
 
 /// Starts the sync thread, which exits when the returned sender is dropped.
-pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>> {
+pub fn spawn(mut disk: impl Disk + Send + 'static, inbox: Inbox) -> io::Result<Sender<SyncRequest>> {
     let (sender, requests) = mpsc::channel::<SyncRequest>();
     thread::Builder::new().name("sync".into()).spawn(move || {
         let alarm = Alarm::new(inbox, "sync");
@@ -81,7 +81,7 @@ pub fn spawn(mut disk: RealDisk, inbox: Inbox) -> io::Result<Sender<SyncRequest>
     Ok(sender)
 }
 
-fn sync(request: SyncRequest, disk: &mut RealDisk, inbox: &Inbox) {
+fn sync(request: SyncRequest, disk: &mut dyn Disk, inbox: &Inbox) {
     let begun = Instant::now();
     let result = disk.sync(request.target);
     inbox.deliver(Event::Synced { ticket: request.ticket, result, took: begun.elapsed() });

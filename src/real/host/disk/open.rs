@@ -1,12 +1,13 @@
 //! [`OpenFile`]: an open file and any content that has yet to be written to it.
 //!
-//! If a disk stops responding, a write blocks the calling thread. The node's own thread therefore rarely writes to a
-//! commit log: it appends to a buffer, and the sync thread writes the buffered bytes to the file before syncing it.
-//! These bytes never need new space, because the log has already been extended with zeros. An append that does not fit
-//! in the zero-filled space is written straight to the file so that the caller finds out if the disk is full.
+//! If a disk stops responding, a write blocks the calling thread. An append to a commit log therefore only fills a
+//! buffer, and the next sync writes the buffered bytes to the file. These bytes never need new space, because the log
+//! has already been extended with zeros. An append that does not fit in the zero-filled space is written straight to
+//! the file so that the caller finds out if the disk is full.
 //!
 //! The zeros also keep the file length unchanged across most syncs, which spares the file system a journal commit and
-//! makes a sync up to twice as fast.
+//! makes a sync up to twice as fast. If each sync covers a lot of data, writing the zeros would cost more than it saves,
+//! so the space is allocated without being written.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -20,6 +21,8 @@ use crate::disk::DiskError;
 
 /// A commit log's length is rounded up to a multiple of this many bytes.
 pub const AHEAD: usize = 256 << 10;
+/// The maximum space allocated after a log's content, in bytes. Recovery has to read through this space.
+const ALLOCATED_MAX: u64 = 4 << 20;
 static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
 
 #[derive(Debug)]
@@ -49,12 +52,22 @@ struct State {
     changes: u64,
     /// The number of appends and truncations that a sync has made durable.
     synced: u64,
+    /// The length of the content when the last sync started.
+    synced_len: u64,
 }
 
 impl OpenFile {
     pub fn new(file: File, is_log: bool) -> io::Result<OpenFile> {
         let len = file.metadata()?.len();
-        let state = State { len, room: len, pending: Vec::new(), failure: None, changes: 0, synced: 0 };
+        let state = State {
+            len,
+            room: len,
+            pending: Vec::new(),
+            failure: None,
+            changes: 0,
+            synced: 0,
+            synced_len: len,
+        };
         Ok(OpenFile {
             file,
             is_log,
@@ -103,7 +116,7 @@ impl OpenFile {
     }
 
     /// Appends `data` to a log's buffer if the log file already has space for it.
-    fn append_in_memory(&self, data: &[u8]) -> Option<u64> {
+    pub fn append_in_memory(&self, data: &[u8]) -> Option<u64> {
         if !self.is_log {
             return None;
         }
@@ -124,8 +137,7 @@ impl OpenFile {
         let _writing = self.flush()?;
         let mut state = lock(&self.state);
         let end = state.len + len;
-        let is_allocated = fallocate(&self.file, FallocateFlags::empty(), state.len, len).is_ok()
-            && self.file.metadata().is_ok_and(|metadata| metadata.blocks() * 512 >= end);
+        let is_allocated = self.set_aside(state.len, end);
         state.changes += 1;
         if is_allocated {
             (state.len, state.room) = (end, state.room.max(end));
@@ -133,6 +145,11 @@ impl OpenFile {
             self.file.set_len(state.room).map_err(disk_error)?;
         }
         Ok(is_allocated)
+    }
+
+    fn set_aside(&self, start: u64, end: u64) -> bool {
+        fallocate(&self.file, FallocateFlags::empty(), start, end - start).is_ok()
+            && self.file.metadata().is_ok_and(|metadata| metadata.blocks() * 512 >= end)
     }
 
     /// Writes all buffered bytes to the file. While the returned lock is held, no other thread writes to the file.
@@ -200,15 +217,20 @@ impl OpenFile {
 
     /// Extends a log with zeros if little space is left after its content. The caller must hold `writing`.
     fn lay_out(&self) {
-        let (len, room) = {
-            let state = lock(&self.state);
-            (state.len, state.room)
+        let (len, room, group) = {
+            let mut state = lock(&self.state);
+            let (len, room) = (state.len, state.room);
+            (len, room, len.saturating_sub(core::mem::replace(&mut state.synced_len, len)))
         };
-        if room - len >= AHEAD as u64 / 2 {
+        let after = |ahead: u64| (len + ahead).next_multiple_of(AHEAD as u64);
+        let (is_large, ample) = (group >= AHEAD as u64 / 2, (4 * group).min(ALLOCATED_MAX));
+        if room - len >= (ample / 2).max(AHEAD as u64 / 2) {
             return;
         }
-        let end = (len + AHEAD as u64).next_multiple_of(AHEAD as u64);
-        let is_extended = self.file.write_all_at(&ZEROS[..(end - room) as usize], room).is_ok();
+        let is_allocated = is_large && self.set_aside(room, after(ample));
+        let end = if is_allocated { after(ample) } else { after(AHEAD as u64).max(room) };
+        let is_extended =
+            is_allocated || self.file.write_all_at(&ZEROS[..(end - room) as usize], room).is_ok();
         if is_extended {
             lock(&self.state).room = end;
         } else {

@@ -1,0 +1,210 @@
+//! [`Impatient`]: a disk wrapper that keeps the node running while writes to its disk hang.
+//!
+//! Most appends to a commit log only fill a buffer ([`open`](super::open)). All other appends to logs and manifests, and
+//! all removals of logs and tables, run in order on the *writer* thread. The node waits briefly for an append so that it
+//! learns of a full disk while it can still reject writes. If the append takes longer, the node carries on as if it had
+//! succeeded. This is safe because nothing relies on an append until it has been synced: every sync first waits for the
+//! writer thread, and fails if an append has failed unobserved.
+
+use std::boxed::Box;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SendError, Sender};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread;
+use std::time::Duration;
+use std::vec::Vec;
+
+use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
+use crate::real::host::disk::RealDisk;
+use crate::real::host::disk::open::lock;
+
+/// How long the node waits for the writer thread.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+type Call = Box<dyn FnOnce(&mut RealDisk) + Send>;
+
+/// A handle to a directory. Clones share the writer thread, which exits when the last clone is dropped.
+#[derive(Clone, Debug)]
+pub struct Impatient {
+    disk: RealDisk,
+    calls: Sender<Call>,
+    backlog: Arc<Backlog>,
+}
+
+#[derive(Debug, Default)]
+struct Backlog {
+    /// The number of calls that the writer thread has not finished.
+    calls: AtomicUsize,
+    /// The error from the first append that failed after the node had stopped waiting for it.
+    failure: OnceLock<DiskError>,
+    expected: Mutex<Expected>,
+}
+
+/// The node's view of the calls that it has made.
+#[derive(Debug, Default)]
+struct Expected {
+    /// The length of each log and manifest once all calls have finished.
+    lens: BTreeMap<FileName, u64>,
+    /// Whether the node has stopped waiting for a call. It then waits for no others until the backlog is empty.
+    is_late: bool,
+    /// The signal that the sync started by [`Disk::responds`] has finished.
+    probe: Option<Receiver<()>>,
+}
+
+fn is_appended_to(file: FileName) -> bool {
+    matches!(file.kind, FileKind::Wal | FileKind::Manifest)
+}
+
+impl Impatient {
+    pub fn spawn(mut disk: RealDisk) -> io::Result<Impatient> {
+        let backlog = Arc::new(Backlog::default());
+        let as_io = |error: DiskError| io::Error::other(std::format!("{error}"));
+        for file in disk.list().map_err(as_io)?.into_iter().filter(|&file| is_appended_to(file)) {
+            lock(&backlog.expected).lens.insert(file, disk.len(file).map_err(as_io)?);
+        }
+        let (calls, queued) = mpsc::channel::<Call>();
+        let (mut own, shared) = (disk.clone(), backlog.clone());
+        thread::Builder::new().name("writer".into()).spawn(move || {
+            for call in queued {
+                call(&mut own);
+                shared.calls.fetch_sub(1, Ordering::Release);
+            }
+        })?;
+        Ok(Impatient { disk, calls, backlog })
+    }
+
+    fn is_idle(&self) -> bool {
+        self.backlog.calls.load(Ordering::Acquire) == 0
+    }
+
+    fn queue(&self, call: impl FnOnce(&mut RealDisk) + Send + 'static) {
+        self.backlog.calls.fetch_add(1, Ordering::Relaxed);
+        // If the writer thread has panicked, the call is dropped. The backlog then never empties, and syncs fail.
+        let _died = self.calls.send(Box::new(call));
+    }
+
+    /// Waits until all calls made so far have finished, then returns the underlying disk.
+    pub fn settled(&mut self) -> Result<&mut RealDisk, DiskError> {
+        if !self.is_idle() {
+            let (done, is_done) = mpsc::channel();
+            self.queue(move |_| done.send(()).unwrap_or(()));
+            is_done.recv().map_err(|_| DiskError::Io)?;
+        }
+        self.backlog.failure.get().map_or(Ok(&mut self.disk), |&error| Err(error))
+    }
+
+    /// Appends on the writer thread. Returns `None` if the append has not finished within `patience`.
+    fn append_within(
+        &self,
+        file: FileName,
+        data: Vec<u8>,
+        patience: Duration,
+    ) -> Option<Result<u64, DiskError>> {
+        // This channel has no buffer, so the writer thread always knows whether the node has seen the result.
+        let (report, reported) = mpsc::sync_channel(0);
+        let shortages = || self.disk.folder.shortages.load(Ordering::Relaxed);
+        let (backlog, before) = (self.backlog.clone(), shortages());
+        self.queue(move |disk| {
+            // Data that follows a gap would be worthless.
+            let result =
+                if backlog.failure.get().is_some() { Err(DiskError::Io) } else { disk.append(file, &data) };
+            if let Err(SendError(Err(error))) = report.send(result) {
+                backlog.failure.get_or_init(|| error);
+            }
+        });
+        match reported.recv_timeout(patience) {
+            Ok(result) => Some(result),
+            Err(RecvTimeoutError::Timeout) if shortages() == before => None,
+            // The disk is full, and freeing space can take seconds. The node must see the result, because a failed sync
+            // would stop it.
+            Err(RecvTimeoutError::Timeout) => Some(reported.recv().unwrap_or(Err(DiskError::Io))),
+            Err(RecvTimeoutError::Disconnected) => Some(Err(DiskError::Io)),
+        }
+    }
+}
+
+impl Disk for Impatient {
+    fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
+        if file.kind == FileKind::Table {
+            return self.disk.append(file, data);
+        } else if !is_appended_to(file) {
+            return self.settled()?.append(file, data);
+        }
+        let (mut expected, is_idle) = (lock(&self.backlog.expected), self.is_idle());
+        expected.is_late &= !is_idle;
+        let patience = if expected.is_late { Duration::ZERO } else { PATIENCE };
+        let buffered = if is_idle { self.disk.append_in_memory(file, data) } else { None };
+        let result = buffered.map(Ok).or_else(|| self.append_within(file, data.to_vec(), patience));
+        expected.is_late |= result.is_none();
+        let offset = result.unwrap_or_else(|| Ok(expected.lens.get(&file).copied().unwrap_or(0)))?;
+        expected.lens.insert(file, offset + data.len() as u64);
+        Ok(offset)
+    }
+
+    /// Reports no error for a log or a table. If such a file cannot be removed now, recovery removes it.
+    fn remove(&mut self, file: FileName) -> Result<(), DiskError> {
+        lock(&self.backlog.expected).lens.remove(&file);
+        if !matches!(file.kind, FileKind::Wal | FileKind::Table) {
+            return self.settled()?.remove(file);
+        }
+        self.queue(move |disk| disk.remove(file).unwrap_or(()));
+        Ok(())
+    }
+
+    fn truncate(&mut self, file: FileName, len: u64) -> Result<(), DiskError> {
+        self.settled()?.truncate(file, len)?;
+        lock(&self.backlog.expected).lens.entry(file).and_modify(|expected| *expected = len);
+        Ok(())
+    }
+
+    /// Syncs the directory on the writer thread. If that sync is slow, a later call returns true once it has finished.
+    fn responds(&mut self) -> bool {
+        let mut expected = lock(&self.backlog.expected);
+        let patience = if expected.probe.is_some() { Duration::ZERO } else { PATIENCE };
+        let probe = expected.probe.take().unwrap_or_else(|| {
+            let (done, is_done) = mpsc::channel();
+            let backlog = self.backlog.clone();
+            self.queue(move |disk| {
+                // The kernel reports a failed sync only once, so the error must not be dropped.
+                if let Err(error) = disk.sync(SyncTarget::Directory) {
+                    backlog.failure.get_or_init(|| error);
+                }
+                drop(done);
+            });
+            is_done
+        });
+        expected.probe = (probe.recv_timeout(patience) == Err(RecvTimeoutError::Timeout)).then_some(probe);
+        expected.probe.is_none()
+    }
+
+    fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
+        let disk = if file.kind == FileKind::Table { &mut self.disk } else { self.settled()? };
+        disk.read_at(file, offset, buffer)
+    }
+
+    fn len(&mut self, file: FileName) -> Result<u64, DiskError> {
+        let disk = if file.kind == FileKind::Table { &mut self.disk } else { self.settled()? };
+        disk.len(file)
+    }
+
+    fn pad(&mut self, file: FileName, len: usize, seed: u64) -> Result<u64, DiskError> {
+        self.settled()?.pad(file, len, seed)
+    }
+
+    fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
+        self.settled()?.publish(from, to)
+    }
+
+    fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
+        self.settled()?.list()
+    }
+
+    fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError> {
+        self.settled()?.sync(target)
+    }
+}
+
+#[cfg(test)]
+mod tests;
