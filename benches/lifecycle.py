@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Measures restarts, transfers, repairs and clean shutdowns with real processes.
+"""Measures restarts, transfers, repairs, clean shutdowns and stalls with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS]       the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
+    benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
 
 The environment variable KVNODE specifies the binary (default: target/release/kvnode).
 The script needs `ss`, from iproute2.
@@ -16,6 +17,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 KVNODE = os.environ.get("KVNODE", "target/release/kvnode")
@@ -189,7 +191,42 @@ def stop(stops=20):
     print(f"{total['operations']} writes during {stops} stops, errors: {total['errors']}")
 
 
-parts = {"restart": restart, "join": join, "repair": repair, "stop": stop}
+def longest_sync(is_over):
+    """Overwrites and syncs 4 KiB every 10 ms until `is_over()`. Returns the longest such sync in milliseconds."""
+    longest = 0
+    with tempfile.TemporaryFile(dir=folder) as file:
+        while not is_over():
+            began = time.monotonic()
+            os.pwrite(file.fileno(), bytes(4096), 0)
+            os.fdatasync(file.fileno())
+            longest = max(longest, time.monotonic() - began)
+            time.sleep(0.01)
+    return longest * 1000
+
+
+def stalls(seconds=30):
+    form(1)
+    data = ["--keys", 300_000, "--value-bytes", 1024]
+    result(bench(*data, "--pipeline", 16, "--duration", "100ms"))
+    for is_busy in [False, True]:
+        clients = bench(*data, "--loaded", "--mix", "a", "--rate", 10_000, "--duration", f"{seconds}s")
+
+        def write_large_files():
+            while is_busy and clients.poll() is None:
+                disk_speed()
+
+        other = threading.Thread(target=write_large_files)
+        other.start()
+        bare = longest_sync(lambda: clients.poll() is not None)
+        other.join()
+        total = result(clients)
+        kinds = [f"{kind} p99 {it['p99'] / 1e6:.1f} ms, longest {it['max'] / 1e6:.0f} ms"
+                 for kind, it in total["latency_ns"].items() if it["count"]]
+        print("busy disk:" if is_busy else "idle disk:", *kinds, f"longest bare fdatasync {bare:.0f} ms",
+              f"errors: {total['errors']}", sep="\n    ", flush=True)
+
+
+parts = {"restart": restart, "join": join, "repair": repair, "stop": stop, "stalls": stalls}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:
