@@ -13,7 +13,7 @@ use crate::node::timer::Timer;
 use crate::repair::merkle::LEAVES;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
-use crate::storage::Position;
+use crate::storage::{Position, Statistics};
 
 #[derive(Clone, Copy)]
 pub struct Look<'a> {
@@ -116,6 +116,11 @@ impl<'a> Look<'a> {
     /// Returns the number of damaged tables.
     pub fn damaged_tables(self) -> u64 {
         self.at.replica.store.engine.damaged_tables()
+    }
+
+    /// Returns the figures for the storage engine's cache and levels.
+    pub fn storage(self) -> Statistics {
+        self.at.replica.store.engine.statistics()
     }
 
     /// Returns how long the driver should wait after each write so that the disk can keep up.

@@ -31,6 +31,7 @@
 //! a hundred bytes.
 
 use alloc::collections::VecDeque;
+use core::hash::{Hash, Hasher};
 
 use crate::base::bytes::Bytes;
 use crate::base::invariant::{Broken, holds};
@@ -70,6 +71,18 @@ pub struct ReadEvents {
     pub filter_lost: bool,
 }
 
+/// The number of times that a block was looked up in the cache, by result.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lookups {
+    pub hits: u64,
+    pub misses: u64,
+}
+
+/// The counts never influence behaviour, so they are not part of the node's state.
+impl Hash for Lookups {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
 /// A table's footer and filter.
 #[derive(Clone, Debug, Hash)]
 struct CachedTable {
@@ -94,6 +107,7 @@ pub struct Cache {
     spots: Map<BlockId, Spot>,
     tables: Map<u64, CachedTable>,
     pub events: ReadEvents,
+    pub lookups: Lookups,
 }
 
 impl Cache {
@@ -112,11 +126,16 @@ impl Cache {
             spots: Map::default(),
             tables: Map::default(),
             events: ReadEvents::default(),
+            lookups: Lookups::default(),
         }
     }
 
     pub fn get(&mut self, id: BlockId) -> Option<&Bytes> {
-        let Spot::Held { block, hits } = self.spots.get_mut(&id)? else { return None };
+        let Some(Spot::Held { block, hits }) = self.spots.get_mut(&id) else {
+            self.lookups.misses += 1;
+            return None;
+        };
+        self.lookups.hits += 1;
         *hits = HITS_MAX.min(*hits + 1);
         Some(block)
     }
@@ -156,7 +175,8 @@ impl Cache {
         self.new.len() + self.main.len()
     }
 
-    fn held(&self) -> u64 {
+    /// Returns the total size of the cached blocks and filters, in bytes.
+    pub fn held(&self) -> u64 {
         self.new_bytes + self.main_bytes + self.filter_bytes
     }
 
@@ -290,6 +310,29 @@ mod tests {
         }
         assert!(cache.events.evicted && !cache.main.is_empty() && !cache.gone.is_empty());
         assert!(cache.gone.len() <= cache.blocks());
+    }
+
+    #[test]
+    fn lookups_are_counted_but_not_hashed() {
+        #[derive(Default)]
+        struct Recorder(alloc::vec::Vec<u8>);
+        impl Hasher for Recorder {
+            fn write(&mut self, bytes: &[u8]) {
+                self.0.extend_from_slice(bytes);
+            }
+            fn finish(&self) -> u64 {
+                self.0.len() as u64
+            }
+        }
+        let hashed = |cache: &Cache| {
+            let mut recorder = Recorder::default();
+            cache.hash(&mut recorder);
+            recorder.0
+        };
+        let mut cache = Cache::new(1000);
+        assert_eq!([1, 1, 1, 2, 1].map(|n| read(&mut cache, n)), [false, true, true, false, true]);
+        assert_eq!((cache.lookups.hits, cache.lookups.misses, cache.held()), (3, 2, 200));
+        assert_eq!(hashed(&cache), hashed(&Cache { lookups: Lookups::default(), ..cache.clone() }));
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::storage::manifest::Manifest;
 use crate::storage::memtable::{Memtable, MemtableCursor};
 use crate::storage::recovery::{self, Opened, Recovery};
 use crate::storage::reserve::{self, Reserve};
+use crate::storage::statistics::Statistics;
 use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::{self, Run};
 use crate::storage::table::suspect::Suspect;
@@ -200,6 +201,10 @@ impl Engine {
     /// Returns the size of the tables and the active log, in bytes.
     pub fn size(&self) -> u64 {
         self.levels.tables().map(|table| table.size()).sum::<u64>() + self.wal.len()
+    }
+
+    pub fn statistics(&self) -> Statistics {
+        Statistics::new(&self.cache, &self.levels)
     }
 
     /// Returns the position of the last accepted write.

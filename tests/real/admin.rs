@@ -89,6 +89,55 @@ fn operators_can_see_whether_a_node_is_ready_to_serve_requests() {
 }
 
 #[test]
+fn the_metrics_show_the_cache_the_levels_the_memory_and_the_hints_for_each_node() {
+    let scratch = Scratch::new();
+    let ports = free_ports(9);
+    let seeds: Vec<u16> = ports.iter().copied().skip(1).step_by(3).collect();
+    let mut all = [1, 2, 3].map(|number| {
+        let name = format!("n{number}");
+        served(&scratch, &name, &ports[3 * number - 3..], &seeds, &format!("node = '{name}'"))
+    });
+    all.iter_mut().for_each(|(node, _)| node.start());
+    all.iter().for_each(|(node, _)| node.await_members(3));
+    let [(node, http), _, (absent, _)] = &mut all;
+    assert_eq!(node.connect().insist(&["KV.WITH", "W", "all", "DO", "SET", "key", "v"]), Value::from("OK"));
+    // The restart flushes the log to a table.
+    assert!(node.terminate().success());
+    node.start();
+    node.await_members(3);
+    let scrape = |what: &str, is_shown: &dyn Fn(&str) -> bool| {
+        eventually(what, || {
+            Some(get(*http, "/metrics", "")).filter(|(code, text)| *code == 200 && is_shown(text))
+        })
+        .1
+    };
+    let hits = |text: &str| metric(text, "kvnode_cache_lookups_total{result=\"hit\"}");
+    let before = hits(&scrape("the metrics", &|_| true));
+    for _ in 0..50 {
+        assert_eq!(node.connect().insist(&["KV.WITH", "R", "all", "DO", "GET", "key"]), Value::from("v"));
+    }
+    let text = scrape("cache hits", &|text| hits(text) >= before + 49.0);
+    assert!(metric(&text, "kvnode_cache_lookups_total{result=\"miss\"}") >= 1.0);
+    assert!(metric(&text, "kvnode_cache_bytes") > 0.0 && metric(&text, "kvnode_memory_bytes") > 1e6);
+    let files = std::fs::read_dir(node.data()).expect("a directory").map(|entry| entry.expect("an entry"));
+    let tables = files.filter(|file| file.file_name().to_string_lossy().starts_with("table-"));
+    let sizes: Vec<u64> = tables.map(|file| file.metadata().expect("a file").len()).collect();
+    let total = |name: &str| -> f64 {
+        (0..7).map(|level| metric(&text, &format!("kvnode_level_{name}{{level=\"{level}\"}}"))).sum()
+    };
+    assert_eq!((total("tables"), total("bytes")), (1.0, sizes.iter().sum::<u64>() as f64));
+    let shown = status(*http);
+    assert_eq!(shown["levels"][0], serde_json::json!({ "tables": 1, "bytes": sizes[0] }));
+    assert!(shown["cache"]["hits"].as_u64() >= Some(49) && shown["memory_bytes"].is_u64(), "{shown}");
+
+    absent.kill();
+    node.await_members(2);
+    assert_eq!(node.connect().insist(&["SET", "missed", "v"]), Value::from("OK"));
+    let text = scrape("a hint", &|text| metric(text, "kvnode_target_hints{target=\"n3\"}") >= 1.0);
+    assert_eq!(metric(&text, "kvnode_target_hints{target=\"n1\"}"), 0.0);
+}
+
+#[test]
 fn only_authenticated_users_see_details() {
     let scratch = Scratch::new();
     let ports = free_ports(3);

@@ -14,6 +14,7 @@ use crate::real::host::info::KINDS;
 pub fn response(now: &Snapshot) -> Response {
     let mut out = Metrics(String::new());
     state(&mut out, now);
+    storage(&mut out, now);
     work(&mut out, now);
     Response { status: "200 OK", kind: "text/plain; version=0.0.4; charset=utf-8", body: out.0 }
 }
@@ -35,6 +36,18 @@ impl Metrics {
         self.value(name, "", value);
     }
 
+    /// Writes a gauge with one series per value of `label`.
+    fn gauges(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl Iterator<Item = (impl Display, u64)>,
+    ) {
+        self.describe(name, "gauge", help);
+        self.series(name, label, values);
+    }
+
     /// Writes a counter with one series per value of `label`.
     fn counters<'a>(
         &mut self,
@@ -44,6 +57,10 @@ impl Metrics {
         values: impl IntoIterator<Item = (&'a str, u64)>,
     ) {
         self.describe(name, "counter", help);
+        self.series(name, label, values.into_iter());
+    }
+
+    fn series(&mut self, name: &str, label: &str, values: impl Iterator<Item = (impl Display, u64)>) {
         for (of, value) in values {
             self.value(name, &std::format!("{{{label}=\"{of}\"}}"), value);
         }
@@ -72,7 +89,7 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     out.value("info", &labels, 1);
     out.gauge("uptime_seconds", "The time since the node started.", report.uptime.as_millis() / 1000);
     let ready = u8::from(report.is_ready());
-    out.gauge("ready", "Whether the node can serve requests at its default consistency level.", ready);
+    out.gauge("ready", "Whether the node can serve at least half of the slots at its default level.", ready);
     out.describe("members", "gauge", "The number of nodes in each state, as seen by this node.");
     for state in [Reachability::Up, Reachability::Unreachable, Reachability::Down] {
         let count = status.members.iter().filter(|member| member.state == state).count();
@@ -111,11 +128,37 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
     out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
     out.gauge("hints", "The number of writes that this node is holding for other nodes.", status.hints);
-    out.gauge("damaged_tables", "The number of tables that contain damaged data.", status.damaged_tables);
+    let hints = status.members.iter().map(|member| (member.node, member.hints));
+    out.gauges(
+        "target_hints",
+        "The number of writes that this node is holding for each node.",
+        "target",
+        hints,
+    );
     let rebuilding = u8::from(status.rebuilding);
     out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
-    out.gauge("disk_bytes", "The total size of the files in the data directory.", now.disk);
     out.gauge("clients", "The number of client connections.", now.clients);
+}
+
+/// Writes the metrics for the node's use of disk and memory.
+fn storage(out: &mut Metrics, now: &Snapshot) {
+    let (status, storage) = (&now.report.status, &now.report.storage);
+    out.gauge("disk_bytes", "The total size of the files in the data directory.", now.disk);
+    out.gauge("damaged_tables", "The number of tables that contain damaged data.", status.damaged_tables);
+    let tables = storage.levels.iter().map(|level| level.tables).enumerate();
+    out.gauges("level_tables", "The number of tables in each level.", "level", tables);
+    let bytes = storage.levels.iter().map(|level| level.bytes).enumerate();
+    out.gauges("level_bytes", "The total size of the tables in each level.", "level", bytes);
+    out.gauge("cache_bytes", "The total size of the blocks and filters in the cache.", storage.cache_bytes);
+    let lookups = [("hit", storage.lookups.hits), ("miss", storage.lookups.misses)];
+    out.counters(
+        "cache_lookups_total",
+        "The number of block lookups in the cache by result.",
+        "result",
+        lookups,
+    );
+    let memory = now.memory.map_or(f64::NAN, |bytes| bytes as f64);
+    out.gauge("memory_bytes", "The resident memory of the process, which all its members share.", memory);
 }
 
 /// Writes the metrics for the node's completed and pending work.

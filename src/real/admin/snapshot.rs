@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::real::host::inbox::{Answer, Event, Ticket};
 use crate::real::host::report::Report;
+use crate::real::redis::process;
 use crate::real::redis::server::Server;
 
 /// The timeout for each of two steps: obtaining the node's report and measuring the total size of its files.
@@ -22,6 +23,8 @@ pub struct Snapshot {
     pub report: Report,
     /// The total size of the files in the data directory, in bytes.
     pub disk: u64,
+    /// The resident memory of the whole process, in bytes, if the operating system reports it.
+    pub memory: Option<u64>,
     /// The number of client connections.
     pub clients: usize,
 }
@@ -58,8 +61,10 @@ impl Camera {
         };
         // A hung disk must not block the threads that handle sockets.
         let data = self.data.clone();
-        let disk = timeout(PATIENCE, tokio::task::spawn_blocking(move || size(&data))).await.ok()?.ok()?;
-        let snapshot = Arc::new(Snapshot { report: *report, disk, clients: self.server.roll.count() });
+        let measuring = tokio::task::spawn_blocking(move || (size(&data), process::resident_bytes()));
+        let (disk, memory) = timeout(PATIENCE, measuring).await.ok()?.ok()?;
+        let snapshot =
+            Arc::new(Snapshot { report: *report, disk, memory, clients: self.server.roll.count() });
         *latest = Some((Instant::now(), snapshot.clone()));
         Some(snapshot)
     }

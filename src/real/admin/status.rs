@@ -18,7 +18,7 @@ pub fn response(now: &Snapshot) -> Response {
 
 fn value(now: &Snapshot) -> Value {
     let report = &now.report;
-    let counters = &report.counters;
+    let (counters, storage) = (&report.counters, &report.storage);
     let facts: Map<String, Value> =
         Fact::ALL.iter().map(|&fact| (fact.name().into(), counters.times(fact).into())).collect();
     let requests: Map<String, Value> =
@@ -34,6 +34,13 @@ fn value(now: &Snapshot) -> Value {
         "open_operations": report.status.open_ops,
         "clients": now.clients,
         "disk_bytes": now.disk,
+        "memory_bytes": now.memory,
+        "cache": {
+            "bytes": storage.cache_bytes,
+            "hits": storage.lookups.hits,
+            "misses": storage.lookups.misses,
+        },
+        "levels": storage.levels.map(|level| json!({ "tables": level.tables, "bytes": level.bytes })),
         "queue": {
             "events": report.queue.events,
             "bytes": report.queue.bytes,

@@ -17,6 +17,7 @@ use crate::node::status::Status;
 use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
+use crate::storage::Statistics;
 
 /// The number of slots shown in the status page's ring diagram.
 const SHOWN: usize = 256;
@@ -31,6 +32,7 @@ pub struct Report {
     /// The number of slots for which this node can serve requests at its default consistency level.
     pub slots_served: u32,
     pub repair_age: Option<Duration>,
+    pub storage: Statistics,
     pub counters: Counters,
     pub uptime: Duration,
     pub queue: Queue,
@@ -47,15 +49,17 @@ impl Report {
             ring: slots.filter_map(first).collect(),
             slots_served: slots_served(look, status.node),
             status,
+            storage: look.storage(),
             counters: counters.clone(),
             uptime,
             queue,
         })
     }
 
-    /// Returns whether this node should receive requests. If some slots lack a quorum because other nodes are down,
-    /// this node is as useful as any other, so it stays ready. However, it is not ready if it can serve fewer than half
-    /// of the slots, for example because it is on the minority side of a partition.
+    /// Returns whether this node should receive requests. A slot that lacks a quorum because its replicas are down
+    /// lacks it on every node, so requiring all slots would take the whole cluster out of service at once. However, a
+    /// node is not ready if it can serve fewer than half of the slots, for example because it is on the minority side
+    /// of a partition.
     pub fn is_ready(&self) -> bool {
         self.slots_served >= u32::from(SLOTS) / 2
     }

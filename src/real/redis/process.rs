@@ -1,4 +1,5 @@
-//! The memory usage and CPU time of the node's process, for `INFO`. On systems without `/proc`, `INFO` omits both.
+//! The memory usage and CPU time of the node's process, for `INFO` and the HTTP port. Both figures are unknown on
+//! systems without `/proc`.
 
 use std::format;
 use std::string::String;
@@ -11,21 +12,27 @@ pub fn memory() -> String {
     std::fs::read_to_string("/proc/self/status").map_or_else(|_| String::new(), |status| memory_in(&status))
 }
 
+/// Returns the size of the process's resident memory, in bytes.
+pub fn resident_bytes() -> Option<u64> {
+    bytes_in(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS")
+}
+
 /// Returns the `INFO` lines for the process's CPU time.
 pub fn processor() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").ok();
     stat.and_then(|stat| processor_in(&stat)).unwrap_or_default()
 }
 
+fn bytes_in(status: &str, name: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
+}
+
 fn memory_in(status: &str) -> String {
-    let bytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-        Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
-    };
     let line = |name, value: Option<u64>| {
         value.map_or_else(String::new, |bytes| format!("{name}:{bytes}\r\n{name}_human:{}\r\n", human(bytes)))
     };
-    let (now, peak) = (bytes("VmRSS"), bytes("VmHWM"));
+    let (now, peak) = (bytes_in(status, "VmRSS"), bytes_in(status, "VmHWM"));
     [line("used_memory", now), line("used_memory_rss", now), line("used_memory_peak", peak)].concat()
 }
 
