@@ -52,7 +52,7 @@ spec:
     metadata:
       labels: { app: kvnode }
     spec:
-      enableServiceLinks: false      # otherwise, kvnode would mistake the injected variables for settings
+      enableServiceLinks: false      # the nodes find each other through DNS, not through injected variables
       terminationGracePeriodSeconds: 60
       securityContext: { runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001 }
       topologySpreadConstraints:     # two replicas on the same machine would fail together

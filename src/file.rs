@@ -27,6 +27,12 @@ impl Problem {
         Problem { message: message.into(), span: Some(span), allowed: Some(allowed.into()) }
     }
 
+    /// If the error lies in the overlay of `text` ([`read_overlaid`]), returns it with its position in that overlay.
+    pub fn in_overlay(&self, text: &str) -> Option<Problem> {
+        let (span, start) = (self.span.as_ref()?, overlay_start(text));
+        Some(Problem { span: Some(span.start.checked_sub(start)?..span.end - start), ..self.clone() })
+    }
+
     /// Formats the error like a compiler diagnostic, with the file name, the position, a caret and the allowed values.
     /// The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
@@ -48,10 +54,25 @@ impl Problem {
 
 /// Parses `text`, the contents of a TOML file.
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Problem> {
-    Item::parse(text).and_then(T::deserialize).map_err(|Mismatch(error)| {
-        let (message, allowed) = split_expected(&error.0);
-        Problem { message, span: error.1, allowed }
-    })
+    Item::parse(text, 0).and_then(T::deserialize).map_err(problem)
+}
+
+/// Parses `text`, with the values in a second TOML document, `over`, taking precedence. The positions in `over` follow
+/// those in `text`; [`Problem::in_overlay`] tells them apart.
+pub fn read_overlaid<T: DeserializeOwned>(text: &str, over: &str) -> Result<T, Problem> {
+    let mut root = Item::parse(text, 0).map_err(problem)?;
+    root.overlay(Item::parse(over, overlay_start(text)).map_err(problem)?);
+    T::deserialize(root).map_err(problem)
+}
+
+/// Returns the first position of an overlay. An error can be at the very end of `text`, so that position is skipped.
+fn overlay_start(text: &str) -> usize {
+    text.len() + 1
+}
+
+fn problem(Mismatch(error): Mismatch) -> Problem {
+    let (message, allowed) = split_expected(&error.0);
+    Problem { message, span: error.1, allowed }
 }
 
 /// Splits a parser error message into the error itself and a description of the expected input.

@@ -167,7 +167,9 @@ struct Folder {
 
 /// Returns the log filter specified by the `KVNODE_LOG` environment variable.
 fn log_filter() -> Result<Targets, String> {
-    let Ok(text) = env::var("KVNODE_LOG") else { return Ok(Targets::new().with_default(Level::INFO)) };
+    let Ok(text) = env::var(config::environment::LOG) else {
+        return Ok(Targets::new().with_default(Level::INFO));
+    };
     text.parse().map_err(|error| {
         format!(
             "kvnode: KVNODE_LOG={text}: {error}. Expected a level (error, warn, info, debug, trace or off), or a list \

@@ -63,15 +63,35 @@ impl Error for Mismatch {
 }
 
 impl<'a> Item<'a> {
-    /// Parses a whole file.
-    pub fn parse(text: &'a str) -> Result<Item<'a>, Mismatch> {
-        let root = DeTable::parse(text)
-            .map_err(|error| Mismatch(Box::new((error.message().into(), error.span()))))?;
-        Item::new(Spanned::new(root.span(), DeValue::Table(root.into_inner())))
+    /// Parses a whole file. All positions are increased by `shift`.
+    pub fn parse(text: &'a str, shift: usize) -> Result<Item<'a>, Mismatch> {
+        let root = DeTable::parse(text).map_err(|error| {
+            Mismatch(Box::new((error.message().into(), error.span().map(|span| shifted(span, shift)))))
+        })?;
+        Item::new(Spanned::new(root.span(), DeValue::Table(root.into_inner())), shift)
     }
 
-    fn new(value: Spanned<DeValue<'a>>) -> Result<Item<'a>, Mismatch> {
-        let span = value.span();
+    /// Replaces this item with `over`. Two tables are instead merged, key by key.
+    pub fn overlay(&mut self, over: Item<'a>) {
+        match (&mut self.content, over.content) {
+            (Content::Table(entries), Content::Table(others)) => {
+                for (key, value) in others {
+                    match entries.iter_mut().find(|(own, _)| own.text() == key.text()) {
+                        Some((_, own)) => own.overlay(value),
+                        None => entries.push((key, value)),
+                    }
+                }
+            }
+            (_, content) => *self = Item { span: over.span, content },
+        }
+    }
+
+    fn text(&self) -> Option<&str> {
+        if let Content::Text(text) = &self.content { Some(text) } else { None }
+    }
+
+    fn new(value: Spanned<DeValue<'a>>, shift: usize) -> Result<Item<'a>, Mismatch> {
+        let span = shifted(value.span(), shift);
         let refuse = |message| Mismatch::custom(message).at(span.clone());
         let content = match value.into_inner() {
             DeValue::String(text) => Content::Text(text),
@@ -87,13 +107,14 @@ impl<'a> Item<'a> {
             DeValue::Boolean(truth) => Content::Truth(truth),
             DeValue::Datetime(_) => return Err(refuse("no setting takes a date, expected a string")),
             DeValue::Array(items) => {
-                Content::List(items.into_iter().map(Item::new).collect::<Result<_, _>>()?)
+                Content::List(items.into_iter().map(|item| Item::new(item, shift)).collect::<Result<_, _>>()?)
             }
             DeValue::Table(table) => {
                 let mut entries = Vec::new();
                 for (key, value) in table {
-                    let key = Item { span: key.span(), content: Content::Text(key.into_inner()) };
-                    entries.push((key, Item::new(value)?));
+                    let key =
+                        Item { span: shifted(key.span(), shift), content: Content::Text(key.into_inner()) };
+                    entries.push((key, Item::new(value, shift)?));
                 }
                 Content::Table(entries)
             }
@@ -136,6 +157,10 @@ impl<'a> Item<'a> {
         };
         Mismatch::invalid_type(found, expected).at(self.span.clone())
     }
+}
+
+fn shifted(span: Range<usize>, shift: usize) -> Range<usize> {
+    span.start + shift..span.end + shift
 }
 
 impl<'a> IntoDeserializer<'a, Mismatch> for Item<'a> {

@@ -77,15 +77,17 @@ pub struct Loss(Generation);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdentityError {
     Disk(DiskError),
-    OtherCluster {
-        found: ClusterId,
-    },
-    OtherNode {
-        found: NodeId,
-    },
-    /// The identity file's contents do not match its checksum.
+    OtherCluster { found: ClusterId },
+    OtherNode { found: NodeId },
+    Flawed(IdentityFlaw),
+}
+
+/// What is wrong with the identity file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentityFlaw {
+    /// The file's contents do not match its checksum.
     Damaged,
-    /// The identity file has an unsupported format version.
+    /// The file has an unsupported format version.
     Format,
     /// The directory contains data but no identity file.
     Missing,
@@ -125,12 +127,12 @@ pub fn read(disk: &mut dyn Disk) -> Result<Option<Identity>, IdentityError> {
     if !files.contains(&FILE.name) {
         // A crash during the very first startup leaves behind at most a temporary file that was never renamed.
         let empty = files.iter().all(|file| file.kind == FileKind::Temp);
-        return if empty { Ok(None) } else { Err(IdentityError::Missing) };
+        return if empty { Ok(None) } else { Err(IdentityError::Flawed(IdentityFlaw::Missing)) };
     }
     FILE.read(disk).map(Some).map_err(|error| match error {
         FileError::Disk(error) => IdentityError::Disk(error),
-        FileError::Damaged => IdentityError::Damaged,
-        FileError::Format => IdentityError::Format,
+        FileError::Damaged => IdentityError::Flawed(IdentityFlaw::Damaged),
+        FileError::Format => IdentityError::Flawed(IdentityFlaw::Format),
     })
 }
 

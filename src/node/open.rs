@@ -16,7 +16,7 @@ use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
-use crate::node::identity::{self, Identity, IdentityError};
+use crate::node::identity::{self, Identity, IdentityError, IdentityFlaw};
 use crate::node::input::Env;
 use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
@@ -36,7 +36,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
     config.validate().map_err(OpenError::Config)?;
     let mut rng = Stream::new(seed, "node", 0);
     let identity = take_identity(&config, &mut rng, env).inspect_err(|error| {
-        let is_damage = matches!(error, IdentityError::Damaged | IdentityError::Missing);
+        let is_damage = matches!(error, IdentityError::Flawed(IdentityFlaw::Damaged | IdentityFlaw::Missing));
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
     })?;
     let (mut store, recovery) = open_store(&config, &identity, env)?;
@@ -136,7 +136,7 @@ pub enum OpenError {
         found: NodeId,
     },
     /// The identity file cannot be used.
-    Identity(&'static str),
+    Identity(IdentityFlaw),
     /// The disk failed while the identity or the layouts were being read or written.
     Disk(DiskError),
     Storage(storage::OpenError),
@@ -150,11 +150,7 @@ impl From<IdentityError> for OpenError {
             IdentityError::Disk(error) => OpenError::Disk(error),
             IdentityError::OtherCluster { found } => OpenError::OtherCluster { found },
             IdentityError::OtherNode { found } => OpenError::OtherNode { found },
-            IdentityError::Damaged => OpenError::Identity("it is damaged"),
-            IdentityError::Format => {
-                OpenError::Identity("it was written by a different version of this program")
-            }
-            IdentityError::Missing => OpenError::Identity("it is missing, but the directory contains data"),
+            IdentityError::Flawed(flaw) => OpenError::Identity(flaw),
         }
     }
 }
@@ -173,7 +169,14 @@ impl fmt::Display for OpenError {
                 write!(f, "the data belongs to another cluster (ID {:016x})", found.0)
             }
             OpenError::OtherNode { found } => write!(f, "the data belongs to another node ({found})"),
-            OpenError::Identity(what) => write!(f, "the identity file cannot be used: {what}"),
+            OpenError::Identity(flaw) => {
+                let what = match flaw {
+                    IdentityFlaw::Damaged => "it is damaged",
+                    IdentityFlaw::Format => "it was written by a different version of this program",
+                    IdentityFlaw::Missing => "it is missing, but the directory contains data",
+                };
+                write!(f, "the identity file cannot be used: {what}")
+            }
             OpenError::Disk(error) => {
                 write!(f, "cannot read or write the identity file or the layout file: {error}")
             }

@@ -23,6 +23,7 @@ use std::vec::Vec;
 use serde::Deserialize;
 use toml::{Spanned, Value};
 
+use self::environment::Environment;
 use self::field::{Field, host, identity, name, refuse, socket, span, span_or_zero, truth, whole};
 pub use self::field::{is_host, listen_address};
 use crate::base::id::{Address, ClusterId, Zone};
@@ -85,13 +86,14 @@ impl NodeConfig {
     }
 }
 
-/// Command-line settings, which override those in the file.
+/// The settings that override those in the file. The command line also overrides the environment.
 #[derive(Clone, Debug, Default)]
 pub struct Overrides {
     pub data: Option<PathBuf>,
     pub client: Option<SocketAddr>,
     pub peer: Option<SocketAddr>,
     pub seeds: Vec<String>,
+    pub environment: Environment,
 }
 
 #[derive(Debug, Deserialize)]
@@ -177,7 +179,7 @@ struct Redis {
 
 /// Parses the contents of `node.toml`.
 pub fn read(text: &str, overrides: &Overrides) -> Result<NodeConfig, Problem> {
-    let file: File = file::read(text)?;
+    let file: File = file::read_overlaid(text, &overrides.environment.text)?;
     let cluster = given(None, &file.cluster, name)?.unwrap_or_else(|| CLUSTER.into());
     let data = given(overrides.data.clone(), &file.data, |field| Ok(name(field)?.into()))?;
     let data = data.unwrap_or_else(|| DATA.into());
@@ -478,6 +480,7 @@ mod tests {
             client: "127.0.0.1:9".parse().ok(),
             peer: "127.0.0.1:8".parse().ok(),
             seeds: ["a:1".to_owned()].into(),
+            ..Overrides::default()
         };
         let config = read("cluster = 'c'\npeer = '127.0.0.1:2'", &over).expect("the configuration is valid");
         assert_eq!((config.client.port(), config.peer.port()), (9, 8));

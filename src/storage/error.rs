@@ -26,16 +26,12 @@ impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             OpenError::Disk(error) => write!(f, "cannot open the store: {error}"),
-            OpenError::Corrupt { file, offset, what } => write!(
-                f,
-                "cannot open the store: {file} is damaged at byte {offset}: {what}. Nothing was changed. Restore \
-                 the file from a backup, or start the node with an empty directory and let the other replicas \
-                 rebuild its data"
-            ),
+            OpenError::Corrupt { file, offset, what } => {
+                write!(f, "cannot open the store: {file} is damaged at byte {offset}: {what}")
+            }
             OpenError::Version { file, version } => write!(
                 f,
-                "cannot open the store: {file} has format version {version}, but this program supports version \
-                 {}. Use the release that wrote it",
+                "cannot open the store: {file} has format version {version}, but this program supports version {}",
                 super::frame::FORMAT_VERSION
             ),
         }

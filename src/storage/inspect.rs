@@ -15,6 +15,9 @@ use crate::storage::table::pages::Pages;
 use crate::storage::table::reader;
 use crate::storage::table::{KeyRange, TableMeta};
 
+/// The start of the finding for a file that is intact but was written by a different version of the program.
+pub const UNSUPPORTED: &str = "this program does not support the file's format";
+
 /// A table's metadata from the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableInfo {
@@ -105,7 +108,7 @@ fn finding(error: OpenError) -> Result<Finding, DiskError> {
             Ok(Finding { file, offset, what: what.to_string(), unknown: None })
         }
         OpenError::Version { file, version } => {
-            let what = alloc::format!("format version {version} is not supported by this program");
+            let what = alloc::format!("{UNSUPPORTED} (version {version})");
             Ok(Finding { file, offset: 0, what, unknown: None })
         }
     }

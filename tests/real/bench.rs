@@ -94,4 +94,5 @@ fn a_benchmark_that_cannot_connect_reports_the_server_address() {
     let output = kvnode(&["bench", "--node", &format!("127.0.0.1:{port}")]).output().expect("kvnode starts");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && error.contains(&format!("127.0.0.1:{port}: ")), "{error}");
+    assert!(error.contains("check that --node is the client address"), "{error}");
 }

@@ -163,6 +163,8 @@ fn contexts_resolve_siblings_and_pipelines_keep_their_order() {
 /// Starts `kvnode dev`. Returns the process, the output that follows the node table, and the table's rows.
 fn dev(nodes: usize) -> (Child, Lines<BufReader<ChildStdout>>, Vec<Vec<String>>) {
     let mut command = kvnode(&["dev", "--nodes", &nodes.to_string()]);
+    // The nodes would refuse to start if they inherited this setting.
+    command.env("KVNODE_CLIENT", "nowhere");
     let mut process = command.stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().expect("kvnode starts");
     let mut lines = BufReader::new(process.stdout.take().expect("stdout is piped")).lines();
     let mut line = || lines.next().expect("a line").expect("valid UTF-8");

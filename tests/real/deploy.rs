@@ -68,11 +68,16 @@ fn the_pods_have_a_valid_configuration_and_respond_to_probes() {
 #[test]
 fn the_docker_image_and_the_systemd_unit_start_a_node() {
     let image = deploy("Dockerfile");
-    let variables = image.lines().filter_map(|line| line.strip_prefix("ENV ")?.split_once('='));
-    let mut variables: BTreeMap<String, String> =
-        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-    variables.insert("KVNODE_PASSWORD".into(), "secret".into());
-    check(&variables);
+    // Any other variable would override a configuration file that the user mounts.
+    let variables: Vec<&str> = image.lines().filter_map(|line| line.strip_prefix("ENV ")).collect();
+    assert_eq!(variables, ["KVNODE_CONFIG=/etc/kvnode/node.toml"]);
+    assert!(image.contains("\nCOPY deploy/image.toml /etc/kvnode/node.toml\n"));
+    let defaults = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/image.toml");
+    for (password, is_valid) in [(Some(("KVNODE_PASSWORD", "secret")), true), (None, false)] {
+        let output = kvnode(&["config", "check"]).env("KVNODE_CONFIG", &defaults).envs(password).output();
+        let output = output.expect("kvnode starts");
+        assert_eq!(output.status.success(), is_valid, "{output:?}");
+    }
     assert!(image.contains("ENTRYPOINT [\"kvnode\"]\nCMD [\"serve\"]\n"));
 
     let unit = deploy("kvnode.service");

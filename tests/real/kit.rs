@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kvsim::real::config::environment;
+
 /// How long a test waits before failing. The limit is generous, in case the machine is under load.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -153,6 +155,10 @@ impl Drop for Node {
 /// Returns a `kvnode` command with `args`.
 pub fn kvnode(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
+    // Settings in the developer's environment would override those of the test.
+    for (variable, _) in environment::variables().filter(|(variable, _)| variable != environment::LOG) {
+        command.env_remove(variable);
+    }
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
     command
 }

@@ -8,6 +8,8 @@
 //! - `lost_disk`: a node that restarts with an empty directory.
 //! - `duplicate`: a second process with the identity of a running node.
 //! - `refusals`: startup failures, which must have no side effects.
+//! - `damage`: what `kvnode data verify` and `kvnode serve` say about damaged files, and whether their advice works.
+//! - `environment`: settings from environment variables, combined with a file and command-line options.
 //! - `knobs`: consistency options set per request, per connection and in configuration files. These tests start no
 //!   processes.
 //! - `types`: counters, sets, registers and maps.
@@ -30,8 +32,10 @@ mod backup;
 mod bench;
 mod cluster;
 mod crowds;
+mod damage;
 mod deploy;
 mod duplicate;
+mod environment;
 mod faulty_disk;
 mod garbage;
 mod kit;

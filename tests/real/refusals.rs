@@ -70,7 +70,7 @@ fn a_node_whose_port_is_in_use_creates_no_data_directory() {
     let node = alone(&scratch, "n", "");
     let taken = TcpListener::bind(node.peer).expect("the port is free");
     let text = failed(&refused(&node), 1);
-    assert!(text.contains("cannot listen for peers") && text.contains("in use"), "{text}");
+    assert!(text.contains("cannot listen for peers") && text.contains("choose another port"), "{text}");
     assert!(!node.data().exists());
     drop(taken);
 }
@@ -102,7 +102,7 @@ fn the_data_directory_of_another_node_is_refused_and_left_unchanged() {
     assert!(text.contains("another cluster"), "{text}");
     assert_eq!(contents(&data), before);
     let text = failed(&refused(&on_its_data("imposter", ("cluster", "node = 'n7'\ncluster"))), 1);
-    assert!(text.contains("another node"), "{text}");
+    assert!(text.contains("another node") && text.contains("To run that node, set node = "), "{text}");
     assert_eq!(contents(&data), before);
 }
 

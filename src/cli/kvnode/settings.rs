@@ -9,29 +9,33 @@ use std::{env, eprintln, format, fs};
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::cli::BAD_INPUT;
 use crate::file::Problem;
-use crate::real::config::environment::Environment;
+use crate::real::config::environment::{self, Environment};
 use crate::real::config::explain::{Setting, explain};
 use crate::real::config::{self, Overrides};
 
+/// The name that error messages give to the settings from environment variables.
+const ENVIRONMENT: &str = "the environment";
+
 #[derive(Debug, Args)]
 pub struct Settings {
-    /// The configuration file (TOML) [default: the environment variables KVNODE_CLUSTER, KVNODE_SEEDS and so on].
+    /// The configuration file (TOML). Environment variables such as KVNODE_CLUSTER and KVNODE_SEEDS override its
+    /// settings [default: the file named by KVNODE_CONFIG, if any].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The data directory. Overrides the configuration file.
+    /// The data directory. Overrides the file and the environment.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The address to listen on for clients. Overrides the configuration file.
+    /// The address to listen on for clients. Overrides the file and the environment.
     #[arg(long, value_name = "IP:PORT", value_parser = listen)]
     listen_client: Option<SocketAddr>,
-    /// The address to listen on for peers. Overrides the configuration file.
+    /// The address to listen on for peers. Overrides the file and the environment.
     #[arg(long, value_name = "IP:PORT", value_parser = listen)]
     listen_peer: Option<SocketAddr>,
-    /// The address of a seed node. Overrides the configuration file. Can be repeated.
+    /// The address of a seed node. Overrides the file and the environment. Can be repeated.
     #[arg(long, value_name = "HOST:PORT", value_parser = host)]
     seed: Vec<String>,
 }
@@ -86,26 +90,42 @@ impl Settings {
     /// be read or is invalid.
     pub fn load<T>(self, read: impl Fn(&str, &Overrides) -> Result<T, Problem>) -> Result<T, String> {
         let Settings { config: path, data, listen_client, listen_peer, seed } = self;
-        let overrides = Overrides { data, client: listen_client, peer: listen_peer, seeds: seed };
-        let (name, text) = match path {
-            Some(path) => {
-                let name = path.display().to_string();
-                let text = fs::read_to_string(path).map_err(|error| format!("kvnode: {name}: {error}"))?;
-                (name, text)
+        let path = path
+            .or_else(|| env::var_os(environment::CONFIG).filter(|path| !path.is_empty()).map(PathBuf::from));
+        let file = path.as_ref().map(|path| path.display().to_string());
+        let text = path.map(fs::read_to_string).transpose().map_err(|error| {
+            let (name, variable) = (file.as_deref().unwrap_or_default(), environment::CONFIG);
+            format!("kvnode: {name}: {error}; --config or {variable} must name a readable configuration file")
+        })?;
+        let text = text.unwrap_or_default();
+        let environment = from_environment(file.as_deref(), &text)?;
+        let overrides =
+            Overrides { data, client: listen_client, peer: listen_peer, seeds: seed, environment };
+        let variables = &overrides.environment.text;
+        read(&text, &overrides).map_err(|problem| match (problem.in_overlay(&text), file) {
+            (Some(problem), _) => problem.render(ENVIRONMENT, variables),
+            (None, Some(file)) if problem.span.is_some() || variables.is_empty() => {
+                problem.render(&file, &text)
             }
-            None => ("the environment".into(), from_environment()),
-        };
-        read(&text, &overrides).map_err(|problem| problem.render(&name, &text))
+            (None, Some(file)) => problem.render(&format!("{file} or {ENVIRONMENT}"), &text),
+            (None, None) => problem.render(ENVIRONMENT, &text),
+        })
     }
 }
 
-/// Returns the settings from the environment in configuration-file format.
-fn from_environment() -> String {
-    let variables = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let Environment { text, unknown } = Environment::of(variables);
-    unknown.iter().for_each(|variable| warn!("no setting matches the environment variable {variable}"));
-    text
+/// Returns the settings from the environment. `file` is the name of the configuration file, and `text` is its contents.
+fn from_environment(file: Option<&str>, text: &str) -> Result<Environment, String> {
+    let found = Environment::of(environment::variables()).map_err(|error| format!("kvnode: {error}"))?;
+    for variable in found.unknown.iter().filter(|variable| !environment::is_referenced(variable, text)) {
+        warn!(
+            "no setting matches the environment variable {variable}; `kvnode config explain` lists the settings"
+        );
+    }
+    if let Some(file) = file.filter(|_| !found.sources.is_empty()) {
+        let variables: Vec<&str> = found.sources.values().map(String::as_str).collect();
+        info!("these environment variables take precedence over {file}: {}", variables.join(", "));
+    }
+    Ok(found)
 }
 
 /// Runs a `kvnode config` subcommand, prints the result and returns the exit code.
@@ -115,16 +135,7 @@ pub fn answer(question: Question) -> ExitCode {
         Question::Check(shown) => (shown, false),
         Question::Explain(shown) => (shown, true),
     };
-    let settings = Settings::from(given);
-    let is_file = settings.config.is_some();
-    let explain = |text: &str, overrides: &Overrides| {
-        let mut settings = explain(text, overrides)?;
-        for setting in settings.iter_mut().filter(|setting| !is_file && setting.source == "file") {
-            setting.source = "environment".into();
-        }
-        Ok(settings)
-    };
-    match settings.load(explain) {
+    match Settings::from(given).load(explain) {
         Ok(settings) if json && all => say!("{}", Value::from_iter(settings.iter().map(object))),
         Ok(_) if json => say!("{}", json!({ "valid": true })),
         Ok(settings) if all => settings.iter().for_each(|setting| say!("{}", line(setting))),

@@ -39,12 +39,18 @@ impl Notes {
     /// other members. A read error may be transient, so it does not count as corruption: a first seed that discarded
     /// its layouts could found a second cluster.
     pub fn open(disk: &mut dyn Disk) -> Result<Option<Notes>, DiskError> {
-        match FILE.read::<Notes>(disk) {
-            Ok(notes) => Ok(notes.history.as_ref().is_none_or(History::is_valid).then_some(notes)),
+        match Notes::read(disk) {
+            Ok(notes) => Ok(Some(notes)),
             Err(FileError::Disk(DiskError::NotFound)) => Ok(Some(Notes::default())),
             Err(FileError::Disk(error)) => Err(error),
             Err(FileError::Damaged | FileError::Format) => Ok(None),
         }
+    }
+
+    /// Reads and validates the file.
+    pub fn read(disk: &mut dyn Disk) -> Result<Notes, FileError> {
+        let notes: Notes = FILE.read(disk)?;
+        notes.history.as_ref().is_none_or(History::is_valid).then_some(notes).ok_or(FileError::Damaged)
     }
 
     pub fn save(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {

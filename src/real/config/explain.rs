@@ -9,6 +9,7 @@ use toml::{Table, Value};
 
 use crate::file::{self, Problem};
 use crate::node::consistency::Options;
+use crate::real::config::environment::USER_SETTINGS;
 use crate::real::config::{CLUSTER, NodeConfig, Overrides, read};
 use crate::real::redis::server::Transactions;
 use crate::real::tls::mutual;
@@ -29,37 +30,57 @@ pub struct Setting {
 /// Returns the effective settings for the given configuration file and `overrides`.
 pub fn explain(text: &str, overrides: &Overrides) -> Result<Vec<Setting>, Problem> {
     let config = read(text, overrides)?;
-    let table: Table = file::read(text)?;
-    let given = [
-        ("data", overrides.data.is_some()),
-        ("client", overrides.client.is_some()),
-        ("peer", overrides.peer.is_some()),
-        ("seeds", !overrides.seeds.is_empty()),
-    ];
+    let table: Table = file::read_overlaid(text, &overrides.environment.text)?;
+    let written: Table = file::read(text)?;
     let settings = values(&config, &table).into_iter().map(|(name, value)| {
-        let source = match find(&table, &name) {
-            _ if given.contains(&(&*name, true)) => "command line".to_owned(),
-            None => "default".to_owned(),
-            Some(Value::String(text)) if CONFIDENTIAL.contains(&&*name) => match text.split_once(':') {
-                Some(("file", path)) => format!("file {path}"),
-                Some(("env", variable)) => format!("environment variable {variable}"),
-                _ => "file".to_owned(),
-            },
-            Some(_) => "file".to_owned(),
+        let place = source(&name, &written, overrides);
+        let is_confidential = name.rsplit('.').next().is_some_and(|last| CONFIDENTIAL.contains(&last));
+        let reference = find(&table, &name).and_then(Value::as_str).filter(|_| is_confidential);
+        let source = match reference.and_then(|text| text.split_once(':')) {
+            Some(("file", path)) if place == "file" => format!("file {path}"),
+            Some(("file", path)) => format!("file {path}, named by {place}"),
+            Some(("env", variable)) => format!("environment variable {variable}"),
+            _ => place,
         };
         Setting { name, value, source }
     });
     Ok(settings.collect())
 }
 
-fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
-    match name.split_once('.') {
-        Some((first, rest)) => find(table.get(first)?.as_table()?, rest),
-        None => table.get(name),
+/// Returns where the setting `name` is set. `written` holds the contents of the file alone.
+fn source(name: &str, written: &Table, overrides: &Overrides) -> String {
+    let is_flag = match name {
+        "data" => overrides.data.is_some(),
+        "client" => overrides.client.is_some(),
+        "peer" => overrides.peer.is_some(),
+        "seeds" => !overrides.seeds.is_empty(),
+        _ => false,
+    };
+    let (variables, is_written) = (&overrides.environment.sources, find(written, name).is_some());
+    match variables.get(name) {
+        _ if is_flag => "command line".to_owned(),
+        Some(variable) => format!("environment variable {variable}"),
+        None if name == "users" && variables.keys().any(|name| name.starts_with("users.")) => {
+            if is_written { "file and environment" } else { "environment" }.to_owned()
+        }
+        None if is_written => "file".to_owned(),
+        None if ["replication.r", "replication.w", "replication.sloppy"].contains(&name) => {
+            source("replication.consistency", written, overrides)
+        }
+        None => "default".to_owned(),
     }
 }
 
-/// Returns each setting's name and value, in the order used in `deploy/node.toml`.
+fn find<'a>(table: &'a Table, name: &str) -> Option<&'a Value> {
+    let Some((first, rest)) = name.split_once('.') else { return table.get(name) };
+    // Only a user's settings have a middle part, and a username may itself contain dots.
+    match rest.rsplit_once('.') {
+        Some((user, last)) => table.get(first)?.get(user)?.get(last),
+        None => table.get(first)?.get(rest),
+    }
+}
+
+/// Returns each setting's name and value, in the order used in `deploy/node.toml`, followed by the users.
 fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
     let text =
         |name: &str, default: &str| find(table, name).and_then(Value::as_str).unwrap_or(default).to_owned();
@@ -123,7 +144,24 @@ fn values(config: &NodeConfig, table: &Table) -> Vec<(String, String)> {
         ("redis.transactions", transactions.to_owned()),
     ];
     let named = |(name, value): (&str, String)| (name.to_owned(), value);
-    first.into_iter().map(named).chain(knobs).chain(last.into_iter().map(named)).collect()
+    first.into_iter().map(named).chain(knobs).chain(last.into_iter().map(named)).chain(users(table)).collect()
+}
+
+/// Returns the name and value of each setting in `[users]`.
+fn users(table: &Table) -> impl Iterator<Item = (String, String)> {
+    let users = table.get("users").and_then(Value::as_table).into_iter().flatten();
+    users.flat_map(|(user, entry)| {
+        USER_SETTINGS.map(|setting| {
+            let value = match entry.get(setting) {
+                _ if setting == "password" => "(hidden)".to_owned(),
+                Some(Value::Array(list)) => {
+                    list.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(", ")
+                }
+                value => value.and_then(Value::as_str).unwrap_or("all keys").to_owned(),
+            };
+            (format!("users.{user}.{setting}"), value)
+        })
+    })
 }
 
 #[cfg(test)]
@@ -157,6 +195,14 @@ mod tests {
         }
         let shown = format!("{settings:?}");
         assert!(!shown.contains("5e5e") && !shown.contains("sesame"), "{shown}");
+    }
+
+    #[test]
+    fn a_setting_that_consistency_implies_has_the_same_source() {
+        let settings =
+            explain("replication.consistency = 'quorum'", &Overrides::default()).expect("a valid file");
+        let source = |name| &settings.iter().find(|setting| setting.name == name).expect("a setting").source;
+        assert_eq!([source("replication.sloppy"), source("replication.pr")], ["file", "default"]);
     }
 
     #[test]

@@ -4,12 +4,11 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
-use crate::base::id::NodeId;
 use crate::node::open::OpenError;
+use crate::real::host::advice::Prospects;
 use crate::real::host::folder::FolderError;
 use crate::real::host::owner::Ended;
 use crate::real::host::socket::ListenError;
-use crate::storage;
 
 /// The reason a node exited or failed to start.
 #[derive(Debug)]
@@ -19,8 +18,7 @@ pub enum ServeError {
     Open {
         error: OpenError,
         folder: PathBuf,
-        /// The node that owns the data in the directory, if it is known and can be named in the configuration.
-        node: Option<NodeId>,
+        prospects: Prospects,
     },
     Ended(Ended),
     /// The operating system failed to provide a resource, such as a thread or random numbers.
@@ -32,22 +30,23 @@ impl fmt::Display for ServeError {
         match self {
             ServeError::Listen(error) => error.fmt(f),
             ServeError::Folder(error) => error.fmt(f),
-            ServeError::Open { error, folder, node } => {
-                write!(f, "cannot open the node in {}: {error}", folder.display())?;
-                match (error, node) {
-                    (OpenError::Storage(storage::OpenError::Corrupt { .. }), Some(node)) => write!(
-                        f,
-                        ".\nBefore starting with an empty directory, set node = \"{node}\" in the configuration; \
-                         otherwise the node joins as a new member, and its data is not rebuilt"
-                    ),
-                    (OpenError::OtherCluster { .. }, _) => f.write_str(
-                        ".\nSet `cluster` back to the name of that cluster, or use a different data directory",
-                    ),
-                    _ => Ok(()),
-                }
+            ServeError::Open { error, folder, prospects } => {
+                write!(
+                    f,
+                    "cannot open the node in {}: {error}.\n{}.",
+                    folder.display(),
+                    prospects.after(error)
+                )
+            }
+            ServeError::Ended(ended @ Ended::Died(_)) => {
+                write!(f, "{ended}. Restart the node, and report the panic message that precedes this one")
             }
             ServeError::Ended(ended) => ended.fmt(f),
-            ServeError::System(error) => error.fmt(f),
+            ServeError::System(error) => write!(
+                f,
+                "the operating system refused a resource: {error}; check the limits on threads, open files and memory \
+                 (`ulimit -a`)"
+            ),
         }
     }
 }

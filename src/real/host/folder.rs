@@ -63,7 +63,12 @@ impl fmt::Display for FolderError {
             FolderError::Busy { path } => {
                 write!(f, "{} is in use by another node process: stop that process first", path.display())
             }
-            FolderError::Io { path, error } => write!(f, "{}: {error}", path.display()),
+            FolderError::Io { path, error } => write!(
+                f,
+                "cannot use {} as the data directory: {error}; set `data` to a directory that this user may create or \
+                 write to",
+                path.display()
+            ),
         }
     }
 }

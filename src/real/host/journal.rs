@@ -21,6 +21,9 @@ pub fn log(facts: &[Fact], generation: u32) {
             Fact::LayoutForced => {
                 warn!("an operator has forced a new layout without a majority of the members");
             }
+            Fact::LayoutLost => warn!(
+                "the layout file is damaged: fetching the layouts from the other members; check the health of the disk"
+            ),
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
                 info!("this node is a spare again and will delete its data after handing it over");

@@ -57,7 +57,7 @@ pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Re
                 });
             }
             Err(error) => {
-                warn!("cannot accept a connection: {error}");
+                warn!("cannot accept a connection: {error}; check the open-file limit (`ulimit -n`)");
                 tokio::time::sleep(PAUSE).await;
             }
         }

@@ -7,10 +7,11 @@ use rand::rngs::SysRng;
 use tracing::info;
 
 use crate::base::id::NodeId;
+use crate::node::Node;
 use crate::node::input::Env;
 use crate::node::outbox::Outbox;
-use crate::node::{Node, identity};
 use crate::real::config::NodeConfig;
+use crate::real::host::advice::Prospects;
 use crate::real::host::callers::Callers;
 use crate::real::host::clock::Clock;
 use crate::real::host::disk::RealDisk;
@@ -59,12 +60,8 @@ impl Member {
         let seed = SysRng.try_next_u64().map_err(io::Error::other)?;
         let mut env = Env::new(clock.now(), &mut disk, &mut out);
         let node = Node::open(config.node.clone(), seed, &mut env).map_err(|error| {
-            let identity = identity::read(&mut disk).ok().flatten().filter(|_| config.members == 1);
-            ServeError::Open {
-                error,
-                folder: config.data.clone(),
-                node: identity.map(|identity| identity.node),
-            }
+            let prospects = Prospects::of(&mut disk, config.members.into());
+            ServeError::Open { error, folder: config.data.clone(), prospects }
         })?;
         let sender = node.sender();
         info!(node = %sender.node, generation = sender.generation.count, version = sender.version, "opened");

@@ -1,5 +1,6 @@
 //! A real node's runtime environment: its owner, its threads, and the machine's disk, clocks and sockets.
 
+pub mod advice;
 pub mod backup;
 pub mod callers;
 pub mod clock;

@@ -29,7 +29,15 @@ pub struct ListenError {
 impl fmt::Display for ListenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ListenError { what, address, error } = self;
-        write!(f, "cannot listen for {what} on {address}: {error}")
+        let advice = match error.kind() {
+            io::ErrorKind::AddrInUse => "stop the process that uses this port, or choose another port",
+            io::ErrorKind::AddrNotAvailable => {
+                "use one of this machine's addresses; any other belongs in `advertise` or `advertise_client`"
+            }
+            io::ErrorKind::PermissionDenied => "choose a port above 1023",
+            _ => "choose another address, or check the open-file limit (`ulimit -n`)",
+        };
+        write!(f, "cannot listen for {what} on {address}: {error}; {advice}")
     }
 }
 

@@ -29,6 +29,7 @@ use crate::real::host::backup::Moment;
 use crate::real::host::disk::{LOCK, RealDisk};
 use crate::real::host::folder;
 use crate::real::tools::data::ReadOnly;
+use crate::real::tools::findings;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 use crate::storage::inspect::{self, Inspection};
@@ -79,8 +80,14 @@ fn look(folder: &Path, verify: bool) -> io::Result<Inspection> {
     found.map_err(|cause| error(ErrorKind::Other, folder, cause))
 }
 
+/// Returns an error about `path`. If the kind of error implies a remedy, the message includes it.
 pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::Error {
-    io::Error::new(kind, format!("{}: {what}", path.display()))
+    let advice = match kind {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; free up space, or use another file system",
+        ErrorKind::PermissionDenied => "; run this command as a user with access to that path",
+        _ => "",
+    };
+    io::Error::new(kind, format!("{}: {what}{advice}", path.display()))
 }
 
 /// Removes the partial copy left by an interrupted backup. Fails if the directory contains anything else.
@@ -99,14 +106,19 @@ fn clear_member(partial: &Path) -> io::Result<()> {
             fs::remove_file(entry.path())?;
         }
     }
-    fs::remove_dir(partial).map_err(|cause| error(cause.kind(), partial, cause))
+    fs::remove_dir(partial).map_err(|cause| {
+        error(
+            cause.kind(),
+            partial,
+            format!("{cause}; move this directory aside, or choose another name for the backup"),
+        )
+    })
 }
 
 /// Asks the node to describe the current files of each member running in its process.
 fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let reply = runtime.block_on(ask(node, "KV.BACKUP"));
-    let reply = reply.map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")))?;
+    let reply = runtime.block_on(ask(node, "KV.BACKUP"))?;
     reply.lines().map(|line| serde_json::from_str(line).map_err(io::Error::other)).collect()
 }
 
@@ -114,7 +126,9 @@ fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
     let before = describe(node)?;
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
-        fs::create_dir_all(&target)?;
+        fs::create_dir_all(&target).map_err(|cause| {
+            error(ErrorKind::Other, &target, format!("{cause}; choose a directory that this user may create"))
+        })?;
         copy(node, index, &target)?;
     }
     // If a slot moved between two members while their directories were being copied, it might be missing from both
@@ -244,16 +258,19 @@ fn finish(partial: &Path) -> io::Result<()> {
     identity::raise(&mut identity, known, life, series, &mut disk).map_err(|cause| failed(&cause))?;
     drop(disk);
     fs::remove_file(partial.join(LOCK))?;
-    verify(partial)?;
+    verify(partial, "retry the backup, and if it fails again, stop the node and run `kvnode data verify`")?;
     sync_folder(partial)
 }
 
-/// Reads every byte of the data in `folder`. Fails if any of it is damaged.
-pub fn verify(folder: &Path) -> io::Result<()> {
-    match look(folder, true)?.findings.first() {
+/// Reads every byte of the data in `folder`. Fails with `advice` if any of it is damaged.
+pub fn verify(folder: &Path, advice: &str) -> io::Result<()> {
+    // A node that has not joined a cluster yet has no layout file.
+    let layout = findings::of_layout(&mut ReadOnly::new(folder), false);
+    match look(folder, true)?.findings.first().or(layout.as_ref()) {
         None => Ok(()),
         Some(finding) => {
-            let what = format!("{} is damaged at byte {}: {}", finding.file, finding.offset, finding.what);
+            let what =
+                format!("{} is damaged at byte {}: {}; {advice}", finding.file, finding.offset, finding.what);
             Err(error(ErrorKind::InvalidData, folder, what))
         }
     }

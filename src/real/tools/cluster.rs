@@ -38,13 +38,7 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ask = |line: &str| -> io::Result<Value> {
-        let reply = runtime.block_on(ask(node, line)).map_err(|error| {
-            let advice = match error.kind() {
-                io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "",
-                _ => "; --node must be the client address of a node",
-            };
-            io::Error::new(error.kind(), format!("{node}: {error}{advice}"))
-        })?;
+        let reply = runtime.block_on(ask(node, line))?;
         serde_json::from_str(&reply).map_err(io::Error::other)
     };
     let (reply, began) = (ask(&line)?, Instant::now());

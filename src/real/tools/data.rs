@@ -12,7 +12,9 @@ use std::vec::Vec;
 use serde_json::{Value, json};
 
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
+use crate::real::host::advice::Prospects;
 use crate::real::host::folder;
+use crate::real::tools::findings;
 use crate::storage::inspect::{self, Finding, Inspection};
 
 /// Read-only access to a data directory. Each read reopens the file; this is fast enough for a command-line tool.
@@ -94,27 +96,40 @@ pub struct Report {
 /// inspection.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
     if folder::is_in_use(path) {
-        let text = std::format!("{} is in use by a running node: stop the node first", path.display());
+        let text = "the directory is in use by a running node: stop the node first";
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, text));
     }
-    fs::read_dir(path)?;
-    let inspect = |path: &Path| {
-        inspect::inspect(verify, &mut ReadOnly::new(path))
-            .map_err(|error| io::Error::other(error.to_string()))
-    };
-    let found = inspect(path)?;
-    if found.files.is_empty() {
+    let elsewhere = "specify the directory that the node's `data` setting names";
+    fs::read_dir(path).map_err(|error| {
+        io::Error::new(error.kind(), std::format!("{error}: {elsewhere}, as a user who may read it"))
+    })?;
+    if ReadOnly::new(path).list().is_ok_and(|files| files.is_empty()) {
         // The user may have mistyped the path, and reporting "sound" would hide the mistake.
-        let text = std::format!("{} contains no node data", path.display());
+        let text = std::format!("the directory contains no node data: {elsewhere}");
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
-    let (mut text, mut json, mut is_sound) =
-        (text_of(&found, verify), json_of(&found), found.findings.is_empty());
-    for member in folder::of_members(path).iter().skip(1) {
-        let found = inspect(member)?;
-        is_sound &= found.findings.is_empty();
-        text += &std::format!("\n{}\n{}", member.display(), text_of(&found, verify));
-        json["other_members"][member.display().to_string()] = json_of(&found);
+    let members = folder::of_members(path);
+    let inspect = |path: &Path| {
+        let disk = &mut ReadOnly::new(path);
+        let mut found = inspect::inspect(verify, disk).map_err(|error| {
+            let advice =
+                "check the health of the disk and that this user may read every file in the directory";
+            io::Error::other(std::format!("{error}: {advice}"))
+        })?;
+        findings::add_own(&mut found, disk);
+        let advice = findings::advice(&found, Prospects::of(disk, members.len()));
+        io::Result::Ok((
+            text_of(&found, &advice, verify),
+            json_of(&found, &advice),
+            found.findings.is_empty(),
+        ))
+    };
+    let (mut text, mut json, mut is_sound) = inspect(path)?;
+    for member in members.iter().skip(1) {
+        let (own_text, own_json, is_member_sound) = inspect(member)?;
+        is_sound &= is_member_sound;
+        text += &std::format!("\n{}\n{own_text}", member.display());
+        json["other_members"][member.display().to_string()] = own_json;
     }
     json["sound"] = is_sound.into();
     Ok(Report { text: if as_json { json.to_string() } else { text }, is_sound })
@@ -124,7 +139,7 @@ fn key(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }
 
-fn text_of(found: &Inspection, verify: bool) -> String {
+fn text_of(found: &Inspection, advice: &[String], verify: bool) -> String {
     let mut text = String::new();
     let mut line = |args: std::fmt::Arguments<'_>| {
         let _cannot_fail = text.write_fmt(args);
@@ -162,11 +177,14 @@ fn text_of(found: &Inspection, verify: bool) -> String {
             line(std::format_args!("        keys {} to {}", key(&range.first), key(&range.last)));
         }
     }
+    for advice in advice {
+        line(std::format_args!("{advice}"));
+    }
     line(std::format_args!("{}", if found.findings.is_empty() { "sound" } else { "damaged" }));
     text
 }
 
-fn json_of(found: &Inspection) -> Value {
+fn json_of(found: &Inspection, advice: &[String]) -> Value {
     let files = found.files.iter().map(|(file, bytes)| json!({ "file": file.to_string(), "bytes": bytes }));
     let tables = found.tables.iter().map(|table| {
         json!({
@@ -190,7 +208,7 @@ fn json_of(found: &Inspection) -> Value {
     json!({
         "sound": found.findings.is_empty(), "files": files.collect::<Vec<_>>(),
         "tables": tables.collect::<Vec<_>>(), "log": log, "verified_bytes": found.verified_bytes,
-        "findings": findings.collect::<Vec<_>>(),
+        "findings": findings.collect::<Vec<_>>(), "advice": advice,
     })
 }
 
@@ -204,6 +222,6 @@ mod tests {
         fs::create_dir_all(&path).expect("a temporary directory");
         let error = look(&path, true, false).expect_err("an empty directory must be rejected");
         fs::remove_dir(&path).expect("the directory must be empty");
-        assert!(error.to_string().ends_with("contains no node data"), "{error}");
+        assert!(error.to_string().starts_with("the directory contains no node data"), "{error}");
     }
 }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use std::vec::Vec;
 use std::{fmt, thread};
 
+use crate::real::config::environment;
 use crate::real::config::{self, NodeConfig, Overrides};
 use crate::real::host::socket::{ListenError, Listener};
 use crate::real::host::{folder, signal};
@@ -101,13 +102,16 @@ struct Cluster {
 pub fn run(plan: &Plan) -> Result<(), DevError> {
     let (root, temporary) = match &plan.data {
         Some(root) => {
-            doing(root.display(), fs::create_dir_all(root))?;
+            let what = format!("--data must be a directory that this user may create: {}", root.display());
+            doing(what, fs::create_dir_all(root))?;
             // The path is made absolute so that the nodes can be restarted from any directory.
             (doing(root.display(), root.canonicalize())?, None)
         }
         None => {
             let root = std::env::temp_dir().join(format!("kvnode-dev-{}", std::process::id()));
-            doing(root.display(), fs::create_dir(&root))?;
+            let what =
+                format!("specify a directory with --data, because {} cannot be created", root.display());
+            doing(what, fs::create_dir(&root))?;
             (root.clone(), Some(root))
         }
     };
@@ -210,7 +214,8 @@ fn read_config(folder: &Path) -> Result<NodeConfig, DevError> {
     let path = folder.join("node.toml");
     let text = doing(path.display(), fs::read_to_string(&path))?;
     let config = config::read(&text, &Overrides::default());
-    let config = config.map_err(|problem| io::Error::other(problem.message));
+    let config = config
+        .map_err(|problem| io::Error::other(format!("{}; correct or remove the file", problem.message)));
     doing(path.display(), config)
 }
 
@@ -222,6 +227,13 @@ fn start(number: u16, root: &Path) -> Result<NodeProcess, DevError> {
     let program = doing("cannot locate this executable", std::env::current_exe())?;
     let mut command = Command::new(program);
     command.arg("serve").arg("--config").arg(folder.join("node.toml")).arg("--until-eof");
+    // The nodes differ in their ports and directories, so they must not all inherit the same settings.
+    let text = doing(folder.display(), fs::read_to_string(folder.join("node.toml")))?;
+    for (variable, _) in environment::variables().filter(|(variable, _)| variable != environment::LOG) {
+        if !environment::is_referenced(&variable, &text) {
+            command.env_remove(variable);
+        }
+    }
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
     let process = doing("cannot start a node", command.spawn())?;
     Ok(NodeProcess { name: format!("n{number}"), folder, client, peer, http, process, ended: false })

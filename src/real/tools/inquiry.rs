@@ -10,20 +10,31 @@ use std::vec::Vec;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::real::config::environment::{PASSWORD, USER};
 use crate::real::redis::users::DEFAULT;
 use crate::real::tools::remote::Remote;
 
 /// The timeout for connecting to a node and, separately, for receiving its reply.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The environment variable that holds either the node's password or `file:` followed by the path to a password file. A
-/// password on the command line would be visible to every user on the machine.
-const PASSWORD: &str = "KVNODE_PASSWORD";
-/// The environment variable that holds the username. The `default` user can leave this variable unset.
-const USER: &str = "KVNODE_USER";
 
 /// Sends the command in `line` and returns the reply text. Fails if the node replies with an error. The error kind is
 /// `PermissionDenied` if the node requires different credentials, and `Other` if the node rejects the command.
+/// Every error begins with the node's address.
 pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
+    exchange(node, line).await.map_err(|error| {
+        let advice = match error.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "",
+            _ if node.has_tls() => {
+                "; check that --node is the client address of a running node, and that the --tls options match the \
+                 node's `[tls]` settings"
+            }
+            _ => "; check that --node is the client address of a running node",
+        };
+        io::Error::new(error.kind(), format!("{node}: {error}{advice}"))
+    })
+}
+
+async fn exchange(node: &Remote, line: &str) -> io::Result<String> {
     let mut stream = node.connect(PATIENCE).await?;
     let mut request = Vec::new();
     let has_password = log_in(&mut request);
@@ -41,6 +52,7 @@ pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
 }
 
 /// Appends a login command with the username and password from the environment. Returns false if no password is set.
+/// A password on the command line would be visible to every user on the machine.
 pub fn log_in(out: &mut Vec<u8>) -> bool {
     let Ok(password) = env::var(PASSWORD) else { return false };
     let file = password.strip_prefix("file:").and_then(|path| fs::read_to_string(path).ok());

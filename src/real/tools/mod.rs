@@ -6,6 +6,7 @@ pub mod bench;
 pub mod cluster;
 pub mod data;
 pub mod dev;
+pub mod findings;
 pub mod inquiry;
 pub mod remote;
 pub mod restore;

@@ -81,6 +81,10 @@ impl Remote {
         Remote { address: address.to_string(), tls: self.tls.clone() }
     }
 
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Connects to the node, timing out after `patience`.
     pub async fn connect(&self, patience: Duration) -> io::Result<Transport> {
         let stream = socket::connect(&self.address, patience).await?;

@@ -8,9 +8,10 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::disk::{FileKind, FileName};
-use crate::node::identity::{self, IdentityError};
+use crate::node::identity::{self, IdentityError, IdentityFlaw};
 use crate::node::open::OpenError;
 use crate::real::config::NodeConfig;
+use crate::real::host::advice::OTHER_VERSION;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
 use crate::real::tools::backup::{error, files, link, path_of, report, sync_folder, verify, write};
@@ -32,7 +33,7 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
     for (backup, target) in targets() {
         copy(backup, target, |file| file.kind != FileKind::Identity)?;
-        verify(target)?;
+        verify(target, "the backup cannot be used: empty the data directory and restore another backup")?;
     }
     // The identities are copied last, ending with the first member's. A process cannot start without the first member's
     // identity, so it can never start from an incomplete copy.
@@ -44,9 +45,23 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
 
 /// Checks that `backup` matches the member's configuration, then locks the member's empty directory.
 fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
-    let invalid = |cause: IdentityError| error(ErrorKind::InvalidData, backup, OpenError::from(cause));
+    let invalid = |cause: IdentityError| {
+        let advice = match cause {
+            IdentityError::Disk(_) => "Check that the path exists and that this user may read the backup",
+            IdentityError::OtherCluster { .. } => {
+                "Set `cluster` to the name of that cluster, or use another backup"
+            }
+            IdentityError::OtherNode { .. } => {
+                "Use this node's own backup, or change `node` to match the backup"
+            }
+            IdentityError::Flawed(IdentityFlaw::Format) => OTHER_VERSION,
+            IdentityError::Flawed(IdentityFlaw::Damaged | IdentityFlaw::Missing) => "Use another backup",
+        };
+        error(ErrorKind::InvalidData, backup, format!("{}. {advice}", OpenError::from(cause)))
+    };
+    let absent = "no backup found: specify a directory that `kvnode backup` created";
     let identity = identity::read(&mut ReadOnly::new(backup)).map_err(invalid)?;
-    let identity = identity.ok_or_else(|| error(ErrorKind::NotFound, backup, "no backup found"))?;
+    let identity = identity.ok_or_else(|| error(ErrorKind::NotFound, backup, absent))?;
     if identity.cluster != config.node.cluster {
         return Err(invalid(IdentityError::OtherCluster { found: identity.cluster }));
     }

@@ -81,9 +81,7 @@ fn sample(runtime: &Runtime, known: &[Remote]) -> io::Result<Sample> {
     runtime.block_on(async {
         let mut cluster = Err(io::ErrorKind::NotFound.into());
         for node in known {
-            cluster = ask(node, "KV.CLUSTER STATUS")
-                .await
-                .map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")));
+            cluster = ask(node, "KV.CLUSTER STATUS").await;
             if cluster.is_ok() {
                 break;
             }

@@ -59,9 +59,7 @@ pub fn run(plan: &Plan, as_json: bool) -> io::Result<String> {
     let runtime = runtime()?;
     for node in &plan.nodes {
         // This request catches a wrong address or a missing password early.
-        runtime
-            .block_on(ask(node, "ECHO ready"))
-            .map_err(|error| io::Error::new(error.kind(), format!("{node}: {error}")))?;
+        runtime.block_on(ask(node, "ECHO ready"))?;
     }
     if plan.mix.reads() && !plan.is_loaded {
         let loading = Plan { rate: None, duration: LOADING, ..plan.clone() };

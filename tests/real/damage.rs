@@ -1,0 +1,136 @@
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use crate::backup::three;
+use crate::kit::{Node, Scratch, Value, eventually, free_ports, held, kvnode, refused};
+
+/// Runs `kvnode data verify` and returns its report, having checked that the exit code matches.
+fn verify(data: &Path) -> serde_json::Value {
+    let output = kvnode(&["data", "verify", "--json"]).arg(data).stdout(Stdio::piped()).output();
+    let output = output.expect("kvnode starts");
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("one JSON object");
+    assert_eq!(output.status.code(), Some(i32::from(report["sound"] == false)), "{report}");
+    report
+}
+
+/// Returns the path of the first file whose name starts with `kind`.
+fn file(data: &Path, kind: &str) -> PathBuf {
+    let entries = fs::read_dir(data).expect("a directory").map(|entry| entry.expect("an entry"));
+    let found = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(kind));
+    found.map(|entry| entry.path()).min().expect("the file exists")
+}
+
+fn flip(path: &Path) {
+    let mut bytes = fs::read(path).expect("a file");
+    bytes[10] ^= 1;
+    fs::write(path, bytes).expect("the file is writable");
+}
+
+fn refusal(node: &Node) -> String {
+    let output = refused(node);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+/// Returns a stopped process that has `members` members and has stored one key.
+fn stopped(scratch: &Scratch, members: u64) -> Node {
+    let ports =
+        eventually("consecutive ports", || Some(free_ports(3)).filter(|ports| ports[2] == ports[1] + 1));
+    let mut node =
+        Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..2], &format!("members = {members}"));
+    node.start();
+    node.await_members(members);
+    eventually("a settled layout", || {
+        let status = node.connect().call(&["KV.CLUSTER", "STATUS"]);
+        let status: serde_json::Value = serde_json::from_slice(status.bytes()).ok()?;
+        let has_slots = status["members"].as_array()?.iter().all(|member| member["slots"].is_u64());
+        (has_slots && status["changing"] == false).then_some(())
+    });
+    assert_eq!(node.connect().insist(&["SET", "key", "value"]), Value::from("OK"));
+    assert!(node.terminate().success());
+    node
+}
+
+#[test]
+fn verify_reports_a_missing_or_damaged_identity_or_layout_for_each_member() {
+    let scratch = Scratch::new();
+    let data = stopped(&scratch, 2).data();
+    let second = data.join("member-2");
+    assert_eq!(verify(&data)["sound"], true);
+    for folder in [&data, &second] {
+        for (kind, advice) in [("identity", "`kvnode restore`"), ("layout", "fetches the layouts")] {
+            let path = file(folder, kind);
+            let whole = fs::read(&path).expect("a file");
+            let check = |what: &str| {
+                let report = verify(&data);
+                let own = report["other_members"].get(folder.to_str().expect("UTF-8")).unwrap_or(&report);
+                assert_eq!(report["sound"], false, "{kind}: {what}");
+                assert_eq!(own["findings"].as_array().map(Vec::len), Some(1), "{report}");
+                assert_eq!(own["findings"][0]["file"], format!("{kind}-0000000000"));
+                assert!(own["findings"][0]["what"].to_string().contains(what), "{report}");
+                assert!(own["advice"].to_string().contains(advice), "{report}");
+            };
+            flip(&path);
+            check("not valid");
+            fs::remove_file(&path).expect("the file exists");
+            check("missing");
+            fs::write(&path, whole).expect("the directory is writable");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_has_not_joined_a_cluster_is_sound_without_a_layout() {
+    let scratch = Scratch::new();
+    let ports = free_ports(3);
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[2..], "");
+    node.start();
+    assert_eq!(node.info("layout"), 0);
+    node.kill();
+    assert_eq!(verify(&node.data())["sound"], true);
+}
+
+#[test]
+fn a_node_that_is_alone_is_never_advised_to_start_with_an_empty_directory() {
+    let scratch = Scratch::new();
+    let mut node = stopped(&scratch, 1);
+    for kind in ["identity", "manifest"] {
+        let path = file(&node.data(), kind);
+        flip(&path);
+        for text in [refusal(&node), verify(&node.data())["advice"].to_string()] {
+            assert!(text.contains("would lose all of it") && text.contains("`kvnode restore`"), "{text}");
+        }
+        flip(&path);
+    }
+
+    flip(&file(&node.data(), "layout"));
+    assert!(verify(&node.data())["advice"].to_string().contains("keeps its data"));
+    node.start();
+    assert_eq!(node.connect().insist(&["GET", "key"]), Value::from("value"));
+    assert!(node.terminate().success());
+
+    flip(&file(&node.data(), "table"));
+    let advice = verify(&node.data())["advice"].to_string();
+    assert!(
+        advice.contains("cannot read the damaged keys") && advice.contains("`kvnode restore`"),
+        "{advice}"
+    );
+}
+
+/// The test follows the advice, but omits the optional `node` setting.
+#[test]
+fn a_replica_is_advised_to_start_with_an_empty_directory_and_recovers_its_data() {
+    let scratch = Scratch::new();
+    let mut nodes = three(&scratch);
+    assert_eq!(nodes[0].connect().insist(&["KV.WITH", "W", "3", "DO", "SET", "key", "v"]), Value::from("OK"));
+    let node = &mut nodes[2];
+    assert!(node.terminate().success());
+    flip(&file(&node.data(), "manifest"));
+    let text = refusal(node);
+    assert!(text.contains("Other nodes have replicas") && text.contains("with an empty one"), "{text}");
+
+    fs::rename(node.data(), node.folder.join("aside")).expect("the directory exists");
+    node.start();
+    eventually("the lost data", || (held(&mut node.connect(), "key") == [Value::from("v")]).then_some(()));
+}
