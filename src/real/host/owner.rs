@@ -160,7 +160,7 @@ impl Owner {
                 return ended;
             }
             next = if left > 0 { self.outlet.take() } else { None };
-            // A batch of writes keeps growing for as long as more arrive. Reads must not wait that long for their frames.
+            // A batch of writes keeps growing for as long as more arrive. Reads must not wait that long.
             let may_poll = !has_polled || !self.syncs.is_in_demand();
             if next.is_none() && (1..=BATCH - BUSY).contains(&left) && may_poll {
                 tokio::task::yield_now().await;

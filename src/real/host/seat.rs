@@ -119,7 +119,7 @@ mod tests {
         for _ in 0..20 {
             let ((began, has_begun), (end, ended)) = (mpsc::channel(), mpsc::channel::<()>());
             seat.run_errand(|| {});
-            seat.run_errand(move || drop((began.send(()), ended.recv())));
+            seat.run_errand(move || began.send(()).map_or((), |()| ended.recv().unwrap_or(())));
             has_begun.recv_timeout(LONG).expect("the errand begins");
             assert_eq!(driver(&seat).as_deref(), Some("deputy"));
             drop(end);

@@ -1,10 +1,10 @@
 //! [`Impatient`]: a disk wrapper that keeps the node running while writes to its disk hang.
 //!
-//! Most appends to a commit log only fill a buffer ([`open`](super::open)). All other appends to logs and manifests, and
-//! all removals of logs and tables, run in order on the *writer* thread. The node waits briefly for an append so that it
-//! learns of a full disk while it can still reject writes. If the append takes longer, the node carries on as if it had
-//! succeeded. This is safe because nothing relies on an append until it has been synced: every sync first waits for the
-//! writer thread, and fails if an append has failed unobserved.
+//! Most appends to a commit log only fill a buffer ([`open`](super::open)). All other appends to logs and manifests,
+//! and all removals of logs and tables, run in order on the *writer* thread. The node waits briefly for an append so
+//! that it learns of a full disk while it can still reject writes. If the append takes longer, the node carries on as
+//! if it had succeeded. This is safe because nothing relies on an append until it has been synced: every sync first
+//! waits for the writer thread, and fails if an append has failed unobserved.
 
 use std::boxed::Box;
 use std::collections::BTreeMap;

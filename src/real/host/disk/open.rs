@@ -6,8 +6,8 @@
 //! the file so that the caller finds out if the disk is full.
 //!
 //! The zeros also keep the file length unchanged across most syncs, which spares the file system a journal commit and
-//! makes a sync up to twice as fast. If each sync covers a lot of data, writing the zeros would cost more than it saves,
-//! so the space is allocated without being written.
+//! makes a sync up to twice as fast. If each sync covers a lot of data, writing the zeros would cost more than it
+//! saves, so the space is allocated without being written.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
