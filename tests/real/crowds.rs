@@ -1,4 +1,4 @@
-use std::io::Read;
+use std::io::{ErrorKind, Read, Write};
 use std::process::Command;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -8,6 +8,13 @@ use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 fn node(scratch: &Scratch, more: &str) -> Node {
     let ports = free_ports(2);
     Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], &format!("sync = false\n{more}"))
+}
+
+/// Returns a connection on which the node has answered one request.
+fn greeted(node: &Node) -> Client {
+    let mut client = node.connect();
+    assert_eq!(client.call(&["PING"]), Value::from("PONG"));
+    client
 }
 
 /// Wraps `command` in a shell that sets a resource limit first.
@@ -28,11 +35,7 @@ fn a_node_serves_a_thousand_busy_and_five_thousand_idle_connections() {
     // The node must raise its own open-file limit from the default.
     node.start_with(|command| limit(command, "-Sn 1024"));
     node.connect().insist(&["SET", "k", "v"]);
-    let open = |_| {
-        let mut client = node.connect();
-        assert_eq!(client.call(&["PING"]), Value::from("PONG"));
-        client
-    };
+    let open = |_| greeted(&node);
     let (mut idle, mut busy): (Vec<Client>, Vec<Client>) =
         ((0..5000).map(open).collect(), (0..1000).map(open).collect());
     for (number, client) in busy.iter_mut().enumerate() {
@@ -54,8 +57,27 @@ fn a_low_open_file_limit_reduces_the_maximum_number_of_clients() {
     node.start_with(|command| limit(command, "-n 200"));
     node.connect().insist(&["SET", "k", "v"]);
     assert!(node.log().contains("is 200, which allows only 50 clients"), "{}", node.log());
-    let mut clients: Vec<Client> = (0..60).map(|_| node.connect()).collect();
-    assert_eq!(clients[59].receive().ok(), Some(Value::from("-ERR max number of clients reached")));
+    let _clients: Vec<Client> = (0..50).map(|_| greeted(&node)).collect();
+    assert_eq!(node.connect().receive().ok(), Some(Value::from("-ERR max number of clients reached")));
+}
+
+/// The node has no password, so a complete request is all that a client can prove.
+#[test]
+fn connections_without_a_complete_request_make_room_for_new_clients() {
+    let scratch = Scratch::new();
+    let mut node = node(&scratch, "limits.clients_max = 4");
+    node.start();
+    let mut regular = greeted(&node);
+    let [mut silent, mut unfinished, mut pooled] = [(); 3].map(|()| node.connect());
+    unfinished.stream.get_mut().write_all(b"*1\r\n$4\r\nPI").expect("the connection is open");
+    let _newcomers = [greeted(&node), greeted(&node)];
+    for evicted in [&mut silent, &mut unfinished] {
+        let error = evicted.receive().expect_err("the node closes the connection");
+        assert!(matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset), "{error}");
+    }
+    for kept in [&mut regular, &mut pooled] {
+        assert_eq!(kept.call(&["PING"]), Value::from("PONG"));
+    }
 }
 
 #[test]

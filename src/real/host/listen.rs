@@ -1,5 +1,5 @@
 //! Accepts and serves connections on a port until the node stops. The number of concurrent connections is limited. At
-//! the limit, a new connection displaces one that has not been authenticated yet ([`Strangers`]).
+//! the limit, a new connection displaces one that has not proved anything yet ([`Strangers`]).
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::real::host::socket::{Listener, Stream};
-use crate::real::host::strangers::{Proof, Strangers};
+use crate::real::host::strangers::{PATIENCE, Proof, Strangers};
 
 /// The delay after a failure to accept a connection. Such a failure usually means that the process has run out of file
 /// descriptors. Without a delay, the accept loop would spin until a connection closed.
@@ -18,6 +18,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub trait Serve: Clone + Send + 'static {
     /// Returns the maximum number of concurrent connections.
     fn max(&self) -> usize;
+    /// Returns how long the other end may take to authenticate, or `None` if there is no deadline.
+    fn patience(&self) -> Option<Duration> {
+        Some(PATIENCE)
+    }
     /// Serves one connection until it closes. Calls [`Proof::accept`] once the other end has been authenticated.
     fn serve(
         self,
@@ -47,12 +51,13 @@ pub async fn accept<S: Serve>(listener: Listener, server: S, mut stop: watch::Re
             }
             Ok((stream, address)) => {
                 let (proof, stranger) = strangers.enter(address.ip());
+                let leaving = stranger.must_leave(server.patience());
                 let serving = server.clone().serve(stream, proof, stop.clone());
                 connections.spawn(async move {
                     tokio::select! {
                         biased;
                         () = serving => {}
-                        () = stranger.must_leave() => {}
+                        () = leaving => {}
                     }
                 });
             }

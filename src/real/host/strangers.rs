@@ -1,8 +1,9 @@
-//! [`Strangers`]: the open connections that have not been authenticated yet.
+//! [`Strangers`]: the open connections that have not proved anything yet.
 //!
-//! Such a connection (a *stranger*) is closed unless it authenticates within [`PATIENCE`]. When a port is at its
-//! connection limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A
-//! flood from one network therefore displaces only that network's connections.
+//! Such a connection (a *stranger*) is closed unless it authenticates within [`PATIENCE`]. If the client port requires
+//! no authentication, a complete request counts as proof, and there is no deadline. When a port is at its connection
+//! limit, a new connection evicts a stranger: the oldest one from the network with the most strangers. A flood from one
+//! network therefore displaces only that network's connections.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// The time limit for the remote end to authenticate.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, Default)]
 pub struct Strangers(Arc<Mutex<List>>);
@@ -97,13 +98,14 @@ impl List {
 }
 
 impl Stranger {
-    /// Waits until the connection must be closed. Never completes if the connection is authenticated in time.
-    pub async fn must_leave(mut self) {
+    /// Waits until the connection is evicted or has run out of `patience`. Never completes if the proof arrives first.
+    pub async fn must_leave(mut self, patience: Option<Duration>) {
         tokio::select! {
             biased;
             Ok(()) = &mut self.proved => {}
             Ok(()) = &mut self.expelled => return,
-            () = tokio::time::sleep(PATIENCE) => return,
+            () = tokio::time::sleep(patience.unwrap_or_default()), if patience.is_some() => return,
+            else => {}
         }
         drop(self);
         core::future::pending::<()>().await;
@@ -135,7 +137,7 @@ mod tests {
         let strangers = Strangers::default();
         let all = ["10.0.0.1", "fd00::1:2:3:4", "fd00::5:6:7:8", "fd00::9:9:9:9"].map(|address| {
             let (proof, stranger) = strangers.enter(ip(address));
-            (proof, std::boxed::Box::pin(stranger.must_leave()))
+            (proof, std::boxed::Box::pin(stranger.must_leave(None)))
         });
         let [(_single, mut single), (first_proof, mut first), (_second, mut second), (_third, mut third)] =
             all;
@@ -147,5 +149,28 @@ mod tests {
         drop((single, third));
         assert!(!strangers.make_room(), "only authenticated connections should remain");
         assert!(strangers.lock().networks.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_stranger_must_leave_at_its_deadline_unless_it_has_authenticated() {
+        let (strangers, patience) = (Strangers::default(), Duration::from_millis(50));
+        let [(_silent, silent), (proof, proved), (_pooled, pooled)] = [Some(patience), Some(patience), None]
+            .map(|patience| {
+                let (proof, stranger) = strangers.enter(ip("10.0.0.1"));
+                (proof, stranger.must_leave(patience))
+            });
+        let begun = tokio::time::Instant::now();
+        let waiting = async {
+            tokio::task::yield_now().await;
+            proof.accept();
+            tokio::time::timeout(patience * 100, silent).await.expect("the deadline has passed");
+            assert!(begun.elapsed() >= patience);
+            tokio::time::sleep(patience).await;
+        };
+        tokio::select! {
+            () = proved => panic!("an authenticated connection must stay"),
+            () = pooled => panic!("a connection without a deadline must stay"),
+            () = waiting => {}
+        }
     }
 }

@@ -27,9 +27,9 @@ use crate::real::tls::transport::{Exchanged, Transport};
 const READ: usize = 16 << 10;
 /// The connection stops reading once this many bytes of input are queued behind earlier commands.
 const AHEAD_MAX: usize = 1 << 20;
-/// How long a client may leave its replies unread. Without this limit, replies to a client that has stopped reading
-/// would stay in memory indefinitely.
-const WRITE_STALL: Duration = Duration::from_secs(30);
+/// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
+/// or the partial request would stay in memory indefinitely.
+pub const STALL: Duration = Duration::from_secs(30);
 /// The maximum time spent reading and discarding the rest of a rejected request.
 const DISCARDING: Duration = Duration::from_secs(1);
 
@@ -38,17 +38,14 @@ const DISCARDING: Duration = Duration::from_secs(1);
 pub struct Clients(pub Server);
 
 impl Clients {
-    /// Returns `proof` if the client must authenticate. Authentication is required only if users or TLS are configured.
-    pub fn demand(&self, proof: Proof) -> Option<Proof> {
-        if self.0.users.is_empty() && !self.0.entrance.supports_tls() {
-            proof.accept();
-            return None;
-        }
-        Some(proof)
-    }
-
-    /// Serves one connection until it closes.
-    pub async fn converse(self, stream: Stream, proof: Option<Proof>, mut stop: watch::Receiver<bool>) {
+    /// Serves one connection until it closes or makes no progress for `patience` (see [`STALL`]).
+    pub async fn converse(
+        self,
+        stream: Stream,
+        proof: Proof,
+        patience: Duration,
+        mut stop: watch::Receiver<bool>,
+    ) {
         let ends = Ends::of(&stream);
         let entered = tokio::select! {
             entered = self.0.entrance.enter(stream) => entered,
@@ -67,7 +64,7 @@ impl Clients {
         let connection = Connection {
             traffic: self.0.traffic.clone(),
             session: Session::new(self.0, ends, replies),
-            proof,
+            proof: Some(proof),
             answers,
             transport,
             input: Vec::new(),
@@ -76,8 +73,8 @@ impl Clients {
             ended: false,
             rests_until: None,
         };
-        // An error means that the client disconnected or stopped reading. Neither is worth logging.
-        let _left = connection.run(stop).await;
+        // An error means that the client disconnected or stalled. Neither is worth logging.
+        let _left = connection.run(patience, stop).await;
     }
 }
 
@@ -91,7 +88,7 @@ async fn refuse(transport: &mut Transport, objection: &str) -> io::Result<()> {
 /// Signals to the client that no more replies will follow.
 async fn end(transport: &mut Transport) -> io::Result<()> {
     // With TLS, the shutdown has to wait until the client has received its replies.
-    tokio::time::timeout(WRITE_STALL, transport.shutdown()).await?
+    tokio::time::timeout(STALL, transport.shutdown()).await?
 }
 
 /// Reads and discards input for a short time. If the connection were closed immediately, a client still sending a long
@@ -107,10 +104,10 @@ async fn discard(transport: &mut Transport) -> io::Result<()> {
     tokio::time::timeout(DISCARDING, rest).await.unwrap_or(Ok(()))
 }
 
-/// Completes when a client has left its replies unread for too long. (The timer is set up lazily on the first poll,
-/// because this future is created for every read but rarely polled.)
-async fn stall() {
-    tokio::time::sleep(WRITE_STALL).await;
+/// Completes after `patience`. (The timer is set up lazily on the first poll, because this future is created for every
+/// read but rarely polled.)
+async fn stall(patience: Duration) {
+    tokio::time::sleep(patience).await;
 }
 
 async fn sleep_until(deadline: Option<Instant>) {
@@ -122,7 +119,7 @@ async fn sleep_until(deadline: Option<Instant>) {
 struct Connection {
     traffic: Arc<Traffic>,
     session: Session,
-    /// The handle for reporting that the client has logged in, or `None` once the connection is authenticated.
+    /// The handle for reporting that the client is no longer a stranger, or `None` once that has been reported.
     proof: Option<Proof>,
     answers: UnboundedReceiver<Answers>,
     transport: Transport,
@@ -138,16 +135,11 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run(mut self, stop: watch::Receiver<bool>) -> io::Result<()> {
+    async fn run(mut self, patience: Duration, stop: watch::Receiver<bool>) -> io::Result<()> {
         let mut stopping = stop.clone();
         let mut stopping = pin!(stopping.wait_for(|&stop| stop));
         loop {
             self.turn()?;
-            if self.session.is_known()
-                && let Some(proof) = self.proof.take()
-            {
-                proof.accept();
-            }
             let rest = self.session.rest();
             if !rest.is_zero() {
                 self.rests_until = Some(Instant::now() + rest);
@@ -163,6 +155,7 @@ impl Connection {
             let wanted = AHEAD_MAX.max(self.session.needed());
             let room = self.input.len() < wanted && !over && self.rests_until.is_none();
             self.input.reserve(if room { READ } else { 0 });
+            let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
             tokio::select! {
                 // The branches are tried in order so that replies are sent before more requests are read.
                 biased;
@@ -184,7 +177,7 @@ impl Connection {
                     }
                 },
                 _ = &mut stopping, if !self.session.is_closing() => self.session.close(),
-                () = stall(), if !self.output.is_empty() => {
+                () = stall(patience), if awaits_client => {
                     return Err(io::ErrorKind::TimedOut.into());
                 }
             }
@@ -198,6 +191,11 @@ impl Connection {
         loop {
             let taken = self.session.feed(&self.input[used..], self.output.len());
             used += taken;
+            // The proof precedes the reply, so a client that has received a reply is never evicted.
+            let has_spoken = taken > 0 || matches!(self.transport, Transport::Tls(_));
+            if let Some(proof) = self.proof.take_if(|_| has_spoken && self.session.is_known()) {
+                proof.accept();
+            }
             let before = self.output.len();
             self.session.write(&mut self.output);
             let is_longer = self.output.len() > before;
@@ -251,7 +249,10 @@ mod tests {
     use crate::node::request::{Outcome, Rejection};
     use crate::real::host::inbox::{self, Answer, Event, Inbox, Outlet};
     use crate::real::host::socket::{Listener, connect};
+    use crate::real::host::strangers::Strangers;
     use std::string::{String, ToString};
+
+    const PATIENCE: Duration = Duration::from_millis(200);
 
     /// Returns a new client whose requests are queued in `inbox`.
     async fn client(inbox: &Inbox, stop: &watch::Receiver<bool>) -> Stream {
@@ -259,10 +260,11 @@ mod tests {
         let listener = Listener::open("clients", any).await.expect("a port is available");
         let address = listener.address().expect("the port is open").to_string();
         let client = connect(&address, Duration::from_secs(1)).await.expect("the port is open");
-        let (served, _) = listener.accept().await.expect("the client has connected");
+        let (served, from) = listener.accept().await.expect("the client has connected");
         let node = Config::new(Default::default(), crate::base::id::Address("a:1".into()));
         let clients = Clients(Server::new(inbox.clone(), node.into(), Default::default()));
-        tokio::spawn(clients.converse(served, None, stop.clone()));
+        let (proof, _) = Strangers::default().enter(from.ip());
+        tokio::spawn(clients.converse(served, proof, PATIENCE, stop.clone()));
         client
     }
 
@@ -294,6 +296,25 @@ mod tests {
         let mut reply = String::new();
         client.read_to_string(&mut reply).await.expect("the node replies and closes the connection");
         assert!(reply.starts_with("-ERR Protocol error"), "{reply}");
+    }
+
+    #[tokio::test]
+    async fn a_connection_is_closed_for_an_unfinished_request_but_not_for_being_idle() {
+        let (inbox, mut outlet) = inbox::new();
+        let (_keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        // The client is idle before its first request and after it. It then waits for the node.
+        for request in ["", "PING\r\n", "GET a\r\n*2\r\n$3\r\nGET"] {
+            client.write_all(request.as_bytes()).await.expect("the connection is open");
+            tokio::time::sleep(PATIENCE * 2).await;
+        }
+        let (begun, mut replies) = (Instant::now(), String::new());
+        let closing = async {
+            assert_eq!(&*next(&mut outlet).await, b"a");
+            client.read_to_string(&mut replies).await.expect("the replies are text");
+        };
+        tokio::time::timeout(PATIENCE * 100, closing).await.expect("the node closes the connection");
+        assert!(replies.starts_with("+PONG\r\n-") && begun.elapsed() >= PATIENCE, "{replies}");
     }
 
     /// While the disk cannot keep up, each client is throttled in proportion to the number of writes it sends.

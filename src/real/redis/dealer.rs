@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 use std::vec::Vec;
 
 use tokio::runtime::Handle;
@@ -10,8 +11,8 @@ use tokio::task::JoinSet;
 
 use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
-use crate::real::host::strangers::Proof;
-use crate::real::redis::client::Clients;
+use crate::real::host::strangers::{PATIENCE, Proof};
+use crate::real::redis::client::{Clients, STALL};
 
 /// The server for the client port. It distributes new connections across the members in round-robin order.
 #[derive(Clone, Debug)]
@@ -33,6 +34,12 @@ impl Serve for Dealer {
         self.members[0].1.0.settings.clients_max
     }
 
+    /// Without users or TLS, there is no deadline, because a pool may open a connection long before using it.
+    fn patience(&self) -> Option<Duration> {
+        let server = &self.members[0].1.0;
+        (!server.users.is_empty() || server.entrance.supports_tls()).then_some(PATIENCE)
+    }
+
     fn serve(
         self,
         stream: Stream,
@@ -41,16 +48,13 @@ impl Serve for Dealer {
     ) -> impl Future<Output = ()> + Send {
         let turn = self.dealt.fetch_add(1, Ordering::Relaxed) % self.members.len();
         let (runtime, clients) = self.members[turn].clone();
-        // This call precedes the first `await`, so a connection that needs no authentication is accepted before a newer
-        // connection can evict it.
-        let proof = clients.demand(proof);
         async move {
             let Ok(stream) = stream.into_std() else { return };
             // Dropping this future causes the `JoinSet` to abort the task, which closes the connection.
             let mut task = JoinSet::new();
             let conversation = async move {
                 if let Ok(stream) = Stream::from_std(stream) {
-                    clients.converse(stream, proof, stop).await;
+                    clients.converse(stream, proof, STALL, stop).await;
                 }
             };
             task.spawn_on(conversation, &runtime);
