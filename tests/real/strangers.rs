@@ -4,7 +4,12 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use kvsim::base::id::{ClusterId, Generation, NodeId, Zone};
+use kvsim::node::message::Message;
+use kvsim::node::wire::{self, Sender};
+use kvsim::ring::layout::{Layout, Member};
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, kvnode};
 
@@ -21,6 +26,14 @@ fn two(scratch: &Scratch, more: &str) -> [Node; 2] {
         let folder = scratch.0.join(format!("n{number}"));
         Node::new(folder, ports[number], ports[2 + number], &ports[2..], more)
     })
+}
+
+/// Starts a one-node cluster with the settings in `more`.
+fn lone(scratch: &Scratch, name: &str, more: &str) -> Node {
+    let ports = free_ports(2);
+    let mut node = Node::new(scratch.0.join(name), ports[0], ports[1], &ports[1..], more);
+    node.start();
+    node
 }
 
 /// Sends `bytes` to a peer port and returns everything received before the node closes the connection.
@@ -60,6 +73,74 @@ fn a_node_with_the_wrong_secret_is_rejected_and_logs_the_reason() {
     }
     assert_eq!(nodes[0].info("members_up"), 2);
     assert_eq!(closed_after(nodes[0].peer, b"kvp\x01\x00"), [2, 1], "a node with no secret must be rejected");
+}
+
+/// Returns a well-formed frame with layout 7, which assigns all keys to a node that does not exist.
+fn forged_layout() -> Vec<u8> {
+    let node = NodeId(666);
+    let mut layout =
+        Layout::new(7, 1, vec![Member::new(node, Zone("z".into()), 1, 1)]).expect("a valid layout");
+    layout.founding.id = 1;
+    let sender = Sender { node, generation: Generation::nth(1), layout: layout.id(), version: wire::VERSION };
+    let mut frame = Vec::new();
+    wire::encode(ClusterId::of_name("test"), sender, &Message::Layouts(Box::new(layout.into())), &mut frame);
+    frame
+}
+
+#[test]
+fn a_forged_layout_takes_over_a_node_only_if_it_has_no_secret() {
+    let scratch = Scratch::new();
+    let (open, closed) =
+        (lone(&scratch, "open", ""), lone(&scratch, "closed", &format!("secret = '{}'", secret())));
+    for node in [&open, &closed] {
+        assert_eq!(node.connect().insist(&["SET", "k", "v"]), Value::from("OK"));
+        assert_eq!(node.info("layout"), 1);
+    }
+    let frame = forged_layout();
+    // The frame follows no greeting, a greeting without a secret, a bare claim to have one, and a made-up handshake.
+    let handshake = [&b"kvp\x01\x01"[..], &[9; 48], &[16, 0], &[9; 16]].concat();
+    for greeting in [&b""[..], b"kvp\x01\x00", b"kvp\x01\x01", &handshake] {
+        closed_after(closed.peer, &[greeting, &frame].concat());
+    }
+
+    let mut stream = TcpStream::connect(open.peer).expect("it listens");
+    stream.write_all(&[&b"kvp\x01\x00"[..], &frame].concat()).expect("the connection is open");
+    eventually("the forged layout", || (open.info("layout") == 7).then_some(()));
+    assert_ne!(open.connect().call(&["GET", "k"]), Value::from("v"));
+
+    assert_eq!((closed.info("layout"), closed.info("members_up")), (1, 1));
+    assert_eq!(closed.connect().call(&["GET", "k"]), Value::from("v"));
+}
+
+#[test]
+#[cfg_attr(debug_assertions, ignore = "waits for 30 seconds; unit tests cover the same timers")]
+fn strangers_and_unfinished_requests_are_closed_after_thirty_seconds() {
+    let scratch = Scratch::new();
+    let more = format!("password = 'p'\nsecret = '{}'", secret());
+    let (open, closed) = (lone(&scratch, "open", ""), lone(&scratch, "closed", &more));
+    let [mut pooled, mut idle, mut user] = [&open, &open, &closed].map(Node::connect);
+    assert_eq!(idle.call(&["PING"]), Value::from("PONG"));
+    assert_eq!(user.call(&["AUTH", "p"]), Value::from("OK"));
+    thread::scope(|scope| {
+        for (address, text) in [
+            (closed.client, ""),
+            (closed.client, "AUTH wrong\r\n"),
+            (closed.peer, "kvp"),
+            (open.client, "*1\r\n$4\r\nPI"),
+            (open.client, "PING\r\nPI"),
+        ] {
+            scope.spawn(move || {
+                let begun = Instant::now();
+                let mut stream = Client::open(address).expect("it listens").stream;
+                stream.get_mut().write_all(text.as_bytes()).expect("the connection is open");
+                stream.read_to_end(&mut Vec::new()).expect("the node closes the connection");
+                assert!((30..45).contains(&begun.elapsed().as_secs()), "{text:?}: {:?}", begun.elapsed());
+            });
+        }
+    });
+    for client in [&mut pooled, &mut idle, &mut user] {
+        assert_eq!(client.call(&["PING"]), Value::from("PONG"));
+    }
 }
 
 /// Proxies all connections on `port` to `target`, recording only the traffic sent to `target`.

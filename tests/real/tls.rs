@@ -3,10 +3,12 @@ use std::io::{self, BufReader};
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use kvsim::real::tls::pem::{Pem, Purpose, client_settings};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
-use tokio_rustls::rustls::{ClientConnection, StreamOwned};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::admin::{get, get_through};
 use crate::kit::{Client, Node, PATIENCE, Scratch, Value, eventually, free_ports, kvnode};
@@ -34,8 +36,14 @@ impl Authority {
 
     /// Creates the certificate `{name}.crt` and key `{name}.key` for the local machine.
     pub fn sign(&self, name: &str) {
-        let names = ["localhost".to_owned(), "127.0.0.1".to_owned(), outside().to_string()];
-        self.issue(name, &CertificateParams::new(names).expect("valid names"));
+        self.issue(name, &this_machine());
+    }
+
+    /// Like `sign`, but the certificate expires `seconds` after the start of 1970.
+    fn sign_until(&self, name: &str, seconds: u64) {
+        let mut params = this_machine();
+        params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+        self.issue(name, &params);
     }
 
     /// Creates the certificate `{name}.crt` and key `{name}.key` from `params`.
@@ -52,24 +60,42 @@ impl Authority {
 
     /// Connects to a port, trusting only certificates signed by this CA. Presents the certificate `identity`, if any.
     pub fn connect(&self, address: SocketAddr, identity: Option<&str>) -> io::Result<Secure> {
+        handshake(self.settings(identity), address)
+    }
+
+    fn settings(&self, identity: Option<&str>) -> Arc<ClientConfig> {
         let read = |purpose, name: &str| Pem::read(purpose, Path::new(&self.path(name))).expect("a file");
         let identity = identity.map(|name| {
             (read(Purpose::Certificate, &format!("{name}.crt")), read(Purpose::Key, &format!("{name}.key")))
         });
-        let settings =
-            client_settings(&read(Purpose::Authorities, "ca.crt"), identity).expect("certificates");
-        let mut session = ClientConnection::new(settings, address.ip().into()).expect("valid settings");
-        let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        while session.is_handshaking() {
-            session.complete_io(&mut stream)?;
-        }
-        Ok(StreamOwned::new(session, stream))
+        client_settings(&read(Purpose::Authorities, "ca.crt"), identity).expect("certificates")
     }
 
     fn client(&self, address: SocketAddr, identity: Option<&str>) -> io::Result<Client<Secure>> {
         self.connect(address, identity).map(|stream| Client { stream: BufReader::new(stream) })
     }
+}
+
+fn handshake(settings: Arc<ClientConfig>, address: SocketAddr) -> io::Result<Secure> {
+    let mut session = ClientConnection::new(settings, address.ip().into()).expect("valid settings");
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    while session.is_handshaking() {
+        session.complete_io(&mut stream)?;
+    }
+    Ok(StreamOwned::new(session, stream))
+}
+
+/// Sends `PING` on a new connection. The connection resumes an earlier session of `settings` if the node allows that.
+fn ping(settings: &Arc<ClientConfig>, address: SocketAddr) -> io::Result<Value> {
+    let mut client = Client { stream: BufReader::new(handshake(settings.clone(), address)?) };
+    client.send(&["PING"]);
+    client.receive()
+}
+
+fn this_machine() -> CertificateParams {
+    let names = ["localhost".to_owned(), "127.0.0.1".to_owned(), outside().to_string()];
+    CertificateParams::new(names).expect("valid names")
 }
 
 /// Returns this machine's network address. A node treats connections to this address as remote.
@@ -157,6 +183,41 @@ fn remote_clients_need_a_certificate_if_clients_ca_is_set() {
     assert_eq!(get_through(without, "/metrics", "").0, 403);
     let (code, metrics) = get_through(with, "/metrics", "");
     assert!(code == 200 && metrics.contains("kvnode_"), "{metrics}");
+}
+
+#[test]
+fn a_client_is_refused_once_its_certificate_has_expired() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.sign("node");
+    let more = format!("tls.clients_ca = '{}'", authority.path("ca.crt"));
+    let (mut node, address) = node(&scratch, &authority, &more);
+    node.start();
+    node.await_members(1);
+    authority.sign_until("client", UNIX_EPOCH.elapsed().expect("the clock is set").as_secs() + 3);
+    let settings = authority.settings(Some("client"));
+    assert_eq!(ping(&settings, address).expect("the certificate is still valid"), Value::from("PONG"));
+    let error = eventually("a refusal", || {
+        std::thread::sleep(Duration::from_millis(250));
+        ping(&settings, address).err()
+    });
+    assert!(error.to_string().contains("CertificateExpired"), "{error}");
+}
+
+#[test]
+fn a_node_warns_of_its_expired_certificate_and_clients_refuse_it_until_it_is_renewed() {
+    let scratch = Scratch::new();
+    let authority = Authority::new(&scratch, "authority");
+    authority.sign_until("node", 1_000_000_000);
+    let (mut node, address) = node(&scratch, &authority, "password = 'p'");
+    node.start();
+    assert_eq!(node.connect().call(&["AUTH", "p"]), Value::from("OK"));
+    let settings = authority.settings(None);
+    let error = ping(&settings, address).expect_err("the client refuses the certificate");
+    assert!(error.to_string().contains("certificate expired"), "{error}");
+    eventually("a warning", || log(&node).contains("has expired: clients will refuse it").then_some(()));
+    authority.sign("node");
+    eventually("the new certificate", || ping(&settings, address).ok());
 }
 
 #[test]

@@ -14,7 +14,8 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{
-    ClientCertVerifierBuilder, ParsedCertificate, WantsServerCert, WebPkiClientVerifier,
+    ClientCertVerifierBuilder, NoServerSessionStorage, ParsedCertificate, WantsServerCert,
+    WebPkiClientVerifier,
 };
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
@@ -175,7 +176,12 @@ impl Credentials {
             }
             None => builder.with_no_client_auth(),
         };
-        self.present(builder).map(Arc::new)
+        let mut settings = self.present(builder)?;
+        if self.authorities.is_some() {
+            // A client that resumed its sessions would keep its access after its certificate had expired.
+            settings.session_storage = Arc::new(NoServerSessionStorage {});
+        }
+        Ok(settings.into())
     }
 
     /// Returns the settings for incoming and outgoing peer connections. The node's own certificate must contain `name`.
