@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 
 use crate::base::codec::{Decode, Encode};
 use crate::storage::key::compare;
+use crate::storage::limits::TABLE_MAX;
 use crate::storage::table::TableMeta;
 
 /// The number of levels. Level 0 receives flushed memtables. With a fanout of 10, the other six levels have room for a
@@ -118,6 +119,9 @@ impl Levels {
             if table.deletes > table.entries {
                 return Err("a table has more deletes than entries");
             }
+            if table.size() > TABLE_MAX {
+                return Err("a table is impossibly large");
+            }
             let level = next.get_mut(usize::from(*level)).ok_or("a table has an invalid level")?;
             level.push(Arc::new(table.clone()));
         }
@@ -193,6 +197,8 @@ pub mod tests {
         assert!(levels.apply(&add(LEVELS as u8, table(3, "a", "b"))).is_err());
         assert!(levels.apply(&add(0, table(3, "b", "a"))).is_err());
         assert!(levels.apply(&add(1, table(3, "f", "g"))).is_err());
+        let footer = Handle { offset: u64::MAX, len: 50, checksum: 0 };
+        assert!(levels.apply(&add(0, TableMeta { footer, ..table(3, "a", "b") })).is_err());
         assert!(levels.apply(&add(1, table(3, "g", "h"))).is_ok());
         let swap = ManifestEdit { removed: alloc::vec![2], ..add(1, table(3, "a", "z")) };
         assert!(levels.apply(&swap).is_ok());

@@ -13,6 +13,10 @@ pub const VALUE_MAX: usize = limits::FRAME_MAX;
 /// incremented. A store that contains a larger number is damaged.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
+/// The maximum size of a table, in bytes. No configuration comes near it, and it keeps sums of sizes from overflowing. A
+/// larger size in the manifest indicates damage.
+pub const TABLE_MAX: u64 = 1 << 40;
+
 const _: () = {
     // A log frame containing a single write must always fit within the decoding limit.
     assert!(KEY_MAX + VALUE_MAX + (64 << 10) < limits::DECODE_LIMIT);

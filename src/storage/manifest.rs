@@ -177,6 +177,9 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
     if edits < current.edits {
         return Err(corrupt(offset, "an edit in the snapshot is damaged or missing"));
     }
+    if contents.levels.tables().any(|table| table.number >= contents.rest.next_file) {
+        return Err(corrupt(offset, "a table has a file number that was never allocated"));
+    }
     damaged.retain(|(number, _)| contents.levels.tables().any(|table| table.number == *number));
     contents.rest.damaged = damaged;
     Ok(contents)

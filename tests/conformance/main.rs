@@ -7,6 +7,9 @@ mod damage;
 mod driver;
 mod failing;
 mod flips;
+mod forged;
+#[path = "../fuzz/forgery.rs"]
+mod forgery;
 mod full;
 mod history;
 mod inspect;

@@ -6,6 +6,7 @@
 #[allow(dead_code, reason = "the fuzzer uses only part of this module")]
 #[path = "../conformance/driver.rs"]
 mod driver;
+mod forgery;
 #[allow(dead_code, reason = "the fuzzer uses only part of this module")]
 #[path = "../node/table.rs"]
 mod table;

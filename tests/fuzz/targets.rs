@@ -1,35 +1,42 @@
 //! The fuzz targets. Each target accepts arbitrary bytes and must neither panic nor use excessive time or memory.
 
-use kvsim::base::id::{ClientTag, ClusterId, Generation, NodeId};
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+
+use kvsim::base::checksum::{checksum, mix};
+use kvsim::base::id::{ClientTag, ClusterId, NodeId};
 use kvsim::base::time::{Duration, Instant, Now, WallTime};
 use kvsim::causal::context;
-use kvsim::disk::{Disk, FileName};
 use kvsim::node::Node;
 use kvsim::node::cluster::plan::{Order, Orders};
 use kvsim::node::input::{Env, Input};
-use kvsim::node::message::Message;
 use kvsim::node::outbox::Outbox;
-use kvsim::node::wire::{self, Sender};
+use kvsim::node::wire::{self, HEADER};
 use kvsim::real::config::{self, Overrides};
+use kvsim::real::peers::greeting::{answer, greet};
+use kvsim::real::peers::record::Incoming;
+use kvsim::real::peers::secret::{Secret, Secrets};
 use kvsim::real::redis::action::Action;
 use kvsim::real::redis::command::interpret;
 use kvsim::real::redis::resp::{Parsed, parse};
 use kvsim::real::redis::users::Users;
-use kvsim::ring::layout::LayoutId;
 use kvsim::ring::strong::StrongPrefixes;
 use kvsim::sim::scenario::Scenario;
 use kvsim::sim::scenario::draw::plan;
 use kvsim::sim::world::disk::SimDisk;
-use kvsim::storage::{Config, Engine};
+use tokio::io::{duplex, join, sink};
 
-use crate::driver::{Store, small};
+use crate::forgery::{Forgery, exercise};
 use crate::table::{CLUSTER, Table, put};
 
-pub const NAMES: [&str; 6] = ["frames", "commands", "tokens", "files", "scenarios", "configurations"];
+pub const NAMES: [&str; 7] =
+    ["greetings", "frames", "commands", "tokens", "files", "scenarios", "configurations"];
 
 /// Runs one of the targets. The fuzzer calls this function many times in one process.
 pub fn run(name: &str, data: &[u8]) {
     match name {
+        "greetings" => greetings(data),
         "frames" => frames(data),
         "commands" => commands(data),
         "tokens" => tokens(data),
@@ -43,15 +50,19 @@ pub fn run(name: &str, data: &[u8]) {
 /// Returns the fuzzer's seed corpus.
 pub fn seeds(name: &str) -> Vec<Vec<u8>> {
     match name {
+        "greetings" => genuine_greetings(),
         "frames" => frames_of_a_cluster(),
         "commands" => COMMANDS.iter().map(|line| line.as_bytes().to_vec()).collect(),
-        "files" => vec![vec![0, 10, 0, 1, 7], vec![1, 60, 0, 2, 7, 7, 2, 30, 0, 1, 9]],
+        "files" => (0..16).chain([128]).map(|file| [file, 60, 0, 0, 7].repeat(8)).collect(),
         "scenarios" => {
             [include_str!("../../scenarios/partition.toml"), include_str!("../../scenarios/swarm.toml")]
                 .map(|text| text.as_bytes().to_vec())
                 .into()
         }
-        "configurations" => vec![include_bytes!("../../deploy/node.toml").to_vec()],
+        "configurations" => {
+            let lines = include_str!("../../deploy/node.toml").split_inclusive('\n');
+            vec![lines.filter(|line| !may_open_files(line)).collect::<String>().into_bytes()]
+        }
         _ => vec![b"k".to_vec()],
     }
 }
@@ -74,18 +85,7 @@ thread_local! {
         let (node, disk) = (table.nodes.remove(&1).expect("n1 is up"), table.disks.remove(&1).expect("n1 is up"));
         Lone { node, disk, now: table.now }
     };
-    /// A store with two tables, a manifest and a log.
-    static STORE: SimDisk = {
-        let mut store = Store::must_open(small(), SimDisk::new());
-        for n in 0..150 {
-            store.put(&format!("key-{:02}", n % 40), (n % 7 > 0).then_some("value"));
-            if n % 30 == 0 {
-                store.pump().expect("the disk works");
-            }
-        }
-        store.sync().expect("the disk works");
-        store.disk
-    };
+    static STORE: Forgery = Forgery::new();
 }
 
 impl Lone {
@@ -117,32 +117,90 @@ impl Lone {
     }
 }
 
-/// The input is a sequence of headerless frames, each preceded by a two-byte length and a byte that selects the sender.
-/// If the length is 0, time advances instead, by an amount derived from the sender byte.
-fn frames(mut data: &[u8]) {
-    let mut member = MEMBER.with(Clone::clone);
-    while let Some((&[low, high, from], rest)) = data.split_first_chunk() {
-        let length = usize::from(u16::from_le_bytes([low, high])).min(rest.len());
-        let (frame, rest) = rest.split_at(length);
-        data = rest;
-        if length == 0 {
-            member.wait(Duration::from_millis(u64::from(from) * 20));
-        } else if let Ok(message) = kvsim::base::codec::decode::<Message>(frame) {
-            let layout = LayoutId { founding: 0, version: 1 };
-            let sender = Sender {
-                node: NodeId(u64::from(from % 8)),
-                generation: Generation::nth(1),
-                layout,
-                version: wire::VERSION,
-            };
-            // A real connection validates each message the same way.
-            let (cluster, mut buffer) = (ClusterId::of_name(CLUSTER), Vec::new());
-            wire::encode(cluster, sender, &message, &mut buffer);
-            if let Ok((from, message)) = wire::decode(cluster, &buffer) {
-                member.step(Input::Peer { from, message });
-            }
+/// Runs a future that uses only in-memory streams.
+fn finish<T>(future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    loop {
+        if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            return result;
         }
     }
+}
+
+fn secret() -> Secret {
+    Secret::parse(&"5e".repeat(32)).expect("a valid secret")
+}
+
+/// The first byte selects this node's role, and the rest is what a stranger sends to it: a greeting, the answer to a
+/// greeting, or records injected after a genuine greeting. With a secret, the node must accept none of them.
+fn greetings(data: &[u8]) {
+    let Some((role, data)) = data.split_first() else { return };
+    let (mut stream, secrets) = (join(data, sink()), Secrets::from(vec![secret()]));
+    match role % 5 {
+        0 => drop(finish(answer(&mut stream, &Secrets::default()))),
+        1 => assert!(finish(answer(&mut stream, &secrets)).is_err()),
+        2 => drop(finish(greet(&mut stream, None))),
+        3 => assert!(finish(greet(&mut stream, Some(&secret()))).is_err()),
+        _ => finish(async {
+            let (mut one, mut other) = duplex(1 << 10);
+            let (_, keys) =
+                tokio::join!(greet(&mut one, secrets.all().first()), answer(&mut other, &secrets));
+            let (mut incoming, mut text) =
+                (Incoming::new(data, keys.expect("the secrets match")), Vec::new());
+            while let Ok(1..) = incoming.read(&mut text).await {
+                assert!(text.is_empty());
+            }
+        }),
+    }
+}
+
+/// Returns an input for each role. The one for role 1 replays a genuine first message, which the node must answer.
+fn genuine_greetings() -> Vec<Vec<u8>> {
+    let mut replayed = vec![1];
+    finish(greet(&mut join(&b""[..], &mut replayed), Some(&secret()))).expect_err("nobody answers");
+    let record = [&[16, 0][..], &[9; 16]].concat();
+    vec![
+        b"\0kvp\x01\0".to_vec(),
+        [replayed, record.clone()].concat(),
+        vec![2, 0, 1],
+        [&[3, 0, 1][..], &[9; 49]].concat(),
+        [vec![4], record].concat(),
+    ]
+}
+
+/// The input is a sequence of frames, each preceded by a two-byte length and a control byte. If the control byte is
+/// even, the frame's length and checksum are corrected, so that hostile headers and messages reach the node. If the
+/// length is 0, time advances instead, by an amount derived from the control byte.
+fn frames(mut data: &[u8]) {
+    let mut member = MEMBER.with(Clone::clone);
+    while let Some((&[low, high, control], rest)) = data.split_first_chunk() {
+        let (frame, rest) = rest.split_at(usize::from(u16::from_le_bytes([low, high])).min(rest.len()));
+        data = rest;
+        if frame.is_empty() {
+            member.wait(Duration::from_millis(u64::from(control) * 20));
+            continue;
+        }
+        let frame = if control % 2 == 0 { sealed(frame) } else { frame.to_vec() };
+        // A real connection splits and validates its input the same way.
+        if let Ok(Some(length)) = wire::frame_length(&frame)
+            && let Ok((from, message)) =
+                wire::decode(ClusterId::of_name(CLUSTER), &frame[..length.min(frame.len())])
+        {
+            member.step(Input::Peer { from, message });
+        }
+    }
+}
+
+/// Returns `frame` with the correct length and checksum in its header.
+fn sealed(frame: &[u8]) -> Vec<u8> {
+    let mut frame = frame.to_vec();
+    let length = frame.len() as u32;
+    if let Some((header, message)) = frame.split_first_chunk_mut::<HEADER>() {
+        header[..4].copy_from_slice(&length.to_le_bytes());
+        let (fields, sum) = header.split_at_mut(HEADER - 8);
+        sum.copy_from_slice(&mix(checksum(1, fields), checksum(2, message)).to_le_bytes());
+    }
+    frame
 }
 
 /// Returns the frames that the first node of a small cluster receives, grouped into batches.
@@ -153,13 +211,15 @@ fn frames_of_a_cluster() -> Vec<Vec<u8>> {
         table.put(1 + n % 3, &format!("!!key-{}", n % 3), "value");
         table.get(1 + n % 3, "key-1");
     }
+    let senders: BTreeMap<_, _> = table.nodes.iter().map(|(&number, node)| (number, node.sender())).collect();
     table.step(1, Input::Order(Orders::of(NodeId(3), Order::Leave)));
     table.advance(Duration::from_secs(30));
     let received = table.delivered.iter().filter(|(_, to, _)| *to == 1);
     let frames = received.map(|(from, _, message)| {
-        let bytes = kvsim::base::codec::encode(message);
-        let length = (bytes.len() as u16).to_le_bytes();
-        [&length[..], &[*from as u8], &bytes].concat()
+        let mut frame = Vec::new();
+        wire::encode(ClusterId::of_name(CLUSTER), senders[from], message, &mut frame);
+        assert_eq!(sealed(&frame), frame, "the frame format has changed");
+        [&(frame.len() as u16).to_le_bytes()[..], &[0], &frame].concat()
     });
     let frames: Vec<Vec<u8>> = frames.filter(|frame| frame.len() < 2000).collect();
     frames.chunks(3).map(<[_]>::concat).collect()
@@ -215,43 +275,27 @@ fn tokens(data: &[u8]) {
 }
 
 /// The input describes modifications to a store's files. Each modification consists of a file selector, a two-byte
-/// offset, a length and the new bytes. Nearly every modification invalidates a checksum, so this target mainly
-/// exercises recovery from corruption.
-fn files(mut data: &[u8]) {
-    let mut disk = STORE.with(Clone::clone);
-    let names = disk.list().expect("the disk works");
-    while let Some((&[file, low, high, length], rest)) = data.split_first_chunk() {
-        let (bytes, rest) = rest.split_at(usize::from(length).min(rest.len()));
-        data = rest;
-        overwrite(
-            &mut disk,
-            names[usize::from(file) % names.len()],
-            u16::from_le_bytes([low, high]).into(),
-            bytes,
-        );
-    }
-    let Ok((mut engine, _)) = Engine::open(Config { memtable_bytes: 500, ..small() }, &mut disk) else {
-        return;
-    };
-    let _ = engine.scan(b"", b"\xff", 1000, &mut disk);
-    let _ = engine.get(b"key-01", &mut disk);
-    let mut store = Store { engine, disk, recovery: Default::default() };
-    for n in 0..60 {
-        let _ = store.engine.put(format!("key-{n}").as_bytes(), Some(b"new"), &mut store.disk);
-        if store.pump().is_err() {
-            return;
-        }
-    }
+/// offset, a length and up to 16 new bytes. The checksums are then recomputed, so that the decoders behind them see the
+/// modified bytes. If the selector's highest bit is set, the modification is applied afterwards, as damage.
+fn files(data: &[u8]) {
+    let mut store = STORE.with(Clone::clone);
+    modify(&mut store, data, false);
+    store.seal();
+    modify(&mut store, data, true);
+    exercise(store.disk());
 }
 
-fn overwrite(disk: &mut SimDisk, file: FileName, at: usize, bytes: &[u8]) {
-    let mut content = vec![0; disk.len(file).expect("the file exists") as usize];
-    disk.read_at(file, 0, &mut content).expect("the disk works");
-    for (old, new) in content.iter_mut().skip(at).zip(bytes) {
-        *old = *new;
+fn modify(store: &mut Forgery, mut data: &[u8], is_damage: bool) {
+    let count = store.files.len();
+    while let Some((&[file, low, high, length], rest)) = data.split_first_chunk() {
+        let (bytes, rest) = rest.split_at(usize::from(length % 16 + 1).min(rest.len()));
+        data = rest;
+        if (file >= 128) == is_damage {
+            let (_, content) = &mut store.files[usize::from(file) % count];
+            let at = usize::from(u16::from_le_bytes([low, high])) % content.len();
+            content[at..].iter_mut().zip(bytes).for_each(|(old, new)| *old = *new);
+        }
     }
-    disk.truncate(file, 0).expect("the disk works");
-    disk.append(file, &content).expect("the disk works");
 }
 
 fn scenarios(data: &[u8]) {
@@ -263,8 +307,12 @@ fn scenarios(data: &[u8]) {
 
 fn configurations(data: &[u8]) {
     let Ok(text) = str::from_utf8(data) else { return };
-    // A configuration may reference files, which the fuzzer must not open.
-    if !text.contains("file:") && !text.contains("tls") {
+    if !may_open_files(text) {
         let _ = config::read(text, &Overrides::default());
     }
+}
+
+/// Returns whether a configuration may reference files, which the fuzzer must not open.
+fn may_open_files(text: &str) -> bool {
+    text.contains("file:") || text.contains("tls")
 }

@@ -17,6 +17,7 @@ use core::ops::Range;
 use crate::base::bytes::Bytes;
 use crate::base::codec::Malformed;
 use crate::storage::key;
+use crate::storage::limits::VALUE_MAX;
 use crate::storage::preload::{CACHE_LINE, preload};
 
 /// The maximum distance between two restart points, in entries.
@@ -197,6 +198,8 @@ pub struct BlockCursor {
     /// The offset of the next entry.
     next: usize,
     key: Vec<u8>,
+    /// Whether `key` is a whole key, which the next key must exceed.
+    has_key: bool,
     /// The byte range of the current entry's value; `None` if the entry is a delete.
     value: Option<Range<usize>>,
     on_entry: bool,
@@ -206,18 +209,14 @@ impl BlockCursor {
     /// Returns a cursor positioned before the first entry. Call [`BlockCursor::advance`] or [`BlockCursor::seek`] to
     /// move to an entry.
     pub fn new(block: Bytes) -> Result<BlockCursor, Malformed> {
-        BlockCursor::reusing(block, Vec::new())
-    }
-
-    /// Like [`BlockCursor::new`], but stores the current key in the allocation of `key`.
-    pub fn reusing(block: Bytes, mut key: Vec<u8>) -> Result<BlockCursor, Malformed> {
         let restarts_at = Block::new(&block)?.entries.len();
-        key.clear();
-        Ok(BlockCursor { block, restarts_at, next: 0, key, value: None, on_entry: false })
+        let key = Vec::new();
+        Ok(BlockCursor { block, restarts_at, next: 0, key, has_key: false, value: None, on_entry: false })
     }
 
-    pub fn into_key(self) -> Vec<u8> {
-        self.key
+    /// Returns a cursor positioned before the first entry of `block`, whose keys must follow the current key.
+    pub fn continued_in(self, block: Bytes) -> Result<BlockCursor, Malformed> {
+        Ok(BlockCursor { key: self.key, has_key: self.has_key, ..BlockCursor::new(block)? })
     }
 
     pub fn is_on_entry(&self) -> bool {
@@ -232,14 +231,24 @@ impl BlockCursor {
         self.value.clone().and_then(|range| self.block.get(range))
     }
 
-    /// Moves to the next entry, or past the end if there is none.
+    /// Moves to the next entry, or past the end if there is none. A compaction copies the entries to new blocks, so an
+    /// entry that is out of order or too large counts as malformed.
     pub fn advance(&mut self) -> Result<(), Malformed> {
         if self.next >= self.restarts_at {
             self.on_entry = false;
             return Ok(());
         }
+        let previous = if self.next == 0 { 0 } else { self.key.len() };
         let BlockEntry { shared, rest, value, end } =
-            entry(&self.block[..self.restarts_at], self.next, self.key.len())?;
+            entry(&self.block[..self.restarts_at], self.next, previous)?;
+        // The first byte decides, except at a restart point.
+        let replaced = &self.key[shared..];
+        let is_ascending = rest.first() > replaced.first() || rest > replaced || !self.has_key;
+        let fits = shared + rest.len() <= usize::from(u16::MAX) && value.map_or(0, <[u8]>::len) <= VALUE_MAX;
+        if !is_ascending || !fits {
+            return Err(Malformed);
+        }
+        self.has_key = true;
         self.key.truncate(shared);
         self.key.extend_from_slice(rest);
         (self.value, self.next, self.on_entry) = (value.map(|value| end - value.len()..end), end, true);
@@ -250,7 +259,7 @@ impl BlockCursor {
     pub fn seek(&mut self, target: &[u8]) -> Result<(), Malformed> {
         let found = Block::new(&self.block)?.find(target)?;
         let (at, shared) = found.map_or((self.restarts_at, 0), |found| (found.at, found.shared));
-        self.next = at;
+        (self.next, self.has_key) = (at, false);
         self.key.clear();
         self.key.extend_from_slice(&target[..shared]);
         self.advance()
@@ -309,6 +318,28 @@ mod tests {
                 let _ = cursor.seek(b"key");
                 while cursor.advance().is_ok() && cursor.is_on_entry() {}
             }
+        }
+    }
+
+    #[test]
+    fn an_entry_that_is_out_of_order_or_too_large_is_malformed() {
+        let long = alloc::vec![b'b'; u16::MAX.into()];
+        for (shared, rest, value_len, is_valid) in [
+            (1, &b"c"[..], VALUE_MAX, true),
+            (1, b"c", VALUE_MAX + 1, false),
+            (0, b"bbb", 0, true),
+            (0, b"bb", 0, false),
+            (1, b"a", 0, false),
+            (2, b"", 0, false),
+            (0, &long, 0, true),
+            (1, &long, 0, false),
+        ] {
+            let header = (shared | ((rest.len() as u64) << 16) | ((value_len as u64) << 32)).to_le_bytes();
+            let (first, value) = (b"\0\0\x02\0\0\0\0\0bb", alloc::vec![0; value_len]);
+            let block = [&first[..], &header, rest, &value, &[0; 4]].concat();
+            let mut cursor = BlockCursor::new(block.into()).expect("well formed");
+            cursor.advance().expect("the first entry is valid");
+            assert_eq!(cursor.advance().is_ok(), is_valid, "{shared} + {} bytes", rest.len());
         }
     }
 

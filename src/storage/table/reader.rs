@@ -70,6 +70,9 @@ pub fn blocks(table: &TableMeta, pages: &mut Pages) -> Result<Vec<BlockSpan>, Re
             return Ok(spans);
         }
         let handle = codec::decode(index.value().ok_or(bad_index)?).map_err(|Malformed| bad_index)?;
+        if !table.overlaps(index.key(), index.key()) {
+            return Err(bad_index);
+        }
         let last = Bytes::new(index.key());
         // The next block's range starts immediately after this block's last key.
         let next = Bytes::from([index.key(), &[0]].concat());
@@ -78,7 +81,8 @@ pub fn blocks(table: &TableMeta, pages: &mut Pages) -> Result<Vec<BlockSpan>, Re
     }
 }
 
-/// A cursor over a single table.
+/// A cursor over a single table. It fails if the keys do not ascend or leave the range that the manifest records for
+/// the table, because a compaction would otherwise write unsorted or overlapping tables.
 #[derive(Clone, Debug, Hash)]
 struct TableCursor {
     index_handle: Handle,
@@ -108,6 +112,9 @@ impl TableCursor {
         if block.is_on_entry() {
             return Ok(());
         }
+        if block.key() > &*table.last {
+            return Err(damaged(table, self.index_handle));
+        }
         self.index.advance().map_err(|Malformed| damaged(table, self.index_handle))?;
         self.enter(table, &[], pages)
     }
@@ -115,7 +122,7 @@ impl TableCursor {
     /// Loads the data block that `index` points to and seeks to its first entry at or after `target`. Such an entry
     /// exists, because the index contains the last key of each block.
     fn enter(&mut self, table: &TableMeta, target: &[u8], pages: &mut Pages) -> Result<(), ReadError> {
-        let key_buffer = self.block.take().map(BlockCursor::into_key).unwrap_or_default();
+        let previous = self.block.take();
         let bad_index = damaged(table, self.index_handle);
         let handle: Handle = loop {
             if !self.index.is_on_entry() {
@@ -129,11 +136,14 @@ impl TableCursor {
             self.index.advance().map_err(|Malformed| bad_index)?;
         };
         let bytes = pages.fetch(table.file(), handle)?;
-        let mut block =
-            BlockCursor::reusing(bytes, key_buffer).map_err(|Malformed| damaged(table, handle))?;
+        let block = match previous {
+            Some(previous) => previous.continued_in(bytes),
+            None => BlockCursor::new(bytes),
+        };
+        let mut block = block.map_err(|Malformed| damaged(table, handle))?;
         let entered = if target.is_empty() { block.advance() } else { block.seek(target) };
         entered.map_err(|Malformed| damaged(table, handle))?;
-        if !block.is_on_entry() {
+        if !block.is_on_entry() || block.key() < &*table.first {
             return Err(bad_index);
         }
         self.block = Some(block);
