@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode};
 
@@ -137,7 +137,7 @@ fn acknowledged_writes_survive_membership_changes_and_disk_loss() {
     }
 }
 
-/// Returns the number of rounds for the tests below: `KVNODE_ROUNDS` if set, otherwise `default`.
+/// Returns the number of rounds for a test: `KVNODE_ROUNDS` if set, otherwise `default`.
 pub fn rounds(default: usize) -> usize {
     std::env::var("KVNODE_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(default)
 }
@@ -161,7 +161,7 @@ fn a_value_set_through_one_node_can_be_read_through_another() {
 }
 
 /// The nodes are killed and restarted one at a time. With strict quorums, no read returns a stale value, and the client
-/// sees at most one unknown outcome per kill.
+/// sees at most one unknown outcome per kill. The test stops after two kills, unless `KVNODE_KILL_MINUTES` is set.
 #[test]
 fn no_quorum_read_is_stale_while_nodes_are_killed() {
     let (_turn, scratch) = (turn(), Scratch::new());
@@ -171,8 +171,8 @@ fn no_quorum_read_is_stale_while_nodes_are_killed() {
     let stop = Arc::new(AtomicBool::new(false));
     let (mut writer, stopped) = (Roamer::new(&nodes), stop.clone());
     let client = thread::spawn(move || {
-        let (mut reader, mut unknown, mut round) =
-            (Roamer { nodes: writer.nodes.clone(), at: 2, client: None }, 0, 0);
+        let mut reader = Roamer { nodes: writer.nodes.clone(), at: 2, client: None };
+        let (mut round, mut checked, mut unknown) = (0, 0, 0);
         while !stopped.load(Ordering::Relaxed) {
             round += 1;
             let (key, value) = (format!("k{}", round % 50), round.to_string());
@@ -188,24 +188,25 @@ fn no_quorum_read_is_stale_while_nodes_are_killed() {
             let read = reader.ask(&[&strict[..], &["GET", &key]].concat());
             if let Some(read) = read.filter(|read| !read.is_error()) {
                 assert_eq!(read, Value::from(value.as_str()), "round {round}");
+                checked += 1;
             }
         }
-        (round, unknown)
+        (round, checked, unknown)
     });
-    let kills = rounds(2);
-    for kill in 0..kills {
-        let node = &mut nodes[kill % 5];
+    let minutes = std::env::var("KVNODE_KILL_MINUTES").map_or(0, |text| text.parse().expect("a number"));
+    let (end, mut kills) = (Instant::now() + Duration::from_mins(minutes), 0);
+    while (kills < 2 || Instant::now() < end) && !client.is_finished() {
+        let node = &mut nodes[kills % 5];
         node.kill();
+        kills += 1;
         thread::sleep(Duration::from_millis(700));
         node.start();
         await_settled(node, 5);
     }
     stop.store(true, Ordering::Relaxed);
-    let (round, unknown) = client.join().expect("no stale value");
-    assert!(
-        round > 20 && unknown <= kills,
-        "{unknown} unknown outcomes after {kills} kills and {round} rounds"
-    );
+    let (rounds, checked, unknown) = client.join().expect("no stale value");
+    println!("{kills} kills, {rounds} writes, {unknown} unknown outcomes, {checked} reads checked");
+    assert!(rounds > 20 && checked > kills && unknown <= kills);
 }
 
 /// The founder's list of strong prefixes applies to all nodes, regardless of their own configuration.
