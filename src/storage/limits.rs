@@ -13,8 +13,8 @@ pub const VALUE_MAX: usize = limits::FRAME_MAX;
 /// incremented. A store that contains a larger number is damaged.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
-/// The maximum size of a table, in bytes. No configuration comes near it, and it keeps sums of sizes from overflowing. A
-/// larger size in the manifest indicates damage.
+/// The maximum size of a table, in bytes. No configuration comes near it, and it keeps sums of sizes from overflowing.
+/// A larger size in the manifest indicates damage.
 pub const TABLE_MAX: u64 = 1 << 40;
 
 const _: () = {
