@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 /// How often the deputy checks on the member thread while there are errands. The deputy takes over if it finds the same
 /// errand in progress twice in a row, so tasks are held up for at most twice this time.
-const PATIENCE: Duration = Duration::from_millis(2);
+const PATIENCE: Duration = Duration::from_millis(4);
 /// The usual stack size of a main thread. Lua scripts run on these threads and may recurse deeply.
 const STACK_BYTES: usize = 8 << 20;
 

@@ -20,7 +20,7 @@ use crate::storage::SyncRequest;
 
 /// The average sync duration up to which the node may sync in an errand. Any request that arrives during an errand has
 /// to wait for it.
-const FAST: Duration = Duration::from_micros(500);
+const FAST: Duration = Duration::from_millis(1);
 
 /// Decides where each sync runs, and starts it there. The result arrives in the inbox either way.
 #[derive(Debug)]
