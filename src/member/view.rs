@@ -188,8 +188,13 @@ impl ClusterView {
             node,
             suspected,
             down: self.is_down(node),
-            accusers: self.charges.get(&node).map(Charges::voices).unwrap_or_default(),
+            accusers: self.accusers(node),
         })
+    }
+
+    /// Returns the observers known to have an unrefuted accusation against `node`, sorted by ID.
+    pub fn accusers(&self, node: NodeId) -> Vec<NodeId> {
+        self.charges.get(&node).map(Charges::voices).unwrap_or_default()
     }
 
     /// Checks the view's invariants. The simulator calls this after every step, so each call checks only a few members,

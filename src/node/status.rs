@@ -11,6 +11,7 @@ use crate::member::load::Load;
 use crate::node::cluster::plan::{self, Orders};
 use crate::node::cluster::{force, scaling};
 use crate::node::look::Look;
+use crate::node::repair::tombstones;
 use crate::node::wire;
 use crate::ring::layout::{Layout, LayoutError};
 
@@ -48,6 +49,8 @@ pub struct MemberStatus {
     pub clients: Option<Address>,
     pub site: Site,
     pub state: Reachability,
+    /// The nodes that are known to consider this node unresponsive. The list may include the reporting node.
+    pub accusers: Vec<NodeId>,
     /// The number of slots that the node replicates; `None` if the node is not a member.
     pub slots: Option<u32>,
     /// Whether the node still has to fetch data for slots it has gained.
@@ -98,6 +101,7 @@ impl Look<'_> {
                 () if !self.is_usable(card.node) => Reachability::Unreachable,
                 () => Reachability::Up,
             },
+            accusers: cluster.view().accusers(card.node),
             slots: self.placement().and_then(|placement| {
                 placement.layout().member(card.node).map(|_| owned.get(&card.node).copied().unwrap_or(0))
             }),
@@ -167,6 +171,13 @@ impl Look<'_> {
     pub fn missing_majority(self) -> Vec<NodeId> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
+    }
+
+    /// Returns the nodes that are holding up the sweep of deleted keys. The list is empty if no sweep is in progress.
+    pub fn sweep_waits_for(self) -> Vec<NodeId> {
+        let placement = self.placement().filter(|_| self.config().sweep_every > Duration::ZERO);
+        let (view, is_usable) = (self.cluster.view(), |node| self.is_usable(node));
+        placement.map(|placement| tombstones::laggards(placement, view, is_usable)).unwrap_or_default()
     }
 
     /// Returns whether this node expects `node` to respond.

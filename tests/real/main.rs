@@ -4,6 +4,7 @@
 //! - `locks`: clients that take turns holding a lock while nodes are killed, paused and replaced.
 //! - `strong`: commands on strong keys, retries, and weakened reads.
 //! - `members`: nodes that join, leave and rejoin without their data while a client is writing.
+//! - `operator`: what `kvnode cluster` reports about failures, and the changes that an operator commits with it.
 //! - `many_cores`: processes that run several members.
 //! - `lost_disk`: a node that restarts with an empty directory.
 //! - `duplicate`: a second process with the identity of a running node.
@@ -41,6 +42,7 @@ mod locks;
 mod lost_disk;
 mod many_cores;
 mod members;
+mod operator;
 mod peer_tls;
 mod redis;
 mod refusals;

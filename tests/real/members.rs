@@ -61,7 +61,7 @@ impl Roamer {
 
 /// Spawns a thread that writes keys sequentially until `stop` is set. The thread returns the numbers of the keys whose
 /// writes were acknowledged.
-fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
+pub fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
     let mut roamer = Roamer::new(nodes);
     thread::spawn(move || {
         let mut acknowledged = Vec::new();
@@ -82,7 +82,7 @@ fn write_on(nodes: &[Node], stop: Arc<AtomicBool>) -> JoinHandle<Vec<usize>> {
 }
 
 /// Waits until `through` reports that the given number of members are up and have all their data.
-fn await_settled(through: &Node, members: usize) {
+pub fn await_settled(through: &Node, members: usize) {
     eventually("a settled layout", || {
         let Value::Text(status) = through.connect().call(&["KV.CLUSTER", "STATUS"]) else { return None };
         let status: serde_json::Value = serde_json::from_str(&status).ok()?;
@@ -242,7 +242,7 @@ fn the_founder_decides_which_keys_are_strong() {
 }
 
 /// Runs `kvnode cluster` and returns its output.
-fn cluster(through: &Node, line: &str) -> String {
+pub fn cluster(through: &Node, line: &str) -> String {
     let mut command = kvnode(&["cluster", "--node", &through.client.to_string()]);
     let output = command.args(line.split(' ')).stdout(Stdio::piped()).output().expect("kvnode starts");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()

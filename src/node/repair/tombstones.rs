@@ -27,6 +27,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::SweepProgress;
+use crate::member::view::ClusterView;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -150,12 +151,9 @@ impl Sweep {
         self.recorded = None;
     }
 
-    /// Returns the minimum progress across all nodes that may hold or send older writes: the members and any other
-    /// nodes that are up.
+    /// Returns the minimum progress across all [`participants`].
     fn least(&self, placement: &Placement, ctx: &Context) -> SweepProgress {
-        let others = ctx.view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
-        let nodes = placement.layout().members().iter().map(|member| member.node).chain(others);
-        let nodes = nodes.filter(|&node| node != ctx.me());
+        let nodes = participants(placement, ctx.view).filter(|&node| node != ctx.me());
         nodes.fold(self.progress, |least, node| least.least(ctx.view.standing(node).sweep))
     }
 
@@ -248,6 +246,35 @@ impl Sweep {
             self.next = Some(next);
         }
     }
+}
+
+/// Returns the nodes that may hold or send older writes: the members and any other nodes that are up. A node can appear
+/// twice.
+fn participants(placement: &Placement, view: &ClusterView) -> impl Iterator<Item = NodeId> {
+    let others = view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
+    placement.layout().nodes().chain(others)
+}
+
+/// Returns the sorted IDs of the nodes that hold up the sweep of the newest series: those in the earliest stage, and
+/// any unresponsive node that has stages left.
+pub fn laggards(
+    placement: &Placement,
+    view: &ClusterView,
+    is_usable: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
+    let nodes: BTreeMap<_, _> =
+        participants(placement, view).map(|node| (node, view.standing(node).sweep)).collect();
+    let newest = nodes.values().map(|progress| progress.numbered).max().unwrap_or(0);
+    let stages_left = |&SweepProgress { numbered, delivered, compared, known }: &SweepProgress| {
+        [numbered, delivered, compared, known].into_iter().skip_while(|&series| series >= newest).count()
+    };
+    let most = nodes.values().map(stages_left).max().unwrap_or(0);
+    let lags = |node, left| left > 0 && (left == most || !is_usable(node));
+    nodes
+        .iter()
+        .filter(|&(&node, progress)| lags(node, stages_left(progress)))
+        .map(|(&node, _)| node)
+        .collect()
 }
 
 /// Returns whether this node has all the data for its slots and none for other slots. Data for other slots may be stale

@@ -61,6 +61,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "zone": member.site.zone.to_string(),
                 "host": member.site.host.as_ref().map(ToString::to_string),
                 "state": member.state.name(),
+                "accused_by": names(&member.accusers),
                 "version": member.version,
                 "slots": member.slots,
                 "moving": member.is_fetching,
@@ -91,8 +92,13 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "pending": look.has_orders(),
         "nodes_wanted": status.nodes_wanted,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
-        "missing_majority": look.missing_majority().iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "missing_majority": names(&look.missing_majority()),
+        "sweep_waits_for": names(&look.sweep_waits_for()),
     })
+}
+
+fn names(nodes: &[NodeId]) -> Vec<String> {
+    nodes.iter().map(ToString::to_string).collect()
 }
 
 /// Returns what each node would gain and lose if the changes in `orders` were applied. The sizes assume that all slots

@@ -199,6 +199,7 @@ mod tests {
             clients: None,
             site: Zone("z".into()).into(),
             state,
+            accusers: Vec::new(),
             slots: Some(7),
             is_fetching: false,
             is_awaited: false,

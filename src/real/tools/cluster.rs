@@ -73,6 +73,12 @@ fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
+/// Returns the nodes in a list, separated by spaces, or `None` if the list is empty.
+fn spaced(nodes: &Value) -> Option<String> {
+    let names: Vec<String> = list(nodes).iter().map(text).collect();
+    (!names.is_empty()).then(|| names.join(" "))
+}
+
 fn size(bytes: &Value) -> String {
     match bytes.as_f64().unwrap_or(0.0) {
         bytes if bytes < 1e6 => format!("{:.0} kB", bytes / 1e3),
@@ -148,6 +154,10 @@ fn status(reply: &Value) -> String {
         let _infallible =
             writeln!(out, "writes held on this node for {}: {}", text(&member["node"]), member["hints"]);
     }
+    out += &doubts(members);
+    if let Some(nodes) = spaced(&reply["sweep_waits_for"]) {
+        let _infallible = writeln!(out, "the sweep of deleted keys is waiting for {nodes}");
+    }
     if number("slots_short") > 0 {
         let _infallible =
             writeln!(out, "{} of 16384 slots have an unresponsive replica", number("slots_short"));
@@ -158,17 +168,26 @@ fn status(reply: &Value) -> String {
     if reply["changing"] == true {
         out += &change(members);
     }
-    let missing: Vec<String> = list(&reply["missing_majority"]).iter().map(text).collect();
-    if !missing.is_empty() {
+    if let Some(missing) = spaced(&reply["missing_majority"]) {
         let _infallible = writeln!(
             out,
             "\nToo few members are up to agree on a change. Restart the missing nodes.\n\
              If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
-             (--plan shows how many slots this affects):\n    kvnode cluster force {}",
-            missing.join(" ")
+             (--plan shows how many slots this affects):\n    kvnode cluster force {missing}"
         );
     }
     out
+}
+
+/// Describes which nodes this node cannot reach, and which nodes report others as unresponsive.
+fn doubts(members: &[Value]) -> String {
+    let silent = members.iter().filter(|member| member["state"] != "up").map(|member| member["node"].clone());
+    let silent = spaced(&silent.collect()).map(|nodes| format!("this node cannot reach {nodes}\n"));
+    let accused = members.iter().filter_map(|member| {
+        let (node, accusers) = (text(&member["node"]), spaced(&member["accused_by"])?);
+        Some(format!("{node} is unresponsive according to {accusers}\n"))
+    });
+    silent.into_iter().chain(accused).collect()
 }
 
 /// Describes the change in progress and the nodes that may be blocking it.
