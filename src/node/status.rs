@@ -173,6 +173,12 @@ impl Look<'_> {
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
     }
 
+    /// Returns the responsive members whose descriptions in the layout are out of date.
+    pub fn changed_members(self) -> Vec<NodeId> {
+        let (me, view) = (self.shared.identity.node, self.cluster.view());
+        self.placement().map(|placement| plan::changed(me, placement.layout(), view)).unwrap_or_default()
+    }
+
     /// Returns the nodes that are holding up the sweep of deleted keys. The list is empty if no sweep is in progress.
     pub fn sweep_waits_for(self) -> Vec<NodeId> {
         let placement = self.placement().filter(|_| self.config().sweep_every > Duration::ZERO);

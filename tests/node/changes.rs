@@ -234,3 +234,39 @@ fn a_restarted_node_remembers_the_members_that_joined_after_it() {
     table.boot(config).expect("it starts");
     assert!(table.nodes[&2].look().knows(NodeId(4)));
 }
+
+#[test]
+fn a_replacement_at_a_new_address_moves_only_the_slots_of_its_predecessor() {
+    let mut table = Table::with(6, |config| config.join = Join::Manual);
+    let keys = table.fill(50, "v");
+    let replicas = |table: &Table| keys.iter().map(|key| table.replicas(key).0).collect::<Vec<_>>();
+    let mut expected = replicas(&table);
+    expected.iter_mut().flatten().filter(|node| **node == 2).for_each(|node| *node = 7);
+    table.add(7);
+    table.advance(A_WHILE);
+    let nodes = [(NodeId(7), Order::Join), (NodeId(2), Order::Leave)].into();
+    table.step(1, Input::Order(Orders { nodes, ..Orders::default() }));
+    table.advance(A_WHILE);
+    assert_eq!((table.members(1), replicas(&table)), (Some(vec![1, 3, 4, 5, 6, 7]), expected));
+    assert!(keys.iter().all(|key| table.get(7, key).0 == ["v"]));
+}
+
+#[test]
+fn with_manual_joins_a_changed_capacity_takes_effect_only_on_an_order() {
+    let mut table = Table::with(3, |config| config.join = Join::Manual);
+    let capacity =
+        |table: &Table| table.nodes[&1].look().placement().map(|it| it.layout().members()[1].capacity);
+    let update = Orders { updates: true, ..Orders::default() };
+    for (new, orders) in [(2, update), (3, Orders { n: Some(2), ..Orders::default() })] {
+        let config = table.crash(2);
+        table.boot(Config { capacity: new, ..config }).expect("it starts");
+        table.advance(A_WHILE);
+        assert_eq!(
+            (capacity(&table), table.nodes[&1].look().changed_members()),
+            (Some(new - 1), vec![NodeId(2)])
+        );
+        table.step(1, Input::Order(orders));
+        table.advance(A_WHILE);
+        assert_eq!((capacity(&table), table.nodes[&1].look().has_orders()), (Some(new), false));
+    }
+}

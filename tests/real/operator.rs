@@ -1,11 +1,13 @@
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
 use crate::kit::{Node, Scratch, Value, eventually, free_ports};
-use crate::members::{cluster, turn};
+use crate::members::{await_settled, cluster, turn, write_on};
 
 /// Returns `count` nodes with the settings in `more`. The first three are the founders, and only they are running.
 fn three_of(count: usize, scratch: &Scratch, more: &str) -> Vec<Node> {
@@ -71,5 +73,50 @@ fn the_last_of_three_nodes_soon_reports_that_it_reaches_neither_of_the_others() 
     let text = cluster(&nodes[2], "status");
     for line in ["this node cannot reach", "the sweep of deleted keys is waiting for"] {
         assert!(text.contains(&format!("{line} {}\n", dead.join(" "))), "{text}");
+    }
+}
+
+/// With two replicas on three members, a replacement with its own ring positions would move slots between the others.
+#[test]
+fn an_operator_replaces_a_dead_machine_and_changes_a_capacity_without_losing_a_write() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut nodes = three_of(4, &scratch, "join = 'manual'\nreplication.n = 2");
+    nodes[3].start();
+    let stop = Arc::new(AtomicBool::new(false));
+    let writer = write_on(&nodes, stop.clone());
+    eventually("some writes", || (nodes[0].info("ops_ok") > 10).then_some(()));
+
+    nodes[1].kill();
+    let status = await_json(&nodes[0], "status", |status| entry(status, &nodes[1])["state"] == "down");
+    let (old, new) = (entry(&status, &nodes[1]), entry(&status, &nodes[3]));
+    assert!(new["state"] == "up" && new["slots"].is_null(), "{status}");
+    assert!(old["accused_by"].as_array().is_some_and(|accusers| accusers.len() >= 2), "{status}");
+    let text = cluster(&nodes[0], "status");
+    assert!(
+        text.contains(&format!("{} is unresponsive according to ", old["node"].as_str().expect("an ID"))),
+        "{text}"
+    );
+
+    let edits = format!("--add {} --remove {}", nodes[3].peer, nodes[1].peer);
+    let plan = await_json(&nodes[0], &format!("plan {edits}"), |_| true);
+    assert_eq!(plan["moved"], old["slots"], "{plan}");
+    assert_eq!(await_json(&nodes[0], &format!("commit {edits}"), |_| true)["moved"], old["slots"]);
+    await_settled(&nodes[0], 3);
+    assert!(cluster(&nodes[0], "commit").contains("nothing to change"));
+
+    nodes[3].terminate();
+    configure(&nodes[3], "join =", "capacity = 2\njoin =");
+    nodes[3].start();
+    let status = await_json(&nodes[0], "status", |status| status["changed_members"] == json!([new["node"]]));
+    assert_eq!(entry(&status, &nodes[3])["slots"], old["slots"]);
+    await_json(&nodes[0], "commit", |_| true);
+    let status = await_json(&nodes[0], "status", |status| status["changing"] == false);
+    assert!(entry(&status, &nodes[3])["slots"].as_u64() > old["slots"].as_u64(), "{status}");
+
+    stop.store(true, Ordering::Relaxed);
+    let mut reader = nodes[3].connect();
+    for number in writer.join().expect("the writer finishes") {
+        let text = number.to_string();
+        assert_eq!(reader.insist(&["GET", &format!("load-{text}")]), Value::from(text.as_str()));
     }
 }

@@ -49,6 +49,9 @@ enum Change {
     /// Preview what data would move if several changes were made in one step.
     Plan(Edits),
     /// Apply several changes in one step. This moves less data than applying them one at a time.
+    ///
+    /// An added node takes over the slots of a removed one. The step also applies any change to a member's configured
+    /// zone or capacity. Without options, it applies only those changes.
     Commit(Edits),
     /// Roll back the change in progress, restoring the previous membership and replica count.
     Abort {
@@ -82,7 +85,6 @@ struct Subject {
 }
 
 #[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
 struct Edits {
     /// Add this node as a member. Can be repeated.
     #[arg(long, value_name = "NODE")]
@@ -99,11 +101,9 @@ impl Edits {
     fn words(&self) -> String {
         let added = self.add.iter().map(|node| format!("ADD {node}"));
         let removed = self.remove.iter().map(|node| format!("REMOVE {node}"));
-        added
-            .chain(removed)
-            .chain(self.replicas.map(|n| format!("REPLICAS {n}")))
-            .collect::<Vec<_>>()
-            .join(" ")
+        let words: Vec<_> =
+            added.chain(removed).chain(self.replicas.map(|n| format!("REPLICAS {n}"))).collect();
+        if words.is_empty() { "UPDATE".into() } else { words.join(" ") }
     }
 }
 

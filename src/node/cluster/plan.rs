@@ -2,9 +2,13 @@
 //!
 //! A live node that wants to join becomes a member. A node running at an existing member's address replaces that
 //! member, which is presumed to have lost its disk. If a member's configuration changes, its description in the layout
-//! is updated to match. With `join = "manual"`, the layout changes only on an operator's orders.
+//! is updated to match. With `join = "manual"`, the layout changes only on an operator's orders, and each ordered
+//! change includes the updated descriptions.
+//!
+//! If one change both adds and removes members, the new members take over the seats of the departing ones. Replacing a
+//! machine therefore moves only that machine's slots.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::id::{Generation, NodeId};
@@ -46,6 +50,8 @@ pub struct Orders {
     /// The nodes to remove [without a majority](super::force), sorted. The order is cancelled if any of them comes
     /// back.
     pub gone: Vec<NodeId>,
+    /// Whether to update the descriptions of the [`changed`] members even if nothing else changes.
+    pub updates: bool,
     /// Whether these orders cancel all earlier pending orders.
     pub withdraws: bool,
 }
@@ -75,6 +81,7 @@ impl Orders {
         }
         self.nodes.extend(newer.nodes);
         self.n = newer.n.or(self.n);
+        self.updates |= newer.updates;
         self.gone = newer.gone;
     }
 
@@ -96,6 +103,17 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     is_in_force && layout.member(node).is_none() && !layout.is_lost(node)
 }
 
+/// Returns the responsive members whose descriptions in `layout` no longer match their cards.
+pub fn changed(me: NodeId, layout: &Layout, view: &ClusterView) -> Vec<NodeId> {
+    let cards = view.members().into_iter().map(|(card, _)| card);
+    let differs =
+        |card: &Card| layout.member(card.node).is_some_and(|member| *member != in_seat_of(member, card));
+    cards
+        .filter(|card| (card.node == me || view.usable(card.node)) && differs(card))
+        .map(|card| card.node)
+        .collect()
+}
+
 /// Returns the layout that `me` should propose now, or `None` if no change is needed, the change has to wait, or
 /// another node is responsible for proposing it.
 pub fn next(
@@ -109,7 +127,7 @@ pub fn next(
     let (history, current) = (placement.history(), placement.layout());
     let usable = |node| node == me || view.usable(node);
     let has_room = history.room() > 0;
-    let mut n = orders.n.unwrap_or(current.n);
+    let (mut n, mut updates) = (orders.n.unwrap_or(current.n), orders.updates);
     let mut orders = orders.nodes.clone();
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
     let mut orders = ready(orders, placement, usable);
@@ -117,14 +135,14 @@ pub fn next(
     // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
     // forever for a node that will never come back.
     if !has_room || lost.is_empty() && history.room() == 1 {
-        (n, orders, lost) = (current.n, BTreeMap::new(), Vec::new());
+        (n, updates, orders, lost) = (current.n, false, BTreeMap::new(), Vec::new());
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
     // The first live member in the layout proposes automatic changes. A new change waits for any ongoing change to
     // complete, unless an operator ordered it or it replaces a member that has lost its disk (the ongoing change may
     // itself be waiting for that member).
     let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
-    let is_ordered = !orders.is_empty() || n != current.n;
+    let is_ordered = !orders.is_empty() || n != current.n || updates;
     let only_replaces = history.is_changing() && !is_ordered;
     if !is_ordered && !is_first || only_replaces && !has_room {
         return None;
@@ -141,20 +159,16 @@ pub fn next(
         }
         let is_ordered = orders.contains_key(&card.node);
         if let Some(member) = members.iter_mut().find(|member| member.node == card.node) {
-            if is_automatic && !only_replaces {
-                *member = Member { seat: member.seat, ..described(card) };
+            if !only_replaces {
+                *member = in_seat_of(member, card);
             }
         } else if is_ordered || is_automatic && standing.join != Join::Manual {
-            let is_predecessor = |member: &Member| {
-                let of_member = known.iter().find(|(card, _)| card.node == member.node);
-                member.node != me && of_member.is_some_and(|(other, _)| other.address == card.address)
-            };
-            match members.iter_mut().find(|member| is_predecessor(member)) {
+            match members.iter_mut().find(|member| member.node != me && has_address(member, card, &known)) {
                 Some(member) if only_replaces && usable(member.node) => {}
                 None if only_replaces || !is_ordered && standing.join == Join::Spare => {}
                 Some(member) => {
                     lost.push(member.node);
-                    *member = Member { seat: member.seat, ..described(card) };
+                    *member = in_seat_of(member, card);
                 }
                 None => members.push(seated(card, &members, placement)),
             }
@@ -165,12 +179,39 @@ pub fn next(
         return None;
     }
     update_hosts(&mut members, known.iter().map(|(card, _)| *card));
+    inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
     Some(current.next(n, members, lost))
 }
 
-/// Copies each member's host from its card into the layout. Every change includes this step, even with
-/// `join = "manual"`. Otherwise, the layout might not show that a new member shares its host with an existing member.
+/// Gives the seats that this change vacates to the nodes that it admits. A node with its predecessor's zone and
+/// capacity gains exactly the predecessor's slots, so such pairs are matched first. For any other node, a vacated seat
+/// is as good as a new one and may still spare some slots a move.
+fn inherit_seats(members: &mut [Member], placement: &Placement) {
+    let seats = |members: &[Member]| members.iter().map(|member| member.seat).collect::<BTreeSet<_>>();
+    let current = placement.layout().members();
+    let (before, after) = (seats(current), seats(members));
+    let mut vacant: Vec<&Member> = current.iter().filter(|member| !after.contains(&member.seat)).collect();
+    // A node that is still leaving keeps its own seat, because it has the data for that seat's slots.
+    let is_new = |member: &Member| !before.contains(&member.seat) && placement.member(member.node).is_none();
+    let distance =
+        |old: &Member, new: &Member| (old.site.zone != new.site.zone, old.capacity != new.capacity);
+    for allowed in [(false, false), (false, true), (true, false), (true, true)] {
+        for new in members.iter_mut().filter(|member| is_new(member)) {
+            if let Some(at) = vacant.iter().position(|old| distance(old, new) == allowed) {
+                new.seat = vacant.remove(at).seat;
+            }
+        }
+    }
+}
+
+/// Returns whether the `known` cards list `member` at the address in `card`.
+fn has_address(member: &Member, card: &Card, known: &[(&Card, bool)]) -> bool {
+    known.iter().any(|(other, _)| other.node == member.node && other.address == card.address)
+}
+
+/// Copies each member's host from its card into the layout. This step also covers members that are down or behind.
+/// Otherwise, the layout might not show that a new member shares its host with an existing member.
 fn update_hosts<'a>(members: &mut [Member], cards: impl Iterator<Item = &'a Card>) {
     for card in cards.filter(|card| card.site.host.is_some()) {
         if let Ok(at) = members.binary_search_by_key(&card.node, |member| member.node) {
@@ -242,6 +283,10 @@ fn seated(card: &Card, members: &[Member], placement: &Placement) -> Member {
     Member { seat: if is_taken { NodeId(card.birth) } else { seat }, ..described(card) }
 }
 
+fn in_seat_of(member: &Member, card: &Card) -> Member {
+    Member { seat: member.seat, ..described(card) }
+}
+
 fn described(card: &Card) -> Member {
     Member::new(card.node, card.site.clone(), card.capacity, card.birth)
 }
@@ -249,7 +294,30 @@ fn described(card: &Card) -> Member {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::id::Zone;
     use crate::node::testing::card;
+
+    #[test]
+    fn new_members_inherit_the_seats_of_the_most_similar_departing_members() {
+        let member = |(node, zone, capacity): (u64, &str, u16)| {
+            Member::new(NodeId(node), Zone(zone.into()), capacity, node)
+        };
+        let current = [(1, "a", 1), (2, "a", 2), (3, "b", 1), (4, "c", 1)].map(member);
+        let placement = Placement::of(&Layout::new(1, 3, current.into()).expect("a valid layout"));
+        let seats = |next: &[(u64, &str, u16)]| {
+            let mut members: Vec<Member> = next.iter().copied().map(member).collect();
+            inherit_seats(&mut members, &placement);
+            members.iter().map(|member| member.seat.0).collect::<Vec<_>>()
+        };
+        assert_eq!(
+            seats(&[(4, "c", 1), (5, "d", 1), (6, "b", 2), (7, "a", 2), (8, "a", 1)]),
+            [4, 5, 3, 2, 1]
+        );
+        assert_eq!(
+            seats(&[(1, "a", 1), (2, "a", 2), (3, "b", 1), (5, "d", 2), (6, "d", 2)]),
+            [1, 2, 3, 4, 6]
+        );
+    }
 
     #[test]
     fn a_member_that_is_down_leaves_only_if_the_other_replicas_have_its_acknowledged_writes() {

@@ -93,6 +93,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "nodes_wanted": status.nodes_wanted,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
         "missing_majority": names(&look.missing_majority()),
+        "changed_members": names(&look.changed_members()),
         "sweep_waits_for": names(&look.sweep_waits_for()),
     })
 }

@@ -17,11 +17,16 @@ pub enum Change {
     Member(Order, String),
     /// The new number of replicas per key.
     Replicas(u8),
+    /// Applies the zones and capacities that the members are now configured with. Other changes also apply them.
+    Update,
     /// Rolls back the change in progress.
     Abort,
     /// Forcibly removes these nodes, without the agreement of a majority of the members.
     Force(Vec<String>),
 }
+
+const UNCHANGED: &str =
+    "ERR there is nothing to change: the layout matches every responsive member's configuration";
 
 /// Converts the given changes into orders that are applied in a single step.
 pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status) -> Result<Orders, String> {
@@ -33,6 +38,10 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
                 return Err(format!("ERR the cluster already keeps {n} replicas of each key"));
             }
             Change::Replicas(n) => Orders { n: Some(*n), ..Orders::default() },
+            Change::Update if look.changed_members().is_empty() => {
+                return Err(UNCHANGED.into());
+            }
+            Change::Update => Orders { updates: true, ..Orders::default() },
             Change::Abort => look.abort().ok_or(
                 "ERR there is no change to abort: the last change has already finished or been aborted; to undo \
                  it, make the reverse change",

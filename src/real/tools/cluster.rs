@@ -162,6 +162,9 @@ fn status(reply: &Value) -> String {
         let _infallible =
             writeln!(out, "{} of 16384 slots have an unresponsive replica", number("slots_short"));
     }
+    if let Some(nodes) = spaced(&reply["changed_members"]) {
+        let _infallible = writeln!(out, "the layout is out of date for {nodes}: see `kvnode cluster plan`");
+    }
     if reply["pending"] == true {
         let _infallible = writeln!(out, "pending: {PENDING}");
     }

@@ -22,8 +22,8 @@ use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, upper};
 use crate::real::redis::{kv, peek, reply};
 
-const CLUSTER_USAGE: &str =
-    "STATUS | [PLAN] (ADD node | REMOVE node [FORCE] | REPLICAS n)... | [PLAN] ABORT | [PLAN] FORCE node...";
+const CLUSTER_USAGE: &str = "STATUS | [PLAN] (ADD node | REMOVE node [FORCE] | REPLICAS n | UPDATE)... | [PLAN] ABORT \
+     | [PLAN] FORCE node...";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("KV.GET", -2, "readonly fast", ONE, |args| kv::get(args[0], &args[1..]))
@@ -129,6 +129,7 @@ fn cluster(words: &[&[u8]]) -> Result<Ask, String> {
             }
             [verb, name, rest @ ..] if is(verb, "REMOVE") => (Change::Member(Order::Leave, text(name)), rest),
             [verb, n, rest @ ..] if is(verb, "REPLICAS") => (Change::Replicas(replicas(n)?), rest),
+            [verb, rest @ ..] if is(verb, "UPDATE") => (Change::Update, rest),
             _ => return Err(format!("ERR KV.CLUSTER takes {CLUSTER_USAGE}")),
         };
         changes.push(change);
