@@ -9,11 +9,13 @@
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
+//! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
 //!   scenario's expectations.
 
+pub mod adoptions;
 pub mod adversary;
 pub mod audit;
 pub mod budget;
@@ -42,6 +44,7 @@ use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::token::slot_of;
+use crate::sim::judge::adoptions::Adoptions;
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
@@ -58,6 +61,7 @@ use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::event::Event;
 use crate::sim::world::face::Core;
+use crate::sim::world::fault::Action;
 use crate::sim::world::handlers::Destruction;
 use crate::sim::world::host::Host;
 use crate::sim::world::observation::Observation;
@@ -75,6 +79,7 @@ pub struct Judge {
     hint_ledger: HintLedger,
     vote_ledger: VoteLedger,
     chains: Chains,
+    adoptions: Adoptions,
     /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     /// The end of each node's log after its latest step.
@@ -95,6 +100,7 @@ impl Judge {
             hint_ledger: HintLedger::new(hosts),
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
+            adoptions: Adoptions::new(hosts),
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
@@ -196,8 +202,9 @@ impl Judge {
                 }
                 Observation::Closed { host } => self.closed(world, *host),
                 Observation::Believes { host } => self.believes(world, *host),
-                Observation::Answered { operation } => {
-                    self.adversary.note_read(now, &world.history()[*operation].key);
+                &Observation::Answered { operation, replicas } => {
+                    self.adversary.note_read(now, &world.history()[operation].key);
+                    self.check_fence(world, operation, replicas);
                 }
                 Observation::Acknowledged { operation, dot, durable, hints } => {
                     self.acknowledged(world, *operation, *dot, (*durable, *hints));
@@ -211,8 +218,8 @@ impl Judge {
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
                     self.voted(world, *replica, (*proposer, *op), answer);
                 }
-                Observation::Adopted { .. } => self.ghost.steady.follow(world),
-                Observation::Lost { .. } | Observation::OrderDue { .. } => {}
+                Observation::Adopted { host } => self.adopted(world, *host),
+                Observation::Lost { .. } | Observation::OrderDue { .. } | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
                     let forgets = !lost.versions.is_empty();
@@ -243,11 +250,33 @@ impl Judge {
         let (now, hosts) = (world.now(), world.hosts());
         self.stepped(world, host, 0);
         self.ghost.note_started(host, now);
-        self.ghost.steady.follow(world);
+        self.adopted(world, host);
         self.membership.started(host, hosts, now);
         if !self.stable.is_stopped() {
             self.stable.start(host, &hosts[host]);
             self.hint_ledger.start(host, &hosts[host], &mut self.stable);
+        }
+    }
+
+    /// Records the layouts that a node has just adopted or loaded from its disk.
+    fn adopted(&mut self, world: &World, host: usize) {
+        self.ghost.steady.follow(world);
+        let Some(node) = &world.hosts()[host].node else { return };
+        let Some(finding) = self.adoptions.note(host, node.placement(), world.now()) else { return };
+        // Two forced layouts can have the same version, and consensus fails if a voter silently forgets its vote.
+        let forces = world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. }));
+        if forces.count() < 2 && !self.ghost.forgets() {
+            self.violations.push(finding);
+        }
+    }
+
+    /// Checks an operation that has just succeeded with responses from `replicas` replicas. A forwarded write is
+    /// skipped, because its coordinator may have had a newer layout than the node that the client contacted.
+    fn check_fence(&mut self, world: &World, index: usize, replicas: u8) {
+        let operation = &world.history()[index];
+        let host = operation.node as usize - 1;
+        if !world.observations().contains(&Observation::Relays { host }) {
+            self.violations.extend(self.adoptions.check_answer(operation, replicas, world.now()));
         }
     }
 
@@ -291,6 +320,7 @@ impl Judge {
     fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8)) {
         let (now, operation, (durable, hints)) = (world.now(), &world.history()[index], copies);
         let replicas = replicas_for(world, operation);
+        self.check_fence(world, index, durable);
         self.adversary.note_write(world, operation, dot, durable + hints);
         if let Some(value) = operation.put().filter(|_| self.has_seen_proposal(world, index)) {
             self.chains.acknowledged(&operation.key, dot, value, now);

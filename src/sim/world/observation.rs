@@ -37,7 +37,11 @@ pub enum Observation {
     Answered {
         /// The operation's index in the history.
         operation: usize,
+        /// The number of replicas that contributed to the result, according to the coordinator.
+        replicas: u8,
     },
+    /// A node is about to process the outcome of a write that another node coordinated.
+    Relays { host: usize },
     /// A proposer sent a replica a request for the register `key`.
     RegisterAsked { proposer: usize, op: OpId, key: Bytes, ask: RegisterAsk },
     /// A replica replied to a proposer's request. `op` identifies the request.

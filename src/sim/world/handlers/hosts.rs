@@ -6,6 +6,7 @@ use std::string::String;
 use crate::base::time::{Duration, Instant};
 use crate::node::fact::Fact;
 use crate::node::input::Input;
+use crate::node::message::Message;
 use crate::node::outbox::Reply;
 use crate::ring::placement::Placement;
 use crate::sim::world::World;
@@ -89,6 +90,9 @@ impl World {
     fn feed(&mut self, node: usize, input: Input) {
         if self.dies(node, Moment::Event) {
             return self.strike(node);
+        }
+        if matches!(input, Input::Peer { message: Message::Forwarded { .. }, .. }) {
+            self.observations.push(Observation::Relays { host: node });
         }
         let stale = self.before_stale(node, &input);
         let drops = self.facts[Fact::HintDropped as usize];

@@ -13,8 +13,9 @@ impl World {
         let (dot, hints, durable) = match *outcome {
             Outcome::Written { dot, hints, durable, .. } => (dot, hints, durable),
             Outcome::Swapped { dot, acks, .. } => (dot, 0, acks),
-            Outcome::Found { .. } | Outcome::Typed { .. } => {
-                return self.observations.push(Observation::Answered { operation: open.index });
+            Outcome::Found { sources, .. } | Outcome::Typed { sources, .. } => {
+                let (operation, replicas) = (open.index, sources.replicas);
+                return self.observations.push(Observation::Answered { operation, replicas });
             }
             _ => return,
         };

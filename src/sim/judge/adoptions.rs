@@ -1,0 +1,150 @@
+//! [`Adoptions`]: which layouts each node has used, and when. The judge checks two promises against this record.
+//!
+//! - **One layout per version.** No two nodes adopt different layouts with the same ID.
+//! - **The fence.** Once a replica has adopted a layout that moves a slot, it no longer counts for a coordinator that
+//!   lacks that layout. In particular, after a majority of an old replica set has adopted the layout, such a
+//!   coordinator cannot complete a new operation that needs a quorum of that set.
+//!
+//! A broken fence rarely shows in the history, because the old replicas keep receiving writes until the change ends.
+
+use std::collections::BTreeMap;
+use std::format;
+use std::vec::Vec;
+
+use crate::base::id::{NodeId, Slot};
+use crate::base::time::Instant;
+use crate::ring::layout::{Layout, LayoutId};
+use crate::ring::placement::Placement;
+use crate::ring::token::slot_of;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::stable::host_of;
+use crate::sim::world::operation::Operation;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Adoptions {
+    /// Every layout adopted so far, along with the first host that adopted it.
+    layouts: BTreeMap<LayoutId, (Layout, usize)>,
+    /// The highest version in `layouts`.
+    newest: u32,
+    /// For each host, the placements that its node has used, in order, each with the time it took effect. A node that
+    /// has lost its disk may go back to an older placement or to none.
+    used: Vec<Vec<(Instant, Option<Placement>)>>,
+}
+
+impl Adoptions {
+    pub fn new(hosts: usize) -> Adoptions {
+        Adoptions { layouts: BTreeMap::new(), newest: 0, used: std::vec![Vec::new(); hosts] }
+    }
+
+    /// Records that the node on `host` now uses `placement`. Returns a finding if one of its layouts differs from an
+    /// earlier layout with the same ID.
+    pub fn note(&mut self, host: usize, placement: Option<&Placement>, now: Instant) -> Option<Finding> {
+        if self.used[host].last().and_then(|(_, last)| last.as_ref()) == placement {
+            return None;
+        }
+        self.used[host].push((now, placement.cloned()));
+        placement?.history().layouts().iter().find_map(|layout| {
+            self.newest = self.newest.max(layout.version);
+            let (known, first) = self.layouts.entry(layout.id()).or_insert_with(|| (layout.clone(), host));
+            (known != layout).then(|| {
+                let (one, other, version) = (host + 1, *first + 1, layout.version);
+                let text = format!(
+                    "n{one} adopted layout {version} at {now}, but n{other} had a different layout {version}"
+                );
+                Finding::new("two-layouts", text).on_host(host).on_host(*first).at(now)
+            })
+        })
+    }
+
+    /// Checks an operation that has just succeeded on the node that its client contacted. That node claims to have
+    /// responses from `replicas` replicas. Returns a finding if fewer replicas were allowed to respond.
+    pub fn check_answer(&self, operation: &Operation, replicas: u8, now: Instant) -> Option<Finding> {
+        let host = operation.node as usize - 1;
+        let (since, Some(own)) = self.used[host].last()? else { return None };
+        // If the node changed its placement in this very step, it may have counted replicas under the previous one.
+        if own.id().version == self.newest || *since == now {
+            return None;
+        }
+        let (slot, version) = (slot_of(&operation.key), own.id().version);
+        let all = own.replicas(slot);
+        let fenced = all.iter().filter(|&&node| self.refuses(node, own, slot, operation.start)).count();
+        (fenced > 0 && usize::from(replicas) + fenced > all.len()).then(|| {
+            let text = format!(
+                "{operation}: the coordinator counted {replicas} of {} replicas under layout {version}, but {fenced} \
+                 had already adopted a layout that moves the key",
+                all.len()
+            );
+            Finding::new("outdated-quorum", text).by(operation).on_host(host).at(now)
+        })
+    }
+
+    /// Returns whether, ever since some time before `start`, `node` has had a layout that is newer than `theirs` and
+    /// assigns different replicas to `slot`.
+    fn refuses(&self, node: NodeId, theirs: &Placement, slot: Slot, start: Instant) -> bool {
+        let Some(used) = host_of(node).and_then(|host| self.used.get(host)) else { return false };
+        let has_moved =
+            |own: &Placement| own.id().is_newer_than(theirs.id()) && !own.has_same_replicas(theirs, slot);
+        let first = used.iter().rposition(|(since, _)| *since < start);
+        first.is_some_and(|first| used[first..].iter().all(|(_, own)| own.as_ref().is_some_and(has_moved)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::Zone;
+    use crate::ring::layout::Member;
+    use crate::sim::world::operation::{End, Kind};
+
+    fn placement(version: u32, nodes: &[u64]) -> Placement {
+        let members = nodes.iter().map(|&node| Member::new(NodeId(node), Zone("z".into()), 1, node));
+        Placement::of(&Layout::new(version, 3, members.collect()).expect("a valid layout"))
+    }
+
+    fn read_through_n1(start: Instant) -> Operation {
+        Operation {
+            client: 0,
+            kind: Kind::Get,
+            key: "k".into(),
+            is_strong: false,
+            value: None,
+            expected: None,
+            context: None,
+            request: None,
+            lifetime: None,
+            node: 1,
+            due: start,
+            start,
+            end: None,
+            result: End::Silence,
+        }
+    }
+
+    #[test]
+    fn two_different_layouts_with_one_version_are_reported() {
+        let mut adoptions = Adoptions::new(3);
+        let mut adopt = |host, nodes| adoptions.note(host, Some(&placement(2, nodes)), Instant(1)).is_some();
+        assert_eq!([adopt(0, &[1, 2]), adopt(1, &[1, 2]), adopt(2, &[1, 3])], [false, false, true]);
+    }
+
+    #[test]
+    fn a_quorum_of_old_replicas_is_reported_once_a_majority_of_them_has_moved_on() {
+        let (old, new, mut adoptions) =
+            (placement(1, &[1, 2, 3]), placement(2, &[2, 3, 4]), Adoptions::new(4));
+        for (host, placement, at) in [(0, &old, 1), (1, &old, 1), (2, &old, 1), (1, &new, 10), (2, &new, 20)]
+        {
+            assert!(adoptions.note(host, Some(placement), Instant(at)).is_none());
+        }
+        let is_reported = |adoptions: &Adoptions, start, replicas| {
+            adoptions.check_answer(&read_through_n1(Instant(start)), replicas, Instant(40)).is_some()
+        };
+        assert!(is_reported(&adoptions, 25, 2));
+        assert!(!is_reported(&adoptions, 25, 1), "the coordinator is itself a replica");
+        assert!(!is_reported(&adoptions, 15, 2), "n3 may have responded before it adopted the layout");
+        adoptions.note(2, Some(&old), Instant(30));
+        assert!(
+            !is_reported(&adoptions, 25, 2),
+            "n3 may have responded after it was restored from an old copy"
+        );
+    }
+}
