@@ -115,7 +115,7 @@ pub fn begin_due_series(
 ) -> Result<(), DiskError> {
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     match at.repair.sweep.next_series(cluster.newest_series(), &mut at.replica, ctx) {
-        // A sweep can wait, but a node cannot number its writes until it has caught up with the cluster's series.
+        // Postpone a sweep while the disk hangs. Catching up with the cluster's series after a start cannot wait.
         Some(_) if at.replica.numbering.is_current() && !env.disk.responds() => Ok(()),
         Some(series) => begin_series(series, shared, at, env),
         None => Ok(()),

@@ -35,7 +35,7 @@ const PADDING_WRITTEN: usize = 4 << 10;
 pub const LOCK: &str = "lock";
 
 /// State shared by all handles to a directory. A thread that waits for the disk must not hold up the others, so no
-/// thread holds the lock on the table of open files during a system call, except to free space on a full disk.
+/// thread holds the lock on the table of open files while it opens, renames or removes a file.
 #[derive(Debug)]
 struct Folder {
     path: PathBuf,
@@ -88,10 +88,9 @@ impl RealDisk {
         &self.folder.path
     }
 
-    /// Appends `data` to an open log if that needs no system call, and returns the offset.
-    fn append_in_memory(&self, file: FileName, data: &[u8]) -> Option<u64> {
-        let open = lock(&self.folder.open).get(&file)?.clone();
-        open.append_in_memory(data)
+    /// Returns `file` if it is open. This method never waits for the disk.
+    fn already_open(&self, file: FileName) -> Option<Arc<OpenFile>> {
+        lock(&self.folder.open).get(&file).cloned()
     }
 }
 
@@ -182,10 +181,12 @@ impl Disk for RealDisk {
         fs::rename(self.folder.path(from), self.folder.path(to)).map_err(disk_error)?;
         let mut table = lock(&self.folder.open);
         self.folder.version.fetch_add(1, Ordering::Release);
-        table.remove(&to);
+        let replaced = table.remove(&to);
         if let Some(open) = table.remove(&from) {
             table.insert(to, open);
         }
+        // Closing the replaced file frees its blocks, so the lock is released first.
+        drop((table, replaced));
         Ok(())
     }
 
@@ -274,7 +275,10 @@ mod tests {
         sync(&mut disk);
         // Some file systems cannot allocate space without writing it.
         let allocates = disk.folder.file(FileName::REPLACEMENT, true).and_then(|file| file.allocate(1 << 20));
-        assert_eq!(Ok(disk.append_in_memory(LOG, &group).is_some()), allocates);
+        assert_eq!(
+            Ok(disk.already_open(LOG).and_then(|log| log.append_in_memory(&group)).is_some()),
+            allocates
+        );
         fs::remove_dir_all(log.parent().expect("the log is in a directory")).expect("the directory exists");
     }
 

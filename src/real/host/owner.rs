@@ -105,7 +105,8 @@ fn weight(event: &Event) -> usize {
         {
             BATCH
         }
-        // The clients that a sync releases usually write again at once, in time for the next sync.
+        // The clients that a sync releases usually write again at once, so the owner polls the sockets before it starts
+        // the next sync.
         Event::Synced { .. } => BUSY,
         _ => event.count(),
     }

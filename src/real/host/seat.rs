@@ -89,7 +89,10 @@ fn drive(
 /// The deputy thread: drives the runtime during slow errands. Returns once the member thread has stopped driving.
 fn stand_by(runtime: &Runtime, mut is_away: watch::Receiver<bool>) {
     loop {
-        thread::park();
+        // A task may have consumed the wake-up while this thread was running it, so check before parking.
+        if is_away.has_changed().is_ok_and(|has_changed| !has_changed) && !*is_away.borrow() {
+            thread::park();
+        }
         let was_away = *is_away.borrow_and_update();
         thread::sleep(PATIENCE);
         match is_away.has_changed() {

@@ -1,8 +1,7 @@
 //! Runs the syncs that the node requests.
 //!
-//! The sync thread runs them one at a time while the node keeps working. One thread is enough. The core has at most one
-//! log sync in progress, and the next sync covers all writes that arrived in the meantime (group commit). A second
-//! thread would only make syncs compete for the same device.
+//! The sync thread runs them one at a time while the node keeps working. One thread is enough: the core has at most one
+//! log sync in progress, and the next sync covers all writes that arrived in the meantime (group commit).
 //!
 //! On a fast disk, handing a sync to another thread and getting the result back costs almost as much as the sync
 //! itself. If the node has nothing to do but wait for the log, it therefore syncs the log in an errand ([`Seat`]).
@@ -31,7 +30,7 @@ pub struct Syncs {
     inbox: Inbox,
     /// The moving average of the sync durations.
     usual: Duration,
-    /// Whether the node has had work that needs no disk since the last log sync started.
+    /// Whether the node has served reads or a full batch since the last log sync started.
     is_in_demand: bool,
 }
 

@@ -20,7 +20,7 @@ use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::real::host::disk::RealDisk;
 use crate::real::host::disk::open::lock;
 
-/// How long the node waits for the writer thread.
+/// How long the node waits for an append or a probe.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 type Call = Box<dyn FnOnce(&mut RealDisk) + Send>;
@@ -42,7 +42,7 @@ struct Backlog {
     expected: Mutex<Expected>,
 }
 
-/// The node's view of the calls that it has made.
+/// The state that the node expects once all its calls have finished.
 #[derive(Debug, Default)]
 struct Expected {
     /// The length of each log and manifest once all calls have finished.
@@ -127,15 +127,20 @@ impl Impatient {
 
 impl Disk for Impatient {
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
-        if file.kind == FileKind::Table {
-            return self.disk.append(file, data);
-        } else if !is_appended_to(file) {
+        if !is_appended_to(file) {
+            // The queued removals may free the space that a new table needs.
             return self.settled()?.append(file, data);
         }
         let (mut expected, is_idle) = (lock(&self.backlog.expected), self.is_idle());
         expected.is_late &= !is_idle;
-        let patience = if expected.is_late { Duration::ZERO } else { PATIENCE };
-        let buffered = if is_idle { self.disk.append_in_memory(file, data) } else { None };
+        let open = self.disk.already_open(file);
+        let patience = match &open {
+            // The disk is probably full, and a file system can take long to say so.
+            Some(log) if log.is_cramped() => Duration::MAX,
+            _ if expected.is_late => Duration::ZERO,
+            _ => PATIENCE,
+        };
+        let buffered = open.filter(|_| is_idle).and_then(|open| open.append_in_memory(data));
         let result = buffered.map(Ok).or_else(|| self.append_within(file, data.to_vec(), patience));
         expected.is_late |= result.is_none();
         let offset = result.unwrap_or_else(|| Ok(expected.lens.get(&file).copied().unwrap_or(0)))?;
@@ -159,18 +164,18 @@ impl Disk for Impatient {
         Ok(())
     }
 
-    /// Syncs the directory on the writer thread. If that sync is slow, a later call returns true once it has finished.
+    /// Returns whether a sync of the newest log finishes promptly on the writer thread. If it does not, later calls
+    /// return false until it has finished.
     fn responds(&mut self) -> bool {
         let mut expected = lock(&self.backlog.expected);
         let patience = if expected.probe.is_some() { Duration::ZERO } else { PATIENCE };
+        let log = expected.lens.keys().rfind(|file| file.kind == FileKind::Wal);
+        let Some(target) = log.map(|&log| SyncTarget::File(log)) else { return true };
         let probe = expected.probe.take().unwrap_or_else(|| {
             let (done, is_done) = mpsc::channel();
-            let backlog = self.backlog.clone();
+            // If this sync fails, so does every later sync of the log.
             self.queue(move |disk| {
-                // The kernel reports a failed sync only once, so the error must not be dropped.
-                if let Err(error) = disk.sync(SyncTarget::Directory) {
-                    backlog.failure.get_or_init(|| error);
-                }
+                let _remembered = disk.sync(target);
                 drop(done);
             });
             is_done

@@ -12,6 +12,7 @@
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::vec::Vec;
 
@@ -21,7 +22,7 @@ use crate::disk::DiskError;
 
 /// A commit log's length is rounded up to a multiple of this many bytes.
 pub const AHEAD: usize = 256 << 10;
-/// The maximum space allocated after a log's content, in bytes. Recovery has to read through this space.
+/// The limit on the space allocated after a log's content, before rounding. Recovery has to read through this space.
 const ALLOCATED_MAX: u64 = 4 << 20;
 static ZEROS: [u8; 2 * AHEAD] = [0; 2 * AHEAD];
 
@@ -35,6 +36,7 @@ pub struct OpenFile {
     /// The lock that serialises syncs. If two syncs overlapped, the kernel would report a failure to only one of them.
     syncing: Mutex<()>,
     state: Mutex<State>,
+    is_cramped: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -74,11 +76,17 @@ impl OpenFile {
             writing: Mutex::default(),
             syncing: Mutex::default(),
             state: Mutex::new(state),
+            is_cramped: AtomicBool::new(false),
         })
     }
 
     pub fn len(&self) -> u64 {
         lock(&self.state).len
+    }
+
+    /// Returns whether the last attempt to extend this log with zeros failed.
+    pub fn is_cramped(&self) -> bool {
+        self.is_cramped.load(Ordering::Relaxed)
     }
 
     /// Returns whether the file can be closed without losing a write error or a log's zero padding.
@@ -231,11 +239,12 @@ impl OpenFile {
         let end = if is_allocated { after(ample) } else { after(AHEAD as u64).max(room) };
         let is_extended =
             is_allocated || self.file.write_all_at(&ZEROS[..(end - room) as usize], room).is_ok();
-        if is_extended {
-            lock(&self.state).room = end;
-        } else {
-            // Remove the zeros written before the error. If the truncation fails too, recovery ignores the zeros. An
-            // append that needs more space extends the file itself.
+        self.is_cramped.store(!is_extended, Ordering::Relaxed);
+        let room = if is_extended { end } else { room };
+        lock(&self.state).room = room;
+        if !is_extended || is_large && !is_allocated {
+            // Free whatever the failed attempt has left behind. If the truncation fails too, recovery ignores the
+            // zeros. An append that needs more space extends the file itself.
             let _ = self.file.set_len(room);
         }
     }
