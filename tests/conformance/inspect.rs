@@ -3,6 +3,7 @@
 
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind};
+use kvsim::node::identity;
 use kvsim::real::tools::data;
 use kvsim::sim::world::disk::SimDisk;
 use kvsim::storage::inspect::inspect;
@@ -64,7 +65,10 @@ fn an_inspection_detects_every_bit_flip_and_modifies_nothing() {
 #[test]
 fn a_data_directory_is_verified_and_dumped_as_text_and_json() {
     let mut real = Real::new();
-    let mut store = Store::must_open(small(), real.make());
+    let mut disk = real.make();
+    identity::take(Default::default(), None, &mut Stream::new(1, "test.identity", 0), &mut disk)
+        .expect("the disk works");
+    let mut store = Store::must_open(small(), disk);
     fill(&mut store);
     let busy = data::look(&real.path, true, false).expect_err("the node is running");
     assert_eq!(busy.kind(), std::io::ErrorKind::ResourceBusy);
