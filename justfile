@@ -92,7 +92,7 @@ bench-etcd rounds="5" seconds="3":
 
 # Measure real processes. The part is `restart`, `join`, `repair`, `stop` or `stalls`.
 bench-lifecycle part number="":
-    cargo build --release --bin kvnode
+    cargo build --profile dist --no-default-features --features real --bin kvnode
     benches/lifecycle.py {{part}} {{number}}
 
 # `ten` is the length of the history in which ten clients share one key. At 10000, todc-utils needs minutes.

@@ -7,7 +7,7 @@
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
 
-The environment variable KVNODE specifies the binary (default: target/release/kvnode).
+The environment variable KVNODE specifies the binary (default: target/dist/kvnode).
 The script needs `ss`, from iproute2.
 """
 import json
@@ -20,7 +20,7 @@ import tempfile
 import threading
 import time
 
-KVNODE = os.environ.get("KVNODE", "target/release/kvnode")
+KVNODE = os.environ.get("KVNODE", "target/dist/kvnode")
 PORT = int(os.environ.get("KVNODE_TEST_PORT", 7600))
 running = {}
 
@@ -209,21 +209,23 @@ def stalls(seconds=30):
     data = ["--keys", 300_000, "--value-bytes", 1024]
     result(bench(*data, "--pipeline", 16, "--duration", "100ms"))
     for is_busy in [False, True]:
-        clients = bench(*data, "--loaded", "--mix", "a", "--rate", 10_000, "--duration", f"{seconds}s")
+        # The writers run in a closed loop, because a busy disk may not sustain a fixed rate of synced writes.
+        readers = bench(*data, "--loaded", "--mix", "get", "--rate", 5000, "--duration", f"{seconds}s")
+        writers = bench(*data, "--loaded", "--mix", "set", "--connections", 8, "--duration", f"{seconds}s")
 
         def write_large_files():
-            while is_busy and clients.poll() is None:
+            while is_busy and writers.poll() is None:
                 disk_speed()
 
         other = threading.Thread(target=write_large_files)
         other.start()
-        bare = longest_sync(lambda: clients.poll() is not None)
+        bare = longest_sync(lambda: writers.poll() is not None)
         other.join()
-        total = result(clients)
-        kinds = [f"{kind} p99 {it['p99'] / 1e6:.1f} ms, longest {it['max'] / 1e6:.0f} ms"
-                 for kind, it in total["latency_ns"].items() if it["count"]]
-        print("busy disk:" if is_busy else "idle disk:", *kinds, f"longest bare fdatasync {bare:.0f} ms",
-              f"errors: {total['errors']}", sep="\n    ", flush=True)
+        print("busy" if is_busy else "idle", f"disk: longest bare fdatasync {bare:.0f} ms")
+        for kind, total in [("read", result(readers)), ("write", result(writers))]:
+            took = total["latency_ns"][kind]
+            print(f"    {total['operations'] / seconds:.0f} {kind}s/s, p99 {took['p99'] / 1e6:.1f} ms,",
+                  f"longest {took['max'] / 1e6:.0f} ms, errors: {total['errors']}", flush=True)
 
 
 parts = {"restart": restart, "join": join, "repair": repair, "stop": stop, "stalls": stalls}
