@@ -61,7 +61,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, storage, fuzz, upgrade, mutants, causes]
+        part: [tests, kills, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:

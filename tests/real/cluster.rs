@@ -4,10 +4,10 @@ use std::fs;
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::time::Duration;
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode, wait};
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode, signal, wait};
 
 fn three(scratch: &Scratch) -> [Node; 3] {
     let ports = free_ports(6);
@@ -171,10 +171,6 @@ fn dev(nodes: usize) -> (Child, Lines<BufReader<ChildStdout>>, Vec<Vec<String>>)
     while !line().starts_with("node") {}
     let rows = (0..nodes).map(|_| line().split_whitespace().map(str::to_owned).collect()).collect();
     (process, lines, rows)
-}
-
-fn signal(name: &str, process: &str) {
-    assert!(Command::new("kill").args([name, process]).status().expect("kill starts").success());
 }
 
 /// A manually restarted node is not a child process of `kvnode dev`, so it keeps running after that command exits. The

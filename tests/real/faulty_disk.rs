@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::kit::{Node, Scratch, Value, eventually, free_ports};
+use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports};
 
 /// Starts a node with a faulty disk. Two files in `scratch` control the disk: it hangs while `hang` exists and is full
 /// while `full` exists.
@@ -27,6 +27,15 @@ fn node(scratch: &Scratch) -> Node {
     });
     node.connect().insist(&["SET", "old", "value"]);
     node
+}
+
+/// Checks for three seconds that the node returns the value of `key`.
+fn keeps_reading(client: &mut Client, key: &str) {
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(3) {
+        assert_eq!(client.call(&["GET", key]), Value::from("value"));
+        std::thread::sleep(Duration::from_millis(50));
+    }
 }
 
 #[test]
@@ -76,13 +85,26 @@ fn a_sweep_waits_while_the_disk_hangs() {
     client.insist(&["SET", "other", "value"]);
     client.insist(&["DEL", "other"]);
     fs::write(scratch.0.join("hang"), "").expect("a new file");
-    let (before, began) = (begun(), Instant::now());
-    while began.elapsed() < Duration::from_secs(4) {
-        assert_eq!(client.call(&["GET", "kept"]), Value::from("value"));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let before = begun();
+    keeps_reading(&mut client, "kept");
     fs::remove_file(scratch.0.join("hang")).expect("it exists");
     eventually("the postponed sweep", || (begun() > before).then_some(()));
+}
+
+/// A node must write a vote or a new layout to disk before it acts on it.
+#[test]
+fn a_join_waits_while_the_disk_hangs() {
+    let scratch = Scratch::new();
+    let first = node(&scratch);
+    let (mut client, ports) = (first.connect(), free_ports(2));
+    fs::write(scratch.0.join("hang"), "").expect("a new file");
+    let mut second = Node::new(scratch.0.join("second"), ports[0], ports[1], &[first.peer.port()], "");
+    second.start();
+    second.await_members(2);
+    keeps_reading(&mut client, "old");
+    assert_eq!(first.info("fact_layout_decided"), 0);
+    fs::remove_file(scratch.0.join("hang")).expect("it exists");
+    eventually("the postponed join", || (first.info("fact_layout_decided") > 0).then_some(()));
 }
 
 #[test]

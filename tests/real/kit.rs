@@ -33,6 +33,12 @@ impl Drop for Scratch {
     }
 }
 
+/// Sends a signal with the shell's built-in `kill`, because minimal systems have no `kill` program.
+pub fn signal(name: &str, process: &str) {
+    let sent = Command::new("sh").args(["-c", &format!("kill {name} {process}")]).status();
+    assert!(sent.expect("the shell starts").success());
+}
+
 /// Returns `count` free ports. They are below the ephemeral range, so an outgoing connection cannot take a node's port
 /// while the node is down.
 pub fn free_ports(count: usize) -> Vec<u16> {
@@ -102,7 +108,7 @@ impl Node {
     /// Sends a signal, such as `-STOP`, to the process.
     pub fn signal(&self, name: &str) {
         let pid = self.process.as_ref().expect("the node should be running").id().to_string();
-        assert!(Command::new("kill").args([name, &pid]).status().expect("kill starts").success());
+        signal(name, &pid);
     }
 
     /// Sends SIGTERM and returns the exit status.

@@ -53,8 +53,9 @@ impl Notes {
         notes.history.as_ref().is_none_or(History::is_valid).then_some(notes).ok_or(FileError::Damaged)
     }
 
+    /// Writes the notes to disk. A hung disk counts as full, so that the caller retries later instead of blocking.
     pub fn save(&self, disk: &mut dyn Disk) -> Result<(), DiskError> {
-        FILE.replace(self, disk)
+        if disk.responds() { FILE.replace(self, disk) } else { Err(DiskError::Full) }
     }
 
     /// Returns the notes that node `me` must persist when it adopts `history`.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SendError, Sender};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
@@ -22,6 +22,9 @@ use crate::real::host::disk::open::lock;
 
 /// How long the node waits for an append or a probe.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// How long a slow disk counts as responsive after a probe has finished. A vote on a layout needs several syncs in a
+/// row, so it could never succeed if each of them had to be retried after its own probe.
+const TRUST: Duration = Duration::from_secs(5);
 
 type Call = Box<dyn FnOnce(&mut RealDisk) + Send>;
 
@@ -51,6 +54,8 @@ struct Expected {
     is_late: bool,
     /// The signal that the sync started by [`Disk::responds`] has finished.
     probe: Option<Receiver<()>>,
+    /// The time at which the node saw that a slow probe had finished.
+    trusted_since: Option<Instant>,
 }
 
 fn is_appended_to(file: FileName) -> bool {
@@ -168,7 +173,11 @@ impl Disk for Impatient {
     /// return false until it has finished.
     fn responds(&mut self) -> bool {
         let mut expected = lock(&self.backlog.expected);
-        let patience = if expected.probe.is_some() { Duration::ZERO } else { PATIENCE };
+        if expected.trusted_since.is_some_and(|since| since.elapsed() < TRUST) && !expected.is_late {
+            return true;
+        }
+        let is_slow = expected.probe.is_some();
+        let patience = if is_slow { Duration::ZERO } else { PATIENCE };
         let log = expected.lens.keys().rfind(|file| file.kind == FileKind::Wal);
         let Some(target) = log.map(|&log| SyncTarget::File(log)) else { return true };
         let probe = expected.probe.take().unwrap_or_else(|| {
@@ -181,6 +190,7 @@ impl Disk for Impatient {
             is_done
         });
         expected.probe = (probe.recv_timeout(patience) == Err(RecvTimeoutError::Timeout)).then_some(probe);
+        expected.trusted_since = (is_slow && expected.probe.is_none()).then(Instant::now);
         expected.probe.is_none()
     }
 

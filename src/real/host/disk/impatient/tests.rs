@@ -41,6 +41,8 @@ fn calls_return_while_the_disk_hangs_and_a_sync_waits_for_them() {
     assert!(fs::read(path.join(std::format!("{LOG}"))).expect("the log exists").starts_with(b"onetwo"));
     assert_eq!((disk.list(), disk.len(NEXT_LOG)), (Ok([LOG, NEXT_LOG].into()), Ok(9)));
     assert!(disk.responds());
+    let _slow_again = self::hang(&disk);
+    assert!(disk.responds(), "a slow disk is not probed before every sync");
     fs::remove_dir_all(path).expect("the directory exists");
 }
 
