@@ -18,7 +18,7 @@ fn node(scratch: &Scratch) -> Node {
         Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "limits.request_timeout = '500ms'");
     // The file ends with the `timing` section.
     let settings = scratch.0.join("n/node.toml");
-    fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '1s'\n")
+    fs::write(&settings, fs::read_to_string(&settings).expect("it exists") + "sweep_every = '3s'\n")
         .expect("a disk");
     let environment =
         [("LD_PRELOAD", library), ("HANG", scratch.0.join("hang")), ("FULL", scratch.0.join("full"))];
@@ -77,10 +77,10 @@ fn a_sweep_waits_while_the_disk_hangs() {
     let node = node(&scratch);
     let mut client = node.connect();
     let begun = || node.info("fact_series_begun");
-    let before = begun();
-    // Right after one sweep has begun, the next is not due for a second.
     client.insist(&["DEL", "old"]);
-    eventually("a sweep", || (begun() > before).then_some(()));
+    // A sweep cannot end on a hung disk, so let the first one end. The next one is due during the hang.
+    eventually("a sweep", || (begun() > 0).then_some(()));
+    std::thread::sleep(Duration::from_secs(2));
     client.insist(&["SET", "kept", "value"]);
     client.insist(&["SET", "other", "value"]);
     client.insist(&["DEL", "other"]);
