@@ -50,7 +50,7 @@ struct Backlog {
 struct Expected {
     /// The length of each log and manifest once all calls have finished.
     lens: BTreeMap<FileName, u64>,
-    /// Whether the node has stopped waiting for a call. It then waits for no others until the backlog is empty.
+    /// Whether the node has stopped waiting for a call. It then waits for no others until the disk has caught up.
     is_late: bool,
     /// The signal that the sync started by [`Disk::responds`] has finished.
     probe: Option<Receiver<()>>,
@@ -190,8 +190,10 @@ impl Disk for Impatient {
             is_done
         });
         expected.probe = (probe.recv_timeout(patience) == Err(RecvTimeoutError::Timeout)).then_some(probe);
-        expected.trusted_since = (is_slow && expected.probe.is_none()).then(Instant::now);
-        expected.probe.is_none()
+        let has_finished = expected.probe.is_none();
+        expected.is_late &= !has_finished;
+        expected.trusted_since = (is_slow && has_finished).then(Instant::now);
+        has_finished
     }
 
     fn read_at(&mut self, file: FileName, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
