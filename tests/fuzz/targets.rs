@@ -157,7 +157,7 @@ fn greetings(data: &[u8]) {
 /// Returns an input for each role. The one for role 1 replays a genuine first message, which the node must answer.
 fn genuine_greetings() -> Vec<Vec<u8>> {
     let mut replayed = vec![1];
-    finish(greet(&mut join(&b""[..], &mut replayed), Some(&secret()))).expect_err("nobody answers");
+    finish(greet(&mut join(&b""[..], &mut replayed), Some(&secret()))).expect_err("the peer sends no reply");
     let record = [&[16, 0][..], &[9; 16]].concat();
     vec![
         b"\0kvp\x01\0".to_vec(),

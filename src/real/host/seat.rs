@@ -75,7 +75,7 @@ fn drive(
 ) {
     while let Some(errand) = runtime.block_on(errands.recv()) {
         is_away.send_replace(true);
-        // This needs no system call if errands are frequent, because the deputy is then asleep rather than parked.
+        // `unpark` is cheap if errands are frequent, because the deputy is then asleep rather than parked.
         deputy.unpark();
         if catch_unwind(AssertUnwindSafe(errand)).is_err() {
             break;
@@ -89,7 +89,7 @@ fn drive(
 /// The deputy thread: drives the runtime during slow errands. Returns once the member thread has stopped driving.
 fn stand_by(runtime: &Runtime, mut is_away: watch::Receiver<bool>) {
     loop {
-        // A task may have consumed the wake-up while this thread was running it, so check before parking.
+        // A task that ran on this thread may have consumed the wake-up, so the deputy checks before it parks.
         if is_away.has_changed().is_ok_and(|has_changed| !has_changed) && !*is_away.borrow() {
             thread::park();
         }
