@@ -19,7 +19,7 @@ use crate::node::replica::floor::Floor;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
-use crate::storage::Engine;
+use crate::storage::OnDamage;
 
 /// Prepares all keys and hints for a cluster with the given strong prefixes, then syncs the result. After an error, the
 /// node can remain in its own cluster and try again.
@@ -41,7 +41,7 @@ pub fn prepare(
 fn prepare_keys(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Context) -> Result<(), StoreError> {
     let ((from, to), mut keys) = (keyspace::data_range(), Vec::new());
     let scanned =
-        replica.store.scan_with(Engine::scan_around, from, &to, ctx.disk, |_, engine_key, value| {
+        replica.store.scan_with(OnDamage::SkipKeys, &from, &to, ctx.disk, |_, engine_key, value| {
             if let Some((_, key)) = keyspace::parse_data_key(engine_key)
                 && keyspace::decode_value::<SiblingsRef>(value).is_ok_and(|held| is_due(key, &held, strong))
             {

@@ -17,7 +17,7 @@ use crate::node::fact::Fact;
 use crate::node::replica::{Replica, keyspace};
 use crate::node::request::{Command, Options, Outcome, Request};
 use crate::ring::token::slot_of;
-use crate::storage::Engine;
+use crate::storage::OnDamage;
 
 /// The expired keys that are being read before deletion.
 #[derive(Clone, Debug, Default, Hash)]
@@ -79,7 +79,7 @@ fn request(key: Bytes, command: Command) -> Request {
 fn due_keys(due: WallTime, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
     let (from, to) = keyspace::expiry_range(due);
     let (max, mut keys) = (ctx.config.limits.expired_deleted, Vec::new());
-    let scanned = replica.store.scan_with(Engine::scan, from, &to, ctx.disk, |_, engine_key, _| {
+    let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
         keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
         keys.len() < max
     });

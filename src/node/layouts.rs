@@ -80,10 +80,11 @@ pub fn look_after(
         pace: at.repair.rebuild.pace,
         ..before
     };
-    let is_news = cluster.publish(standing, &shared.config);
+    let mut is_news = cluster.publish(standing, &shared.config);
     let Shared { identity, config, rng, .. } = shared;
     if let Some(history) = cluster.found(identity, config, rng, env).or(cluster.settled()) {
         adopt(&history, shared, cluster, at, env)?;
+        is_news |= cluster.placement().is_some_and(|placement| *placement.history() == history);
     }
     if cluster.placement().is_some_and(|placement| placement.history().is_changing()) {
         look_again(shared, env);

@@ -132,14 +132,13 @@ impl Content {
             && covered.is_well_formed()
             && covered.to <= part.to
             && entries.len() <= PAGE_ENTRIES_MAX
-            && entries.iter().all(|(key, siblings)| {
-                (1..=KEY_MAX).contains(&key.len()) && covered.contains(key) && siblings.is_valid()
-            })
+            && entries.iter().all(|(key, siblings)| (1..=KEY_MAX).contains(&key.len()) && siblings.is_valid())
+            && entries.iter().map(|(key, _)| (slot_of(key), key)).is_sorted_by(|left, right| left < right)
+            && entries.first().into_iter().chain(entries.last()).all(|(key, _)| covered.contains(key))
             && unknown.len() <= UNKNOWN_MAX
             && unknown
                 .iter()
                 .all(|part| part.is_well_formed() && part.within(&covered).as_ref() == Some(part))
-            && entries.is_sorted_by(|(left, _), (right, _)| (slot_of(left), left) < (slot_of(right), right))
     }
 }
 

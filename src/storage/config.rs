@@ -30,8 +30,6 @@ chosen_limits! {
     /// The maximum number of tables per edit in a manifest snapshot. This limit keeps every frame small enough to
     /// decode.
     edit_tables: usize = 256, 1 to 256;
-    /// The number of entries that a full scan of the store reads at a time.
-    scan_entries: usize = 256, 1 to 1 << 16;
 }
 
 /// See [`Config::level0_tables`]. By default, RocksDB compacts at 4 tables and slows down writes at 20.

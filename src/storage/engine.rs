@@ -2,6 +2,7 @@
 
 mod background;
 mod damage;
+pub(super) mod scan;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -12,20 +13,18 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::time::Duration;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::storage::cache::{BlockId, Cache, ReadEvents};
-use crate::storage::compaction::merge::{Merge, MergeSource};
 use crate::storage::config::{Config, LEVEL0_STALL};
 use crate::storage::error::{OpenError, Operation, Poisoned, ReadError, WriteError};
 use crate::storage::job::Job;
-use crate::storage::key::compare;
 use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::{KEY_MAX, VALUE_MAX};
 use crate::storage::manifest::Manifest;
-use crate::storage::memtable::{Memtable, MemtableCursor};
+use crate::storage::memtable::Memtable;
 use crate::storage::recovery::{self, Opened, Recovery};
 use crate::storage::reserve::{self, Reserve};
 use crate::storage::statistics::Statistics;
 use crate::storage::table::pages::Pages;
-use crate::storage::table::reader::{self, Run};
+use crate::storage::table::reader;
 use crate::storage::table::suspect::Suspect;
 use crate::storage::table::{TableMeta, filter};
 use crate::storage::wal::{Position, Wal};
@@ -298,100 +297,6 @@ impl Engine {
             }
         }
         Ok(None)
-    }
-
-    /// Returns up to `limit` live entries with `from <= key < to`, sorted by key. To resume a scan, append a zero byte
-    /// to the last returned key and pass the result as `from`.
-    pub fn scan(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        limit: usize,
-        disk: &mut dyn Disk,
-    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        let found = self.walk(from, to, limit, (&[], true), disk);
-        found.inspect_err(|error| self.note_damage([*error], disk))
-    }
-
-    /// Like [`Engine::scan`], but skips keys whose state is unknown because of damage. Fails only if a block is
-    /// malformed despite having a valid checksum.
-    pub fn scan_around(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        limit: usize,
-        disk: &mut dyn Disk,
-    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.scan_past(from, to, limit, true, disk)
-    }
-
-    /// Like [`Engine::scan_around`], but includes the newest readable entry for each key whose state is unknown. The
-    /// damage may hide a newer entry, so this function is only for callers that can tolerate stale values.
-    pub fn scan_beside(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        limit: usize,
-        disk: &mut dyn Disk,
-    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.scan_past(from, to, limit, false, disk)
-    }
-
-    fn scan_past(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        limit: usize,
-        hides: bool,
-        disk: &mut dyn Disk,
-    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        loop {
-            let suspects = self.suspects(disk);
-            let error = match self.walk(from, to, limit, (&suspects, hides), disk) {
-                Ok(found) => return Ok(found),
-                Err(error) => error,
-            };
-            // The loop terminates because it retries only when new damage is discovered.
-            if self.damaged.contains(&(error.file.number, error.offset)) {
-                return Err(error);
-            }
-            self.note_damage([error], disk);
-        }
-    }
-
-    /// Scans the store, skipping the damaged blocks of the tables in `around`. If `hides` is set, also skips all keys
-    /// whose state is unknown because of the damage.
-    fn walk(
-        &mut self,
-        from: &[u8],
-        to: &[u8],
-        limit: usize,
-        (around, hides): (&[Suspect], bool),
-        disk: &mut dyn Disk,
-    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        let memtables =
-            core::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.memtable));
-        let mut sources: Vec<MergeSource> =
-            memtables.map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
-        let places: Vec<BlockId> = around.iter().flat_map(Suspect::places).collect();
-        let runs = self.levels.runs().map(|tables| Run::around(tables, places.clone()));
-        sources.extend(runs.map(MergeSource::tables));
-
-        let mut pages = Pages::new(disk, Some(&mut self.cache));
-        let mut merge = Merge::new(sources);
-        merge.seek(from, &mut pages)?;
-        let mut found = Vec::new();
-        while found.len() < limit {
-            match merge.next(&mut pages)? {
-                Some((key, _)) if compare(key, to).is_ge() => break,
-                // Skip this entry: a damaged block may contain a newer entry for the same key.
-                Some((key, _)) if hides && around.iter().any(|suspect| suspect.contains(key)) => {}
-                Some((key, Some(value))) => found.push((Bytes::new(key), Bytes::new(value))),
-                Some((_, None)) => {}
-                None => break,
-            }
-        }
-        Ok(found)
     }
 
     /// Sets `key` to a value, or deletes the key if `value` is `None`. The write is visible immediately and becomes

@@ -5,8 +5,8 @@ use kvsim::base::bytes::Bytes;
 use kvsim::base::rng::Stream;
 use kvsim::disk::{Disk, FileKind, FileName};
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
-use kvsim::storage::RepairError;
 use kvsim::storage::inspect::inspect;
+use kvsim::storage::{OnDamage, RepairError};
 
 use crate::driver::{Store, small};
 use crate::history::{History, Model};
@@ -143,8 +143,13 @@ fn pitfall_13_an_unreadable_block_makes_only_its_own_keys_unknown() {
         }
         // A scan that skips the damage returns every key that is not suspect. It returns nothing for suspect keys, not
         // even stale values from older tables.
-        let around =
-            store.engine.scan_around(b"", b"\xff", usize::MAX, &mut store.disk).expect("the disk works");
+        let mut around = Vec::new();
+        let visited =
+            store.engine.visit(b"", b"\xff", OnDamage::SkipKeys, &mut store.disk, &mut |key, value| {
+                around.push((Bytes::new(key), Bytes::new(value)));
+                true
+            });
+        visited.expect("the disk works");
         let known = model.iter().filter(|(key, _)| !suspects.iter().any(|s| s.contains(key.as_bytes())));
         let known: Vec<_> = known.map(|(key, value)| (Bytes::from(&**key), Bytes::from(&**value))).collect();
         assert_eq!(around, known);

@@ -413,3 +413,20 @@ fn results_of_unknown_jobs_are_ignored() {
     let poisoned = store.engine.job_done(kvsim::storage::JobId(1), failed, &mut store.disk);
     assert_eq!(poisoned.expect_err("a failed flush must return an error").why, DiskError::Full);
 }
+
+#[test]
+fn a_long_scan_does_not_evict_the_blocks_that_reads_need() {
+    let config = Config { memtable_bytes: 64 << 10, cache_bytes: 256 << 10, ..Config::default() };
+    let mut store = Store::must_open(config, SimDisk::new());
+    for n in 0..2000 {
+        store.put(&format!("key-{n:04}"), Some(&format!("{n:01000}")));
+        store.pump().expect("the disk works");
+    }
+    store.get("key-0500");
+    let cached = store.engine.statistics().cache_bytes;
+    assert_eq!(store.all().len(), 2000);
+    let after = store.engine.statistics();
+    assert!(after.cache_bytes < cached + (64 << 10), "the scan has filled the cache: {after:?}");
+    store.get("key-0500");
+    assert_eq!(store.engine.statistics().lookups.misses, after.lookups.misses);
+}

@@ -7,7 +7,7 @@ use kvsim::base::checksum::{checksum, mix};
 use kvsim::disk::{Disk, FileKind, FileName, read_all};
 use kvsim::sim::world::disk::SimDisk;
 use kvsim::storage::inspect::inspect;
-use kvsim::storage::{Config, Poisoned};
+use kvsim::storage::{Config, OnDamage, Poisoned};
 
 use crate::driver::{Store, small};
 
@@ -146,7 +146,7 @@ fn work(store: &mut Store<SimDisk>) -> Result<(), Poisoned> {
     for key in (0..100).step_by(9) {
         let _ = reader.get(format!("key-{key:02}").as_bytes(), &mut disk);
     }
-    let _ = reader.scan_around(b"key-33", b"\xff", 1000, &mut disk);
+    let _ = reader.visit(b"key-33", b"\xff", OnDamage::SkipKeys, &mut disk, &mut |_, _| true);
     let _ = reader.size();
     for round in 0..3 {
         store.engine.scrub();

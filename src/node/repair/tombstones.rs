@@ -36,7 +36,7 @@ use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, keyspace, promises};
 use crate::repair::exchange::{self, Exchange};
 use crate::ring::placement::Placement;
-use crate::storage::{Engine, Position};
+use crate::storage::{OnDamage, Position};
 
 #[derive(Clone, Debug, Hash)]
 pub struct Sweep {
@@ -291,7 +291,7 @@ fn is_whole(placement: &Placement, replica: &Replica, ctx: &Context) -> bool {
 fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<Bytes> {
     let ((first, to), mut keys) = (keyspace::deleted_range(), Vec::new());
     let from = from.unwrap_or_default().max(first);
-    let scanned = replica.store.scan_with(Engine::scan, from, &to, ctx.disk, |_, engine_key, _| {
+    let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
         keys.extend(keyspace::parse_deleted_key(engine_key).map(Bytes::new));
         keys.len() < max
     });

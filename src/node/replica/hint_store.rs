@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
 use crate::repair::hint::{HintIndex, LASTING};
-use crate::storage::{Engine, KeyRange, Position, ReadError};
+use crate::storage::{KeyRange, OnDamage, Position, ReadError};
 
 #[derive(Clone, Debug, Default, Encode, Decode)]
 struct StoredHint {
@@ -42,7 +42,7 @@ pub fn index(
     let (from, to) = keyspace::hint_range();
     // Appending a zero byte to a key yields its immediate successor.
     let (from, to) = (from.max(range.first.to_vec()), to.min([&range.last, &[0][..]].concat()));
-    store.scan_with(Engine::scan_around, from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && !hints.has(target, key)
         {
@@ -66,7 +66,7 @@ pub fn each(
     mut each: impl FnMut(NodeId, &[u8], Option<Clock>),
 ) -> Result<(), ReadError> {
     let (from, to) = keyspace::hint_range();
-    store.scan_with(Engine::scan_around, from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key) {
             each(target, key, clock(value));
         }
@@ -81,7 +81,7 @@ pub fn select(
     is_meant: impl Fn(&[u8], &Siblings) -> bool,
 ) -> Result<Vec<(NodeId, Bytes)>, ReadError> {
     let ((from, to), mut found) = (keyspace::hint_range(), Vec::new());
-    store.scan_with(Engine::scan_around, from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::SkipKeys, &from, &to, disk, |_, engine_key, value| {
         if let Some((target, key)) = keyspace::parse_hint_key(engine_key)
             && keyspace::decode_value(value).is_ok_and(|hint: StoredHint| is_meant(key, &hint.siblings))
         {

@@ -8,7 +8,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::listing::{KeyEntry, KeyPage, ListRange};
 use crate::node::replica::{Replica, keyspace};
-use crate::storage::Engine;
+use crate::storage::OnDamage;
 
 /// The maximum number of key and value bytes read for one page. Reading stops at this limit even if the page is not
 /// full.
@@ -22,7 +22,7 @@ pub fn read(range: &ListRange, replica: &mut Replica, ctx: &mut Context) -> Opti
     let (from, to) = (keyspace::place(&range.from), keyspace::place(&(range.to, Bytes::default())));
     let mut page = KeyPage { entries: Vec::new(), next: None };
     let mut bytes = 0;
-    let scanned = replica.store.scan_with(Engine::scan, from, &to, ctx.disk, |_, engine_key, value| {
+    let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, value| {
         let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
         if page.entries.len() >= range.max.into() || bytes >= READ_MAX {
             page.next = Some((slot, Bytes::new(key)));

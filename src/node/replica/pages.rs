@@ -15,7 +15,7 @@ use crate::node::replica::keyspace;
 use crate::node::replica::store::{Store, StoreError};
 use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part};
-use crate::storage::{Engine, ReadError};
+use crate::storage::{OnDamage, ReadError};
 
 /// The number of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
 const JUMP_AFTER: usize = 16;
@@ -30,7 +30,7 @@ pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> 
         from.push(0);
     }
     let mut listing = Listing { entries: Vec::new(), end: true };
-    store.scan_with(Engine::scan, from, &to, disk, |_, engine_key, value| {
+    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
         let parsed = keyspace::parse_data_key(engine_key).filter(|(_, key)| span.contains(key));
         let (Some((_, key)), Ok(siblings)) = (parsed, keyspace::decode_value::<SiblingsRef>(value)) else {
             return true;
@@ -48,7 +48,7 @@ pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> 
 pub fn keys(store: &mut Store, slot: Slot, max: usize, disk: &mut dyn Disk) -> Result<Vec<Bytes>, ReadError> {
     let (from, to) = keyspace::slot_range(slot);
     let mut keys = Vec::new();
-    store.scan_with(Engine::scan, from, &to, disk, |_, engine_key, _| {
+    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, _| {
         keys.extend(keyspace::parse_data_key(engine_key).map(|(_, key)| Bytes::new(key)));
         keys.len() < max
     })?;
@@ -89,7 +89,7 @@ fn fill(
     let (mut seen, mut bytes, mut jumps, mut is_damaged) = (0, 0, 0, false);
     while let Some(from) = start.take().filter(|from| *from < content.part.to) {
         let (from, mut passed) = (keyspace::place(&from), 0);
-        let scanned = store.scan_with(Engine::scan_beside, from, &to, disk, |_, engine_key, value| {
+        let scanned = store.scan_with(OnDamage::SkipBlocks, &from, &to, disk, |_, engine_key, value| {
             let Some((slot, key)) = keyspace::parse_data_key(engine_key) else { return true };
             if bytes >= limits.refetch_bytes || seen >= limits.refetch_entries || jumps >= JUMPS_MAX {
                 content.next = Some((slot, Bytes::new(key)));

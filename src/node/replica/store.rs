@@ -23,13 +23,7 @@ use crate::node::replica::queue::in_log_order;
 use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
-use crate::storage::{self, Engine, Position, ReadError, WriteError};
-
-/// One of the engine's scan functions.
-type Scan = fn(&mut Engine, &[u8], &[u8], usize, &mut dyn Disk) -> Result<Vec<(Bytes, Bytes)>, ReadError>;
-
-/// The number of entries in the first batch of a scan, kept small because many callers stop after a few entries.
-const FIRST_BATCH: usize = 16;
+use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 
 /// The number of value bytes that count as one extra entry during a recount. Reading that many bytes costs about as
 /// much as reading an entry.
@@ -384,7 +378,7 @@ impl Store {
     ) -> Result<Option<Slot>, ReadError> {
         let (from, to) = (keyspace::slot_range(first).0, keyspace::slot_range(last).1);
         let (mut next, mut entries, mut left) = (first.0, 0, None);
-        self.scan_with(Engine::scan_around, from, &to, disk, |forest, engine_key, value| {
+        self.scan_with(OnDamage::SkipKeys, &from, &to, disk, |forest, engine_key, value| {
             let Some((slot, _)) = keyspace::parse_data_key(engine_key) else { return true };
             if slot.0 >= next {
                 if entries >= max {
@@ -430,28 +424,13 @@ impl Store {
     /// Calls `each` on every entry in a range, in key order, until `each` returns false.
     pub(in crate::node) fn scan_with(
         &mut self,
-        scan: Scan,
-        mut from: Vec<u8>,
+        on_damage: OnDamage,
+        from: &[u8],
         to: &[u8],
         disk: &mut dyn Disk,
         mut each: impl FnMut(&mut Forest, &[u8], &[u8]) -> bool,
     ) -> Result<(), ReadError> {
-        let most = self.engine.config().scan_entries;
-        let mut entries = FIRST_BATCH.min(most);
-        loop {
-            let batch = scan(&mut self.engine, &from, to, entries, disk)?;
-            for (key, value) in &batch {
-                if !each(&mut self.forest, key, value) {
-                    return Ok(());
-                }
-            }
-            match batch.last() {
-                // Appending a zero byte to a key yields its immediate successor.
-                Some((last, _)) if batch.len() == entries => from = [last, &[0][..]].concat(),
-                _ => return Ok(()),
-            }
-            entries = (entries * 4).min(most);
-        }
+        self.engine.visit(from, to, on_damage, disk, &mut |key, value| each(&mut self.forest, key, value))
     }
 }
 
@@ -464,31 +443,4 @@ fn add_to_forest(forest: &mut Forest, engine_key: &[u8], value: &[u8]) {
 
 fn data_key(key: &[u8]) -> impl FnOnce(&mut Vec<u8>) {
     move |buffer| keyspace::data_key(slot_of(key), key, buffer)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::testing::Bench;
-
-    #[test]
-    fn a_long_scan_visits_every_entry_in_batches_of_limited_size() {
-        let Bench { mut replica, mut disk, .. } = Bench::new(1);
-        let count = 3 * replica.store.engine.config().scan_entries;
-        let keys: Vec<Vec<u8>> = (0..count).map(|n| alloc::format!("key-{n:06}").into_bytes()).collect();
-        for key in &keys {
-            replica.store.engine.put(key, Some(&b"value"[..]), &mut disk).expect("the disk has space");
-        }
-        let scan: Scan = |engine, from, to, limit, disk| {
-            assert!(limit <= engine.config().scan_entries, "a batch of {limit} entries is too large");
-            engine.scan(from, to, limit, disk)
-        };
-        let mut seen = Vec::new();
-        let scanned = replica.store.scan_with(scan, b"key-".to_vec(), b"key.", &mut disk, |_, key, _| {
-            seen.push(key.to_vec());
-            true
-        });
-        scanned.expect("the disk works");
-        assert_eq!(seen, keys);
-    }
 }

@@ -188,6 +188,7 @@ fn field(setting: &str, variable: &str, value: &str) -> String {
     match parsed.as_ref().and_then(|table| table.get("value")) {
         // A list in TOML syntax can hold items that contain commas.
         Some(list @ Value::Array(_)) if is_list => list.to_string(),
+        _ if is_list && value.trim().is_empty() => "[]".to_owned(),
         _ if is_list => Value::from(value.split(',').map(str::trim).collect::<Vec<_>>()).to_string(),
         Some(plain @ (Value::Integer(_) | Value::Boolean(_))) if !TEXTS.contains(&setting) => {
             plain.to_string()
@@ -261,6 +262,12 @@ mod tests {
         assert_eq!((config.node.value_max, config.node.seeds.len()), (77, 2));
         assert_eq!(config.node.strong.to_string(), "strong:, cfg: or lock:");
         assert_eq!(config.node.site.zone.to_string(), "3");
+    }
+
+    #[test]
+    fn an_empty_variable_is_an_empty_list() {
+        let config = read(&of(&[("SEEDS", "")]).text, &Overrides::default()).expect("the list may be empty");
+        assert_eq!(config.node.seeds, [config.node.address]);
     }
 
     fn over(variables: &[(&str, &str)]) -> Overrides {

@@ -24,15 +24,13 @@ use crate::node::message::Message;
 use crate::node::outbox::Target;
 use crate::node::wire::{self, Sender};
 use crate::real::host::socket::{SILENCE, connect};
-use crate::real::peers::record::Keys;
+use crate::real::peers::record::{Keys, spare_capacity};
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
 
 /// The size limit for one peer's queue, as a multiple of the maximum frame length. Once the limit is reached, further
 /// frames are dropped.
 const QUEUED_MAX: usize = 4;
-/// The maximum size of the buffer that an idle link retains for reuse, in bytes.
-const SPARE_MAX: usize = 64 << 10;
 /// The timeout for a connection attempt and for the greeting that follows it.
 const CONNECT: Duration = Duration::from_secs(2);
 /// The minimum and maximum backoff after a failed connection attempt. The backoff doubles with each consecutive
@@ -89,8 +87,9 @@ impl Queue {
     /// Waits until the queue is non-empty, then takes all its frames. `spare` becomes the queue's new buffer, so a link
     /// normally needs only two buffers.
     async fn take(&self, mut spare: Vec<u8>) -> Vec<u8> {
+        let capacity = spare_capacity(spare.len());
         spare.clear();
-        spare.shrink_to(SPARE_MAX);
+        spare.shrink_to(capacity);
         while self.is_empty() {
             self.filled.notified().await;
         }

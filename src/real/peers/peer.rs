@@ -27,14 +27,12 @@ use crate::real::host::inbox::{Event, Inbox};
 use crate::real::host::listen::Serve;
 use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
-use crate::real::peers::record::Incoming;
+use crate::real::peers::record::{Incoming, spare_capacity};
 use crate::real::peers::trust::Trust;
 
 /// The maximum time from a frame's first byte to its last, and from the start of a connection to its first complete
 /// frame. The sender abandons a write after the same timeout.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum size of the buffer that a connection retains for reuse, in bytes.
-const SPARE_MAX: usize = 128 << 10;
 
 /// The server for peer connections, which delivers received frames to the inbox.
 #[derive(Clone, Debug)]
@@ -185,8 +183,7 @@ impl Peers {
         assert!(used <= input.len());
         if used > 0 {
             input.drain(..used);
-            // Free the memory used by a large frame.
-            input.shrink_to(SPARE_MAX);
+            input.shrink_to(spare_capacity(used));
         }
         Ok(used > 0)
     }
@@ -309,7 +306,7 @@ mod tests {
         input.extend(frame(CLUSTER));
         input.push(frame(CLUSTER)[0]);
         assert_eq!(peers.take(&mut input, &mut None), Ok(true));
-        assert!(input.len() == 1 && input.capacity() <= SPARE_MAX, "{}", input.capacity());
+        assert!(input.len() == 1 && input.capacity() <= 128 << 10, "{}", input.capacity());
     }
 
     /// A frame trickles in, with each byte arriving within the frame timeout. If every byte reset the timeout, a few

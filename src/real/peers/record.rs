@@ -27,6 +27,12 @@ const TEXT_MAX: usize = u16::MAX as usize - TAG;
 /// The buffer space reserved for each read, in bytes.
 const READ: usize = 64 << 10;
 
+/// Returns the capacity to keep for a buffer that has just held `used` bytes. The pages of a transfer can reuse the
+/// buffer without growing it, and the next small frame frees the memory.
+pub fn spare_capacity(used: usize) -> usize {
+    (2 * used).clamp(2 * READ, 16 * READ)
+}
+
 /// A connection's session keys. Without keys, bytes pass through unchanged.
 #[derive(Debug, Default)]
 pub struct Keys {

@@ -135,7 +135,7 @@ impl TableCursor {
             }
             self.index.advance().map_err(|Malformed| bad_index)?;
         };
-        let bytes = pages.fetch(table.file(), handle)?;
+        let bytes = pages.fetch_next(table.file(), handle)?;
         let block = match previous {
             Some(previous) => previous.continued_in(bytes),
             None => BlockCursor::new(bytes),

@@ -1,0 +1,114 @@
+//! Scans: reads of all live entries in a key range, in key order.
+
+use alloc::vec::Vec;
+
+use super::Engine;
+use crate::base::bytes::Bytes;
+use crate::disk::Disk;
+use crate::storage::cache::BlockId;
+use crate::storage::compaction::merge::{Merge, MergeSource};
+use crate::storage::error::ReadError;
+use crate::storage::key::compare;
+use crate::storage::memtable::MemtableCursor;
+use crate::storage::table::pages::Pages;
+use crate::storage::table::reader::Run;
+use crate::storage::table::suspect::Suspect;
+
+/// What a scan does when it reaches a damaged block. A scan that skips damage fails only if a block is malformed despite
+/// having a valid checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    Fail,
+    /// Skips every key whose state is unknown because of the damage.
+    SkipKeys,
+    /// Skips only the block. If the block holds a key's newest entry, the scan may return an older entry instead.
+    SkipBlocks,
+}
+
+/// A function that receives a key and its value, and returns whether the scan should continue.
+type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
+
+impl Engine {
+    /// Returns up to `limit` live entries with `from <= key < to`, sorted by key. To resume a scan, append a zero byte
+    /// to the last returned key and pass the result as `from`.
+    pub fn scan(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        limit: usize,
+        disk: &mut dyn Disk,
+    ) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
+        let mut found = Vec::new();
+        if limit > 0 {
+            self.visit(from, to, OnDamage::Fail, disk, &mut |key, value| {
+                found.push((Bytes::new(key), Bytes::new(value)));
+                found.len() < limit
+            })?;
+        }
+        Ok(found)
+    }
+
+    /// Lends each live entry with `from <= key < to` to `each`, in key order, until `each` returns false.
+    pub fn visit(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        on_damage: OnDamage,
+        disk: &mut dyn Disk,
+        each: Visitor,
+    ) -> Result<(), ReadError> {
+        if on_damage == OnDamage::Fail {
+            return self
+                .walk(from, to, &[], disk, each)
+                .inspect_err(|error| self.note_damage([*error], disk));
+        }
+        let mut next = from.to_vec();
+        loop {
+            let (from, suspects) = (next.clone(), self.suspects(disk));
+            let walked = self.walk(&from, to, &suspects, disk, &mut |key, value| {
+                // Appending a zero byte to a key yields its immediate successor.
+                next.clear();
+                next.extend_from_slice(key);
+                next.push(0);
+                let is_hidden =
+                    on_damage == OnDamage::SkipKeys && suspects.iter().any(|suspect| suspect.contains(key));
+                is_hidden || each(key, value)
+            });
+            match walked {
+                // The loop terminates because it continues only when new damage is discovered.
+                Err(error) if !self.damaged.contains(&(error.file.number, error.offset)) => {
+                    self.note_damage([error], disk);
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Scans the store, skipping the damaged blocks of the tables in `around`.
+    fn walk(
+        &mut self,
+        from: &[u8],
+        to: &[u8],
+        around: &[Suspect],
+        disk: &mut dyn Disk,
+        each: Visitor,
+    ) -> Result<(), ReadError> {
+        let memtables =
+            core::iter::once(&self.active).chain(self.frozen.as_ref().map(|frozen| &frozen.memtable));
+        let mut sources: Vec<MergeSource> =
+            memtables.map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
+        let places: Vec<BlockId> = around.iter().flat_map(Suspect::places).collect();
+        let runs = self.levels.runs().map(|tables| Run::around(tables, places.clone()));
+        sources.extend(runs.map(MergeSource::tables));
+
+        let mut pages = Pages::new(disk, Some(&mut self.cache));
+        let mut merge = Merge::new(sources);
+        merge.seek(from, &mut pages)?;
+        while let Some((key, value)) = merge.next(&mut pages)? {
+            if compare(key, to).is_ge() || value.is_some_and(|value| !each(key, value)) {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
