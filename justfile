@@ -91,9 +91,9 @@ bench-etcd rounds="5" seconds="3":
     KVNODE=target/dist/kvnode cargo bench --features compare --bench against_etcd -- {{rounds}} {{seconds}}
 
 # Measure real processes. The part is `restart`, `join`, `repair`, `stop` or `stalls`.
-bench-lifecycle part number="":
+bench-lifecycle part *numbers:
     cargo build --profile dist --no-default-features --features real --bin kvnode
-    benches/lifecycle.py {{part}} {{number}}
+    benches/lifecycle.py {{part}} {{numbers}}
 
 # `ten` is the length of the history in which ten clients share one key. At 10000, todc-utils needs minutes.
 # Compare the linearizability checker with the todc-utils crate. Runs alternate between the two checkers.

@@ -2,7 +2,7 @@
 """Measures restarts, transfers, repairs, clean shutdowns and stalls with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
-    benches/lifecycle.py join [KEYS]       the time and traffic needed for a join, and its effect on clients
+    benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
@@ -126,10 +126,10 @@ def disk_speed(megabytes=300):
         return megabytes / (time.monotonic() - began)
 
 
-def join(keys=300_000):
+def join(keys=300_000, value_bytes=1000):
     print(f"the disk writes {disk_speed():.0f} MB/s")
     form(3)
-    data = ["--keys", keys, "--value-bytes", 1000, "--node", address(1), "--node", address(2)]
+    data = ["--keys", keys, "--value-bytes", value_bytes, "--node", address(1), "--node", address(2)]
     result(bench(*data, "--pipeline", 4, "--duration", "100ms"))
     load = [*data, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
     for number, has_clients in [(3, False), (4, True)]:
@@ -143,7 +143,7 @@ def join(keys=300_000):
             during.append(result(bench(*load)) if has_clients else time.sleep(0.1))
         seconds = time.monotonic() - began
         slots = next(it["slots"] for it in members(status()) if it["clients"] == address(number))
-        least = keys * (len("bench:000000000000") + 1000) * slots / 16384
+        least = keys * (len("bench:000000000000") + value_bytes) * slots / 16384
         print(f"{least / 1e6:.0f} MB of keys and values in {seconds:.1f} s ({least / 1e6 / seconds:.0f} MB/s),",
               f"{received(number) / least:.2f} times as many bytes received;",
               p99(during) if has_clients and during else "no clients", flush=True)
@@ -175,8 +175,10 @@ def repair(keys=1_000_000):
             return status(2).get("repair_age_seconds") is not None
 
         seconds = until(is_equal)
+        least = missed * (len("bench:000000000000") + 100)
         print(f"{missed} of {keys} keys differ: in sync after {seconds:.1f} s, {info(2, 'fact_repaired')} repaired,",
-              f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received;",
+              f"{info(2, 'frames_sent')} frames sent, {received(2) / 1e3:.0f} kB received",
+              f"for {least / 1e3:.1f} kB of keys and values;",
               p99(during) if has_clients else "no clients", flush=True)
 
 
