@@ -44,6 +44,17 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is rejecting requests because it is overloaded. Add more nodes."
+      - alert: KvnodeHotSlot
+        expr: max(kvnode_hot_slots) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "One slot is overloading its replicas, so more nodes will not help. See `kvnode cluster status`."
+      - alert: KvnodeSweepOverdue
+        expr: max(kvnode_sweep_overdue) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "Deleted keys have not been swept for a day. `kvnode cluster status` names the nodes responsible."
       - alert: KvnodeOutcomesUnknown
         expr: >
           rate(kvnode_requests_total{result="unknown"}[5m])

@@ -140,6 +140,10 @@ struct Restore {
     /// The backup directory.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
+    /// Refuse the backup unless it was taken under this layout, with no change in progress. When you restore a whole
+    /// cluster, pass the same number on every node. `kvnode backup` prints the number.
+    #[arg(long, value_name = "NUMBER")]
+    layout: Option<u32>,
     #[command(flatten)]
     settings: Settings,
     /// Print a single JSON object instead of text.
@@ -212,7 +216,7 @@ pub fn main() -> ExitCode {
             print(tls.remote(&node).and_then(|node| backup::run(&node, &target, json)))
         }
         Command::Restore(typed) => match typed.settings.load(config::read) {
-            Ok(config) => print(restore::run(&typed.backup, &config, typed.json)),
+            Ok(config) => print(restore::run(&typed.backup, &config, typed.layout, typed.json)),
             Err(report) => refuse(&report),
         },
         Command::Secret => secret(),

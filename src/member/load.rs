@@ -1,4 +1,4 @@
-//! Measures the load on each member and derives the required cluster size.
+//! The scaling policy: derives the required cluster size from the members' [loads](crate::member::meter).
 //!
 //! Latency is not used as a signal, because it also rises when a single key is hot, in which case adding members does
 //! not help.
@@ -18,40 +18,23 @@ const URGENT: usize = 90;
 /// A cluster shrinks if the load on the remaining members would stay below this threshold.
 const IDLE: usize = 50;
 
-/// Resource usage, as measured by the driver.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Usage {
-    /// The cumulative busy time of the node's thread since an arbitrary fixed point.
-    pub worked: Duration,
-    /// File system usage, in percent.
-    pub fill: u8,
-}
-
 /// The load that a node publishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Load {
-    /// The recent utilisation of the node's thread, in percent.
+    /// The node's highest [signal](crate::member::meter::Signals), in percent.
     pub busy: u8,
     /// File system usage, in percent.
     pub fill: u8,
 }
 
-/// Converts successive measurements into a smoothed load.
-#[derive(Clone, Debug, Default, Hash)]
-pub struct LoadMeter {
-    last: Option<(Instant, Duration)>,
-    /// The moving average of the thread's utilisation, in thousandths.
-    busy: u64,
-}
+impl Load {
+    pub fn is_high(self) -> bool {
+        usize::from(self.busy) > BUSY
+    }
 
-impl LoadMeter {
-    pub fn measure(&mut self, usage: Usage, now: Instant) -> Load {
-        if let Some((then, worked)) = self.last.replace((now, usage.worked)) {
-            let share =
-                usage.worked.0.saturating_sub(worked.0).saturating_mul(1000) / now.since(then).0.max(1);
-            self.busy = (3 * self.busy + share.min(1000)) / 4;
-        }
-        Load { busy: ((self.busy + 5) / 10) as u8, fill: usage.fill }
+    /// Returns by how much the node is busier than the policy aims for.
+    pub fn excess(self) -> usize {
+        usize::from(self.busy).saturating_sub(TARGET)
     }
 }
 
@@ -62,23 +45,29 @@ pub struct ClusterLoad {
     /// The total load across all members.
     pub busy: usize,
     pub fill: usize,
+    /// The part of `busy` that more members would not relieve: the [excess](Load::excess) on the replicas of hot slots.
+    pub hot: usize,
     /// The minimum number of members required by the replica count and the zones.
     pub least: usize,
     /// Whether a member is down or data is moving. Both cause transient load.
     pub is_disturbed: bool,
     pub has_hints: bool,
+    /// Whether an operator has recently changed the layout.
+    pub is_paused: bool,
 }
 
 impl ClusterLoad {
     /// Returns the desired cluster size for this load. In one step, a cluster can at most double in size or shrink by
     /// one member.
     pub fn wanted(self) -> usize {
-        let ClusterLoad { members, busy, fill, least, is_disturbed, has_hints } = self;
-        let (load, fewer) = (busy.max(fill), members.saturating_sub(1));
-        let is_strained = busy > BUSY * members || fill > FULL * members;
-        if is_strained && !is_disturbed || fill > URGENT * members {
-            load.div_ceil(TARGET).min(2 * members)
-        } else if load < IDLE * fewer && fewer >= least && !is_disturbed && !has_hints {
+        let ClusterLoad { members, busy, fill, hot, least, is_disturbed, has_hints, is_paused } = self;
+        let (divisible, fewer) = (busy.saturating_sub(hot), members.saturating_sub(1));
+        let is_strained = divisible > BUSY * members || fill > FULL * members;
+        if is_paused {
+            members
+        } else if is_strained && !is_disturbed || fill > URGENT * members {
+            divisible.max(fill).div_ceil(TARGET).min(2 * members)
+        } else if busy.max(fill) < IDLE * fewer && fewer >= least && !is_disturbed && !has_hints {
             fewer
         } else {
             members
@@ -141,6 +130,12 @@ mod tests {
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 0) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 100, 90) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 91) }, 8),
+            (ClusterLoad { hot: 3 * 40, ..load(3, 100, 0) }, 3),
+            (ClusterLoad { hot: 3 * 40, ..load(3, 100, 81) }, 5),
+            (ClusterLoad { hot: 3 * 30, ..load(30, 90, 0) }, 44),
+            (ClusterLoad { hot: 3 * 40, ..load(7, 50, 0) }, 7),
+            (ClusterLoad { is_paused: true, ..load(5, 100, 91) }, 5),
+            (ClusterLoad { is_paused: true, ..load(5, 0, 0) }, 5),
         ] {
             assert_eq!(load.wanted(), wanted, "{load:?}");
         }

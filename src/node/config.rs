@@ -46,7 +46,8 @@ pub struct Config {
     pub join: Join,
     /// How long the load must stay high before the cluster raises its target size.
     pub grow_after: Duration,
-    /// How long the load must stay low before the cluster reduces its target size by one member.
+    /// How long the load must stay low before the cluster reduces its target size by one member. An operator's
+    /// change pauses scaling for twice as long.
     pub shrink_after: Duration,
     /// The number of replicas per key.
     pub n: u8,

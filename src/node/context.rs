@@ -11,6 +11,7 @@ use crate::base::time::{Duration, Instant, Now};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::disk::Disk;
+use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
 use crate::node::config::Config;
@@ -35,6 +36,7 @@ pub struct Shared {
     pub timers: Timers,
     pub ops: OpNumbers,
     pub clients: Foreground,
+    pub meter: LoadMeter,
     pub responses: Responses,
     pub arrivals: Arrivals,
     /// Messages from this node to itself. The queue is always empty between steps.
@@ -49,7 +51,7 @@ impl Shared {
         placement: Option<&'a Placement>,
         env: &'a mut Env,
     ) -> Context<'a> {
-        let Shared { config, identity, rng, timers, ops, clients, responses, arrivals, own } = self;
+        let Shared { config, identity, rng, timers, ops, clients, meter, responses, arrivals, own } = self;
         let (now, disk, out) = (env.now, &mut *env.disk, &mut *env.out);
         Context {
             config,
@@ -60,6 +62,7 @@ impl Shared {
             timers,
             ops,
             clients,
+            meter,
             responses,
             arrivals,
             own,
@@ -82,6 +85,7 @@ pub struct Context<'a> {
     pub ops: &'a mut OpNumbers,
     /// The latencies of the requests that this node coordinates.
     pub clients: &'a mut Foreground,
+    pub meter: &'a mut LoadMeter,
     /// Tracks each peer's response time and whether the peer has stopped responding.
     pub responses: &'a mut Responses,
     /// The writes that other nodes have forwarded to this node.

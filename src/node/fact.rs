@@ -40,6 +40,8 @@ facts! {
     SeriesBegun = "series_begun",
     /// A sweep completed: this node knows that every replica has every write from the older series.
     SweepEnded = "sweep_ended",
+    /// A sweep had been waiting for another day, so tombstones were piling up.
+    SweepOverdue = "sweep_overdue",
     /// A node removed the tombstone of a deleted key after a sweep.
     TombstoneRemoved = "tombstone_removed",
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
@@ -337,4 +339,8 @@ facts! {
     SpareJoined = "spare_joined",
     /// A member left the layout and became a spare again.
     SpareReleased = "spare_released",
+    /// A node saw the cluster grow after it had shrunk, or shrink after it had grown.
+    ResizeReversed = "resize_reversed",
+    /// A busy replica found that a single slot accounted for most of its requests.
+    SlotHot = "slot_hot",
 }

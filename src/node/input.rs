@@ -3,7 +3,7 @@
 use crate::base::id::{ClientTag, NodeId};
 use crate::base::time::Now;
 use crate::disk::{Disk, DiskError};
-use crate::member::load::Usage;
+use crate::member::meter::Usage;
 use crate::node::cluster::plan::Orders;
 use crate::node::message::Message;
 use crate::node::outbox::Outbox;

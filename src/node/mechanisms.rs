@@ -53,9 +53,7 @@ impl Mechanisms {
             ctx.fact(Fact::OutdatedRefused);
             return ctx.send(from, Message::Layouts(Box::new(placement.history().clone())));
         }
-        if message.is_response() {
-            ctx.responses.heard(from, sender.generation, ctx.now.mono);
-        }
+        observe(sender, &message, ctx);
         match message {
             Message::Forward { op, life, .. } if life != ctx.identity.generation => {
                 // An earlier life may already have coordinated this write. If the current life coordinated it too, one
@@ -105,7 +103,11 @@ impl Mechanisms {
             }
             Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
-            Message::Gossip(_) | Message::LayoutWanted | Message::Layouts(_) | Message::Decision(_) => {
+            Message::Gossip(_)
+            | Message::Notices(_)
+            | Message::LayoutWanted
+            | Message::Layouts(_)
+            | Message::Decision(_) => {
                 debug_assert!(false, "cluster messages must not reach the mechanisms");
             }
         }
@@ -159,6 +161,7 @@ impl Mechanisms {
 
     /// Coordinates a client's request.
     pub fn begin(&mut self, asker: Asker, request: Request, ctx: &mut Context) {
+        ctx.meter.slots.note(&request.key);
         let zone = ctx.zone().clone();
         self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
     }
@@ -227,6 +230,7 @@ impl Mechanisms {
         self.repair.table.advance(&mut self.replica, ctx);
         self.replica.request_jobs(ctx);
         self.replica.note_events(ctx);
+        ctx.meter.note_disk(self.replica.store.engine.is_writing_tables(), ctx.now.mono);
         Ok(())
     }
 
@@ -255,6 +259,15 @@ impl Mechanisms {
         hints.invariants()?;
         coordinator.invariants()?;
         holds(deadlines >= coordinator.len() + hints.open_ops(), "every operation has a deadline")
+    }
+}
+
+/// Records what a message reveals about its sender's health and about this node's load.
+fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
+    if message.is_response() {
+        ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);
+    } else if let Some(key) = message.for_quorum() {
+        ctx.meter.slots.note(key);
     }
 }
 

@@ -11,6 +11,7 @@ use crate::base::limits::{KEY_MAX, SIBLINGS_BYTES_MAX, VALUE_MAX};
 use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
 use crate::member::gossip::Gossip;
+use crate::member::notices::Notices;
 use crate::node::cluster::decision::Decision;
 use crate::node::listing::{KeyPage, ListRange};
 use crate::node::request::{Command, Outcome, Request};
@@ -114,6 +115,8 @@ pub enum Message {
     },
     /// "I am about to stop: do not forward any more writes to me."
     Stopping,
+    /// The hot slots and the pause that the scaling policy must take into account.
+    Notices(Notices),
 }
 
 /// The data that one node holds for a key.
@@ -141,11 +144,7 @@ impl Message {
     /// Returns the protocol version that introduced this kind of message, or `None` if all supported versions
     /// understand the message. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
-        match self {
-            Message::Forward { request, .. } => request.command.since(),
-            Message::Forwarded { outcome, .. } => outcome.as_ref()?.since(),
-            _ => None,
-        }
+        matches!(self, Message::Notices(_)).then_some(18)
     }
 
     /// Returns whether the message is a response to a request from its recipient.
@@ -176,6 +175,7 @@ impl Message {
     pub fn is_valid(&self) -> bool {
         match self {
             Message::Gossip(gossip) => gossip.is_valid(),
+            Message::Notices(notices) => notices.is_valid(),
             Message::Layouts(history) => history.is_valid(),
             Message::Decision(decision) => decision.is_valid(),
             Message::Forward { zone, request, .. } => zone.0.is_valid() && request_is_valid(request),

@@ -6,6 +6,7 @@ use core::fmt;
 use crate::base::id::{ClusterId, NodeId};
 use crate::base::rng::Stream;
 use crate::disk::DiskError;
+use crate::member::meter::LoadMeter;
 use crate::node::arrivals::Arrivals;
 use crate::node::cluster::Cluster;
 use crate::node::cluster::notes::Notes;
@@ -78,6 +79,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         rng,
         ops: OpNumbers::new(Stream::new(seed, "node.op", 0).next()),
         clients: Foreground::default(),
+        meter: LoadMeter::default(),
         responses: Responses::default(),
         arrivals: Arrivals::default(),
         own: VecDeque::new(),

@@ -134,8 +134,9 @@ impl Node {
                 self.follow(env, |shared, cluster, at, env| {
                     life::on_gossip(from, &gossip, shared, cluster, at, env)
                 });
-                self.cluster.note_version(sender);
+                self.cluster.after_gossip(sender, gossip.wants_reply, env.out);
             }
+            Message::Notices(notices) => self.cluster.scaling.hear(&notices, &self.shared.config, env),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),

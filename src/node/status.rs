@@ -8,10 +8,11 @@ use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Standing;
 use crate::member::load::Load;
+use crate::member::meter::Signals;
+use crate::node::cluster::force;
 use crate::node::cluster::plan::{self, Orders};
-use crate::node::cluster::{force, scaling};
 use crate::node::look::Look;
-use crate::node::repair::tombstones;
+use crate::node::repair::tombstones::{self, SweepWait};
 use crate::node::wire;
 use crate::ring::layout::{Layout, LayoutError};
 
@@ -38,6 +39,13 @@ pub struct Status {
     pub nodes_wanted: usize,
     /// The mean load across members.
     pub load: Load,
+    /// The signals behind this node's own load.
+    pub signals: Signals,
+    /// The slots that account for most of a busy replica's requests.
+    pub hot_slots: Vec<Slot>,
+    /// How long `nodes_wanted` will continue to ignore the load because an operator has changed the layout.
+    pub scaling_pause: Duration,
+    pub sweep_wait: SweepWait,
 }
 
 /// The state of one node, as seen by the reporting node.
@@ -133,6 +141,10 @@ impl Look<'_> {
             rebuilding: !self.is_complete(),
             nodes_wanted: cluster.nodes_wanted(),
             load: self.mean_load(),
+            signals: shared.meter.signals(),
+            hot_slots: cluster.scaling.hot_slots().collect(),
+            scaling_pause: cluster.scaling.pause_left(),
+            sweep_wait: at.repair.sweep.wait(),
         }
     }
 
@@ -156,7 +168,7 @@ impl Look<'_> {
 
     fn mean_load(self) -> Load {
         let Some(placement) = self.placement() else { return Load::default() };
-        let total = scaling::cluster_load(self.shared.identity.node, placement, self.cluster.view());
+        let total = self.cluster.scaling.load(self.shared.identity.node, placement, self.cluster.view());
         Load { busy: (total.busy / total.members) as u8, fill: (total.fill / total.members) as u8 }
     }
 

@@ -13,6 +13,7 @@ use crate::causal::dot::Actor;
 use crate::causal::siblings::Siblings;
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::member::gossip::{Card, Gossip, News, Standing};
+use crate::member::meter::LoadMeter;
 use crate::member::view::ClusterView;
 use crate::node::arrivals::Arrivals;
 use crate::node::config::Config;
@@ -83,6 +84,7 @@ impl Bench {
             timers: Timers::default(),
             ops: OpNumbers::new(1 << 20),
             clients: Foreground::default(),
+            meter: LoadMeter::default(),
             responses: Responses::default(),
             arrivals: Arrivals::default(),
             own: VecDeque::new(),

@@ -19,6 +19,7 @@ mod reads;
 mod rebuild;
 mod repair;
 mod retries;
+mod scaling;
 mod siblings;
 mod silence;
 mod stand_in;

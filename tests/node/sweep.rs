@@ -134,3 +134,25 @@ fn an_old_copy_of_a_disk_does_not_resurrect_a_deleted_value() {
     assert_eq!((storing(&mut table, "key"), table.get(3, "key").0), (vec![], vec![]));
     assert!(table.count(Fact::SweptReturned) > 0);
 }
+
+#[test]
+fn a_sweep_that_waits_for_a_day_is_overdue_until_it_completes() {
+    let mut table = table();
+    let skip = |table: &mut Table, hours: u64| {
+        table.now += Duration::from_secs(hours * 3600);
+        table.advance(Duration::from_secs(30));
+        let wait = table.nodes[&1].look().status().sweep_wait;
+        (wait.span.as_millis() / 3_600_000, wait.warnings, table.count(Fact::SweepOverdue))
+    };
+    assert_eq!(skip(&mut table, 0), (0, 0, 0));
+    let config = table.crash(3);
+    assert_eq!(skip(&mut table, 25), (0, 0, 0), "there is nothing to sweep");
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    assert_eq!(
+        [0, 23, 1, 1].map(|hours| skip(&mut table, hours)),
+        [(0, 0, 0), (23, 0, 0), (24, 1, 2), (25, 1, 2)]
+    );
+    table.boot(config).expect("the node restarts");
+    assert_eq!(skip(&mut table, 0), (0, 0, 2));
+}

@@ -177,6 +177,34 @@ fn backups_succeed_while_the_node_replaces_its_files() {
 }
 
 #[test]
+fn a_backup_from_another_layout_or_from_a_running_change_can_be_refused() {
+    let scratch = Scratch::new();
+    let mut nodes = three(&scratch);
+    let [settled, changing] = ["settled", "changing"].map(|name| scratch.0.join(name));
+    let layout = |report: serde_json::Value| (report["layout"].as_u64(), report["changing"].as_bool());
+    assert_eq!(layout(back_up(&nodes[0], &settled)), (Some(1), Some(false)));
+    // The change cannot finish, because the node that is down has slots to fetch.
+    nodes[2].kill();
+    nodes[0].connect().insist(&["KV.CLUSTER", "REPLICAS", "2"]);
+    eventually("the decision", || (nodes[0].info("layout") == 2).then_some(()));
+    assert_eq!(layout(back_up(&nodes[0], &changing)), (Some(2), Some(true)));
+
+    nodes[0].kill();
+    fs::remove_dir_all(nodes[0].data()).expect("it exists");
+    let config = nodes[0].folder.join("node.toml");
+    let restore =
+        |backup, layout| run(&["restore", text(backup), "--config", text(&config), "--layout", layout]);
+    for (backup, why) in [(&settled, "under layout 1, not 2"), (&changing, "while data was moving")] {
+        let output = restore(backup, "2");
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(why),
+            "{output:?}"
+        );
+    }
+    assert!(restore(&settled, "1").status.success());
+}
+
+#[test]
 fn a_node_can_be_restored_only_from_its_own_backup() {
     let scratch = Scratch::new();
     let ports = free_ports(4);

@@ -137,6 +137,52 @@ fn acknowledged_writes_survive_membership_changes_and_disk_loss() {
     }
 }
 
+/// A member is removed while another is down. The second member has slots to fetch, so the change keeps running until
+/// the test aborts it, however fast the machine is.
+#[test]
+fn acknowledged_writes_survive_the_abort_of_a_running_change() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut nodes = nodes(&scratch, 4);
+    nodes.iter_mut().for_each(Node::start);
+    nodes.iter().for_each(|node| await_settled(node, 4));
+    let (layout, mut client) = (nodes[0].info("layout"), nodes[0].connect());
+    let stop = Arc::new(AtomicBool::new(false));
+    let writer = write_on(&nodes, stop.clone());
+    let mut written = Vec::new();
+    let mut write = |phase: &str| {
+        for key in (0..15).map(|number| format!("{phase}-{number}")) {
+            assert_eq!(client.insist(&["SET", &key, &key]), Value::from("OK"));
+            written.push((key.clone(), key));
+        }
+    };
+    let order = |command: &[&str], version: u64| {
+        nodes[0].connect().insist(command);
+        eventually("the decision", || (nodes[0].info("layout") == version).then_some(()));
+    };
+    write("before");
+    nodes[3].signal("-KILL");
+    order(&["KV.CLUSTER", "REMOVE", &nodes[1].peer.to_string()], layout + 1);
+    write("during");
+    let status = cluster(&nodes[0], "status");
+    assert!(status.contains("changing: data is moving") && status.contains("scaling is paused"), "{status}");
+    order(&["KV.CLUSTER", "ABORT"], layout + 2);
+    write("after");
+    nodes[3].kill();
+    nodes[3].start();
+    nodes.iter().for_each(|node| await_settled(node, 4));
+    assert_eq!(nodes[3].info("layout"), layout + 2);
+    eventually("news of the pause", || (nodes[3].info("scaling_paused_seconds") > 1500).then_some(()));
+
+    stop.store(true, Ordering::Relaxed);
+    let load = writer.join().expect("the writer finishes");
+    assert!(!load.is_empty());
+    written.extend(load.iter().map(|number| (format!("load-{number}"), number.to_string())));
+    let mut reader = nodes[1].connect();
+    for (key, value) in written {
+        assert_eq!(reader.insist(&["GET", &key]), Value::from(value.as_str()), "{key}");
+    }
+}
+
 /// Returns the number of rounds for a test: `KVNODE_ROUNDS` if set, otherwise `default`.
 pub fn rounds(default: usize) -> usize {
     std::env::var("KVNODE_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(default)

@@ -79,6 +79,9 @@ def provoke_frames(program, nodes):
         until("writes", lambda: node.ask(*(f"SET key{number} value" for number in range(500))))
     nodes[3].start(program)
     settle(nodes)
+    # An operator's change pauses scaling, which the nodes tell each other.
+    nodes[0].ask("KV.CLUSTER REPLICAS 4")
+    until("the pause", lambda: nodes[1].status()["scaling_paused_seconds"])
 
 
 def samples():

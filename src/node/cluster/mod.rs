@@ -25,6 +25,7 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::disk::{Disk, DiskError};
 use crate::member::gossip::{Card, Gossip, Join, Standing};
+use crate::member::meter::LoadMeter;
 use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
 use crate::node::cluster::decision::{Decision, DecisionStep};
@@ -69,7 +70,7 @@ pub struct Cluster {
     ignored: LayoutId,
     proposer: Proposer,
     orders: Orders,
-    scaling: Scaling,
+    pub scaling: Scaling,
     /// The descriptions of new or restarted members, held until they are written to disk.
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
@@ -233,9 +234,12 @@ impl Cluster {
         }
     }
 
-    /// Records the build version of a gossip message's sender.
-    pub fn note_version(&mut self, from: Sender) {
+    /// Records the build version of a gossip message's sender, and adds this node's notices to the reply.
+    pub fn after_gossip(&mut self, from: Sender, wants_reply: bool, out: &mut Outbox) {
         self.view.note_version(from.node, from.version);
+        if wants_reply && let Some(message) = self.scaling.tell(Some(from.version)) {
+            out.sends.push(Send { to: Target::Node(from.node), message });
+        }
     }
 
     /// Returns whether a frame comes from a stale generation of its sender.
@@ -397,7 +401,9 @@ impl Cluster {
             self.layout_heard = placement.id();
         }
         self.view.expect(placement.history().nodes().into_iter());
+        let pending = self.orders.clone();
         self.orders.forget_done(&placement);
+        self.scaling.is_overruled |= self.orders != pending;
         // A joining node is usually discovered before it becomes a member, so its description has not yet been
         // persisted.
         let is_new = |node| self.placement.as_ref().is_some_and(|before| before.member(node).is_none());
@@ -452,6 +458,7 @@ impl Cluster {
         // An order that sets N to its current value must not linger, because it would undo a later change.
         let current = self.placement.as_ref().map(|placement| placement.layout().n);
         self.orders.n.take_if(|n| Some(*n) == current);
+        self.scaling.is_overruled |= self.has_orders();
     }
 
     /// Returns whether this node has orders that are still awaiting the members' decision.
@@ -475,9 +482,9 @@ impl Cluster {
     }
 
     /// Measures the load and determines the target cluster size.
-    pub fn weigh_load(&mut self, me: NodeId, config: &Config, env: &Env) {
+    pub fn weigh_load(&mut self, me: NodeId, meter: &mut LoadMeter, config: &Config, env: &mut Env) {
         if let Some(placement) = &self.placement {
-            self.scaling.round(me, placement, &mut self.view, config, env);
+            self.scaling.round(me, placement, &mut self.view, meter, config, env);
         }
     }
 
@@ -501,10 +508,8 @@ impl Cluster {
         let (me, is_automatic) = (identity.node, config.join != Join::Manual);
         self.orders.updates =
             self.orders.updates && !plan::changed(me, placement.layout(), &self.view).is_empty();
-        let is_first =
-            placement.layout().nodes().find(|&node| node == me || self.view.usable(node)) == Some(me);
-        let scales = is_automatic && is_first && !placement.history().is_changing();
-        let mut orders = if scales { self.scaling.orders(placement, &self.view) } else { Orders::default() };
+        let mut orders =
+            if is_automatic { self.scaling.due(me, placement, &self.view) } else { Orders::default() };
         orders.add(self.orders.clone());
         match plan::next(me, placement, &orders, is_automatic, &self.view, is_silent) {
             Some(Ok(next)) => self.proposer.propose(identity.node, placement.layout(), next),

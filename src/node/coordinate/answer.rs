@@ -32,6 +32,9 @@ impl Asker {
 
 /// Sends the outcome of a request. Must be called exactly once per request.
 pub fn answer(asker: Asker, outcome: Outcome, ctx: &mut Context) {
+    if matches!(outcome, Outcome::Rejected(Rejection::Overloaded)) {
+        ctx.meter.note_refusal();
+    }
     match asker {
         Asker::Peer { node, op } => {
             ctx.arrivals.answered(node, op, &outcome);

@@ -38,6 +38,9 @@ use crate::repair::exchange::{self, Exchange};
 use crate::ring::placement::Placement;
 use crate::storage::{Engine, Position};
 
+/// How long a sweep may wait before the node warns about it.
+const PATIENCE: Duration = Duration::from_secs(24 * 3600);
+
 #[derive(Clone, Debug, Hash)]
 pub struct Sweep {
     progress: SweepProgress,
@@ -52,6 +55,17 @@ pub struct Sweep {
     removes: u32,
     /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
+    /// The last time at which a sweep completed or none was in progress.
+    waits_since: Instant,
+    wait: SweepWait,
+}
+
+/// How long the sweep in progress has been waiting, as of the last round.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct SweepWait {
+    pub span: Duration,
+    /// The number of warnings so far. The sweep is overdue if there has been one.
+    pub warnings: u64,
 }
 
 /// The comparison of this node's data with that of the other replicas.
@@ -80,7 +94,13 @@ impl Sweep {
             recorded: None,
             removes: 0,
             next: None,
+            waits_since: now,
+            wait: SweepWait::default(),
         }
+    }
+
+    pub fn wait(&self) -> SweepWait {
+        self.wait
     }
 
     /// Returns this node's sweep progress.
@@ -126,6 +146,7 @@ impl Sweep {
         if ctx.config.sweep_every == Duration::ZERO {
             return;
         }
+        self.note_wait(ctx);
         let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
             return;
         };
@@ -141,8 +162,22 @@ impl Sweep {
         }
         if least.known > self.removes {
             (self.removes, self.next) = (least.known, Some(Vec::new()));
+            self.waits_since = ctx.now.mono;
         }
         self.remove(replica, ctx);
+    }
+
+    /// Measures how long the sweep has been waiting, and warns once a day.
+    fn note_wait(&mut self, ctx: &mut Context) {
+        if self.removes >= ctx.identity.series || ctx.placement.is_none() {
+            self.waits_since = ctx.now.mono;
+        }
+        // Even a healthy node may take `sweep_every` to follow into a new series.
+        let patience = PATIENCE.max(ctx.config.sweep_every.saturating_mul(2));
+        let span = ctx.now.mono.since(self.waits_since);
+        let wait = SweepWait { span, warnings: span.0 / patience.0 };
+        ctx.out.facts.extend((wait.warnings > self.wait.warnings).then_some(Fact::SweepOverdue));
+        self.wait = wait;
     }
 
     /// Handles a layout change. A new floor that has not yet taken effect is discarded, because it was computed for

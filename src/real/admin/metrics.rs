@@ -5,7 +5,7 @@ use std::string::String;
 
 use crate::base::limits::SLOTS;
 use crate::node::fact::Fact;
-use crate::node::status::Reachability;
+use crate::node::status::{Reachability, Status};
 use crate::real::admin::request::Response;
 use crate::real::admin::snapshot::Snapshot;
 use crate::real::host::histogram::{Histogram, bounds};
@@ -14,6 +14,7 @@ use crate::real::host::info::KINDS;
 pub fn response(now: &Snapshot) -> Response {
     let mut out = Metrics(String::new());
     state(&mut out, now);
+    load(&mut out, &now.report.status);
     storage(&mut out, now);
     work(&mut out, now);
     Response { status: "200 OK", kind: "text/plain; version=0.0.4; charset=utf-8", body: out.0 }
@@ -113,6 +114,30 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The number of slots with too few nodes for the default consistency level.",
         unserved,
     );
+    let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
+    out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
+    let wait = status.sweep_wait;
+    out.gauge(
+        "sweep_wait_seconds",
+        "How long the sweep of deleted keys has waited.",
+        wait.span.as_millis() / 1000,
+    );
+    out.gauge("sweep_overdue", "Whether the sweep has waited for too long.", u8::from(wait.warnings > 0));
+    out.gauge("hints", "The number of writes that this node is holding for other nodes.", status.hints);
+    let hints = status.members.iter().map(|member| (member.node, member.hints));
+    out.gauges(
+        "target_hints",
+        "The number of writes that this node is holding for each node.",
+        "target",
+        hints,
+    );
+    let rebuilding = u8::from(status.rebuilding);
+    out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
+    out.gauge("clients", "The number of client connections.", now.clients);
+}
+
+/// Writes the metrics for the desired cluster size and the load behind it.
+fn load(out: &mut Metrics, status: &Status) {
     out.gauge("nodes_wanted", "The recommended cluster size for the current load.", status.nodes_wanted);
     let ratio = |percent: u8| f64::from(percent) / 100.0;
     out.gauge(
@@ -125,19 +150,18 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The mean utilisation of the members' file systems.",
         ratio(status.load.fill),
     );
-    let age = report.repair_age.map_or(f64::NAN, |age| age.as_millis() as f64 / 1000.0);
-    out.gauge("repair_age_seconds", "The time since the last full comparison with all other replicas.", age);
-    out.gauge("hints", "The number of writes that this node is holding for other nodes.", status.hints);
-    let hints = status.members.iter().map(|member| (member.node, member.hints));
-    out.gauges(
-        "target_hints",
-        "The number of writes that this node is holding for each node.",
-        "target",
-        hints,
+    out.describe("busy_ratio", "gauge", "The fraction of time that this node is busy, by signal.");
+    let own = status.signals;
+    for (signal, percent) in [("thread", own.thread), ("disk", own.disk), ("refusing", own.refusing)] {
+        out.value("busy_ratio", &std::format!("{{signal=\"{signal}\"}}"), ratio(percent));
+    }
+    out.gauge(
+        "hot_slots",
+        "The number of slots that dominate a busy replica's load.",
+        status.hot_slots.len(),
     );
-    let rebuilding = u8::from(status.rebuilding);
-    out.gauge("rebuilding", "Whether the node is fetching lost data from other nodes.", rebuilding);
-    out.gauge("clients", "The number of client connections.", now.clients);
+    let pause = status.scaling_pause.as_millis() / 1000;
+    out.gauge("scaling_paused_seconds", "The rest of the pause that follows an operator's change.", pause);
 }
 
 /// Writes the metrics for the node's use of disk and memory.

@@ -91,10 +91,14 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "rebuilding": status.rebuilding,
         "pending": look.has_orders(),
         "nodes_wanted": status.nodes_wanted,
+        "hot_slots": status.hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),
+        "scaling_paused_seconds": status.scaling_pause.as_millis() / 1000,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
         "missing_majority": names(&look.missing_majority()),
         "changed_members": names(&look.changed_members()),
         "sweep_waits_for": names(&look.sweep_waits_for()),
+        "sweep_wait_seconds": status.sweep_wait.span.as_millis() / 1000,
+        "sweep_overdue": status.sweep_wait.warnings > 0,
     })
 }
 

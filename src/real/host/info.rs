@@ -134,6 +134,9 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "open_ops", status.open_ops);
     line(&mut out, "damaged_tables", status.damaged_tables);
     line(&mut out, "rebuilding", u8::from(status.rebuilding));
+    line(&mut out, "thread_busy_percent", status.signals.thread);
+    line(&mut out, "disk_busy_percent", status.signals.disk);
+    line(&mut out, "refusing_percent", status.signals.refusing);
     section(&mut out, "Cluster");
     line(&mut out, "layout", status.layout);
     line(&mut out, "members_up", in_state(Reachability::Up));
@@ -143,6 +146,10 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "nodes_wanted", status.nodes_wanted);
     line(&mut out, "mean_busy_percent", status.load.busy);
     line(&mut out, "mean_disk_percent", status.load.fill);
+    let hot: Vec<String> = status.hot_slots.iter().map(|slot| slot.0.to_string()).collect();
+    line(&mut out, "hot_slots", hot.join(","));
+    line(&mut out, "scaling_paused_seconds", status.scaling_pause.as_millis() / 1000);
+    line(&mut out, "sweep_wait_seconds", status.sweep_wait.span.as_millis() / 1000);
     for (number, member) in status.members.iter().enumerate() {
         let (state, slots) = (member.state.name(), member.slots.unwrap_or(0));
         let _infallible = write!(out, "member{number}:id={},address={}", member.node, member.address);
@@ -186,7 +193,7 @@ fn line(out: &mut String, key: &str, value: impl core::fmt::Display) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::id::{Address, Generation, NodeId, Zone};
+    use crate::base::id::{Address, Generation, NodeId, Slot, Zone};
     use crate::node::request::Found;
     use crate::node::status::MemberStatus;
 
@@ -218,6 +225,10 @@ mod tests {
             rebuilding: true,
             nodes_wanted: 6,
             load: Default::default(),
+            signals: Default::default(),
+            hot_slots: [Slot(5), Slot(9)].into(),
+            scaling_pause: Duration::ZERO,
+            sweep_wait: Default::default(),
         };
         let mut counters = Counters::default();
         counters.fact(Fact::ReadRepaired);
@@ -242,6 +253,7 @@ mod tests {
             "damaged_tables:3",
             "rebuilding:1",
             "nodes_wanted:6",
+            "hot_slots:5,9",
             "members_down:1",
             "member1:id=n2,address=a:1,zone=z,state=down,slots=7",
             "uptime_in_seconds:7",

@@ -1,11 +1,15 @@
 //! Log messages for facts that an operator should know about.
 
+use std::string::ToString;
+use std::vec::Vec;
+
 use tracing::{info, warn};
 
 use crate::node::fact::Fact;
+use crate::node::look::Look;
 
 /// Logs the notable facts from one step. `generation` is the node's generation number after the step.
-pub fn log(facts: &[Fact], generation: u32) {
+pub fn log(facts: &[Fact], generation: u32, look: Look) {
     let dropped = facts.iter().filter(|&&fact| fact == Fact::MisfitDropped).count();
     if dropped > 0 {
         warn!(
@@ -28,6 +32,14 @@ pub fn log(facts: &[Fact], generation: u32) {
             Fact::SpareReleased => {
                 info!("this node is a spare again and will delete its data after handing it over");
             }
+            Fact::SlotHot => warn!(
+                slots = ?look.status().hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),
+                "one slot accounts for most of this node's load; more members will not help: spread it over more keys"
+            ),
+            Fact::SweepOverdue => warn!(
+                waits_for = %look.sweep_waits_for().iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
+                "deleted keys have not been swept for a day or more: see `kvnode cluster status`"
+            ),
             Fact::GenerationRaised if !facts.contains(&Fact::ClusterYielded) => info!(
                 generation,
                 "the data directory is new or outdated: rebuilding this node's data from its peers"

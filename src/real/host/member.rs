@@ -89,7 +89,7 @@ impl Member {
             counters: Counters::default(),
             callers: Callers::default(),
             founding: None,
-            gauges: Gauges::spawn(config.data.clone(), &seat.runtime)?,
+            gauges: Gauges::spawn(config.data.clone(), seat.idle.clone())?,
             forwards_ended: None,
         };
         Ok(Member { node: sender.node, inbox, owner })

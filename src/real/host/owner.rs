@@ -180,7 +180,8 @@ impl Owner {
     /// Passes a connection's requests to the node, one request per step. The outcomes that are ready after the last
     /// step are sent back together.
     fn begin(&mut self, Batch { requests, replies }: Batch) -> Option<Ended> {
-        let (now, usage) = (self.clock.now(), self.gauges.read());
+        let now = self.clock.now();
+        let usage = self.gauges.read(now.mono, self.outlet.refused());
         let tags = self.callers.enter(requests.iter().map(|asked| asked.origin).collect(), replies, now.mono);
         for (tag, Asked { request, wants_context, .. }) in tags.zip(requests) {
             let mut env = Env { is_followed: true, usage, ..Env::new(now, &mut self.disk, &mut self.out) };
@@ -270,7 +271,7 @@ impl Owner {
 
     fn step_as(&mut self, input: Input, is_followed: bool) -> Option<Ended> {
         let mut env = Env { is_followed, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
-        env.usage = self.gauges.read();
+        env.usage = self.gauges.read(env.now.mono, self.outlet.refused());
         self.node.step(input, &mut env);
         self.drain()
     }
@@ -316,7 +317,7 @@ impl Owner {
                 false => self.counters.frames_dropped += 1,
             }
         }
-        journal::log(&self.out.facts, sender.generation.count);
+        journal::log(&self.out.facts, sender.generation.count, self.node.look());
         let adopted = self.out.facts.contains(&Fact::LayoutAdopted);
         self.out.facts.drain(..).for_each(|fact| self.counters.fact(fact));
         if adopted {

@@ -8,9 +8,10 @@
 use std::boxed::Box;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread::{self, Thread};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -28,23 +29,55 @@ type Errand = Box<dyn FnOnce() + Send>;
 #[derive(Clone, Debug)]
 pub struct Seat {
     pub runtime: Handle,
+    pub idle: Arc<Idle>,
     errands: UnboundedSender<Errand>,
+}
+
+/// The time in which no thread has run the tasks, because the runtime was waiting for events or for an errand. Tokio's
+/// own busy time is of no use here: it omits all work that is followed by an errand instead of a wait for events.
+#[derive(Debug, Default)]
+pub struct Idle {
+    since: Mutex<Option<Instant>>,
+    nanos: AtomicU64,
+}
+
+impl Idle {
+    /// Returns the total length of the idle periods that have ended.
+    pub fn total(&self) -> Duration {
+        Duration::from_nanos(self.nanos.load(Ordering::Relaxed))
+    }
+
+    fn begin(&self) {
+        self.since.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(Instant::now);
+    }
+
+    fn end(&self) {
+        if let Some(since) = self.since.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            self.nanos.fetch_add(since.elapsed().as_nanos() as u64, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Seat {
     /// Creates a runtime and starts its threads.
     pub fn spawn() -> io::Result<Seat> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let idle = Arc::new(Idle::default());
+        let (parked, unparked) = (idle.clone(), idle.clone());
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .on_thread_park(move || parked.begin())
+            .on_thread_unpark(move || unparked.end())
+            .build()?;
         let (errands, queued) = unbounded_channel();
-        let seat = Seat { runtime: runtime.handle().clone(), errands };
+        let seat = Seat { runtime: runtime.handle().clone(), idle: idle.clone(), errands };
         let (report, started) = mpsc::channel();
         thread_named("member").spawn(move || {
             let (is_away, watched) = watch::channel(false);
             thread::scope(|scope| {
-                match thread_named("deputy").spawn_scoped(scope, || stand_by(&runtime, watched)) {
+                match thread_named("deputy").spawn_scoped(scope, || stand_by(&runtime, &idle, watched)) {
                     Ok(deputy) => {
                         drop(report);
-                        drive(&runtime, queued, is_away, deputy.thread());
+                        drive(&runtime, &idle, queued, is_away, deputy.thread());
                     }
                     Err(error) => drop(report.send(error)),
                 }
@@ -69,17 +102,20 @@ fn thread_named(name: &str) -> thread::Builder {
 /// The member thread: drives the runtime, and leaves it for each errand.
 fn drive(
     runtime: &Runtime,
+    idle: &Idle,
     mut errands: UnboundedReceiver<Errand>,
     is_away: watch::Sender<bool>,
     deputy: &Thread,
 ) {
     while let Some(errand) = runtime.block_on(errands.recv()) {
+        idle.begin();
         is_away.send_replace(true);
         // `unpark` is cheap if errands are frequent, because the deputy is then asleep rather than parked.
         deputy.unpark();
         if catch_unwind(AssertUnwindSafe(errand)).is_err() {
             break;
         }
+        idle.end();
         is_away.send_replace(false);
     }
     drop(is_away);
@@ -87,7 +123,7 @@ fn drive(
 }
 
 /// The deputy thread: drives the runtime during slow errands. Returns once the member thread has stopped driving.
-fn stand_by(runtime: &Runtime, mut is_away: watch::Receiver<bool>) {
+fn stand_by(runtime: &Runtime, idle: &Idle, mut is_away: watch::Receiver<bool>) {
     loop {
         // A task that ran on this thread may have consumed the wake-up, so the deputy checks before it parks.
         if is_away.has_changed().is_ok_and(|has_changed| !has_changed) && !*is_away.borrow() {
@@ -96,7 +132,10 @@ fn stand_by(runtime: &Runtime, mut is_away: watch::Receiver<bool>) {
         let was_away = *is_away.borrow_and_update();
         thread::sleep(PATIENCE);
         match is_away.has_changed() {
-            Ok(false) if was_away => drop(runtime.block_on(is_away.changed())),
+            Ok(false) if was_away => {
+                idle.end();
+                drop(runtime.block_on(is_away.changed()));
+            }
             Ok(_) => {}
             Err(_) => return,
         }
@@ -131,6 +170,22 @@ mod tests {
                 assert!(since.elapsed() < LONG, "the member thread never returns");
             }
         }
+    }
+
+    #[test]
+    fn work_before_an_errand_counts_as_busy_and_the_errand_itself_as_idle() {
+        const SPAN: Duration = Duration::from_millis(50);
+        let (began, seat) = (Instant::now(), Seat::spawn().expect("two threads"));
+        let (own, (end, ended)) = (seat.clone(), mpsc::channel());
+        seat.runtime.spawn(async move {
+            thread::sleep(SPAN);
+            own.run_errand(|| thread::sleep(2 * SPAN));
+            own.run_errand(move || end.send(()).unwrap_or(()));
+        });
+        ended.recv_timeout(LONG).expect("both errands run");
+        assert!(driver(&seat).is_some());
+        let (idle, all) = (seat.idle.total(), began.elapsed());
+        assert!(idle >= SPAN && all - idle >= SPAN, "idle for {idle:?} of {all:?}");
     }
 
     #[test]

@@ -6,23 +6,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::{thread, time};
 
-use tokio::runtime::{Handle, RuntimeMetrics};
-
-use crate::base::time::Duration;
-use crate::member::load::Usage;
+use crate::base::time::{Duration, Instant};
+use crate::member::meter::Usage;
+use crate::real::host::seat::Idle;
 
 const FILL_EVERY: time::Duration = time::Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Gauges {
-    runtime: RuntimeMetrics,
+    idle: Arc<Idle>,
+    /// The idle time from before the measurement began.
+    idle_before: time::Duration,
     fill: Arc<AtomicU8>,
 }
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
-    pub fn spawn(folder: PathBuf, runtime: &Handle) -> io::Result<Gauges> {
-        let gauges = Gauges { runtime: runtime.metrics(), fill: Arc::default() };
+    pub fn spawn(folder: PathBuf, idle: Arc<Idle>) -> io::Result<Gauges> {
+        let gauges = Gauges { idle_before: idle.total(), idle, fill: Arc::default() };
         let shared = Arc::downgrade(&gauges.fill);
         thread::Builder::new().name("fill".into()).spawn(move || {
             while let Some(percent) = shared.upgrade() {
@@ -33,9 +34,11 @@ impl Gauges {
         Ok(gauges)
     }
 
-    pub fn read(&self) -> Usage {
-        let worked = Duration(self.runtime.worker_total_busy_duration(0).as_nanos() as u64);
-        Usage { worked, fill: self.fill.load(Ordering::Relaxed) }
+    /// Returns the usage up to `now`, given the total numbers of refused requests and frames.
+    pub fn read(&self, now: Instant, (requests, frames): (u64, u64)) -> Usage {
+        let idle = self.idle.total().saturating_sub(self.idle_before);
+        let worked = Duration(now.0.saturating_sub(idle.as_nanos() as u64));
+        Usage { worked, refused: requests + frames, fill: self.fill.load(Ordering::Relaxed) }
     }
 }
 

@@ -23,6 +23,7 @@ use rand::rngs::SysRng;
 use serde_json::json;
 
 use crate::disk::{Disk, FileKind, FileName};
+use crate::node::cluster::notes::Notes;
 use crate::node::identity;
 use crate::node::open::OpenError;
 use crate::real::host::backup::Moment;
@@ -68,10 +69,37 @@ pub fn report(target: &Path, as_json: bool) -> io::Result<String> {
         found.extend(look(&member, false)?.files);
     }
     let (files, bytes) = (found.len(), found.iter().map(|(_, bytes)| bytes).sum::<u64>());
-    Ok(match as_json {
-        true => json!({ "folder": target, "files": files, "bytes": bytes, "verified": true }).to_string(),
-        false => format!("{}: {files} files, {bytes} bytes, verified", target.display()),
-    })
+    let (layout, is_changing) = layout_of(target)?;
+    if as_json {
+        let report = json!({
+            "folder": target, "files": files, "bytes": bytes, "verified": true,
+            "layout": layout, "changing": is_changing,
+        });
+        return Ok(report.to_string());
+    }
+    let advice = match is_changing {
+        true => {
+            "WARNING: data was moving between nodes, so do not use this backup to restore a whole cluster"
+                .into()
+        }
+        false => {
+            format!("To restore a whole cluster, pass `--layout {layout}` to `kvnode restore` on every node")
+        }
+    };
+    Ok(format!("{}: {files} files, {bytes} bytes, verified, layout {layout}\n{advice}.", target.display()))
+}
+
+/// Returns the version of the newest layout in a copy (zero if there is none), and whether any member of the copy still
+/// used an older one.
+pub fn layout_of(copy: &Path) -> io::Result<(u32, bool)> {
+    let (mut newest, mut oldest) = (0, u32::MAX);
+    for member in folder::of_members(copy) {
+        let notes = Notes::open(&mut ReadOnly::new(&member))
+            .map_err(|cause| error(ErrorKind::Other, &member, cause))?;
+        let versions = notes.and_then(|notes| notes.history).map_or((0, 0), |history| history.versions());
+        (newest, oldest) = (newest.max(versions.0), oldest.min(versions.1));
+    }
+    Ok((newest, oldest < newest))
 }
 
 /// Inspects a directory. If `verify` is true, reads and checks every byte.

@@ -140,7 +140,7 @@ fn status(reply: &Value) -> String {
             "the `strong` setting on {node} differs from this list and is ignored; update the setting"
         );
     }
-    let _infallible = writeln!(out, "members recommended for the current load: {}", number("nodes_wanted"));
+    out += &scaling(reply);
     let age = reply["repair_age_seconds"].as_u64().map(|age| format!("{} ago", span(age)));
     let age = age.unwrap_or_else(|| "none since this node started or the layout changed".into());
     let _infallible = writeln!(out, "last complete comparison with the other replicas: {age}");
@@ -149,9 +149,7 @@ fn status(reply: &Value) -> String {
             writeln!(out, "writes held on this node for {}: {}", text(&member["node"]), member["hints"]);
     }
     out += &doubts(members);
-    if let Some(nodes) = spaced(&reply["sweep_waits_for"]) {
-        let _infallible = writeln!(out, "the sweep of deleted keys is waiting for {nodes}");
-    }
+    out += &sweep(reply);
     if number("slots_short") > 0 {
         let _infallible =
             writeln!(out, "{} of 16384 slots have an unresponsive replica", number("slots_short"));
@@ -171,6 +169,35 @@ fn status(reply: &Value) -> String {
             "\nToo few members are up to agree on a change. Restart the missing nodes.\n\
              If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
              (--plan shows how many slots this affects):\n    kvnode cluster force {missing}"
+        );
+    }
+    out
+}
+
+/// Describes the desired cluster size and anything that keeps it from following the load.
+fn scaling(reply: &Value) -> String {
+    let mut out = format!("members recommended for the current load: {}\n", reply["nodes_wanted"]);
+    if let Some(left) = reply["scaling_paused_seconds"].as_u64().filter(|&left| left > 0) {
+        out += &format!("scaling is paused for another {} after an operator's change\n", span(left));
+    }
+    if let Some(slots) = spaced(&reply["hot_slots"]) {
+        out += &format!(
+            "hot slots: {slots} (more members will not help; `CLUSTER KEYSLOT key` shows the slot of a key)\n"
+        );
+    }
+    out
+}
+
+/// Describes what the sweep of deleted keys is waiting for.
+fn sweep(reply: &Value) -> String {
+    let nodes = spaced(&reply["sweep_waits_for"]);
+    let mut out =
+        nodes.map(|nodes| format!("the sweep of deleted keys is waiting for {nodes}\n")).unwrap_or_default();
+    if reply["sweep_overdue"] == true {
+        let hours = reply["sweep_wait_seconds"].as_u64().unwrap_or(0) / 3600;
+        out += &format!(
+            "WARNING: the sweep has been waiting for {hours} hours, and deleted keys take up space until it \
+             completes. Restart or remove any member that is down.\n"
         );
     }
     out
@@ -248,4 +275,26 @@ fn plan(reply: &Value) -> String {
         out += &format!("\nWARNING: {lost} slots have no responsive replica. All their keys will be lost.");
     }
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_mentions_hot_slots_a_pause_and_an_overdue_sweep_only_if_there_are_any() {
+        let calm = serde_json::json!({ "layout": 2, "hot_slots": [], "scaling_paused_seconds": 0 });
+        let troubled = serde_json::json!({
+            "layout": 2, "hot_slots": [5, 9], "scaling_paused_seconds": 600,
+            "sweep_waits_for": ["n3"], "sweep_wait_seconds": 90_000, "sweep_overdue": true,
+        });
+        for part in ["hot slots", "paused", "sweep"] {
+            assert!(!status(&calm).contains(part), "{part}");
+        }
+        for part in
+            ["hot slots: 5 9", "another 10 min", "for n3\nWARNING: the sweep has been waiting for 25 hours"]
+        {
+            assert!(status(&troubled).contains(part), "{part}");
+        }
+    }
 }

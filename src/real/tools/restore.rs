@@ -14,12 +14,14 @@ use crate::real::config::NodeConfig;
 use crate::real::host::advice::OTHER_VERSION;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
-use crate::real::tools::backup::{error, files, link, path_of, report, sync_folder, verify, write};
+use crate::real::tools::backup::{
+    error, files, layout_of, link, path_of, report, sync_folder, verify, write,
+};
 use crate::real::tools::data::ReadOnly;
 
 /// Copies `backup` to the data directory specified in `config` and verifies the copy. The directory must be empty.
-/// Returns the text to print.
-pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<String> {
+/// If `layout` is set, the backup must have been taken under that layout alone. Returns the text to print.
+pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: bool) -> io::Result<String> {
     let members = folder::of_members(backup);
     if members.len() > config.members.into() {
         let what =
@@ -30,6 +32,7 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
     // The directory locks are held until the restore has finished.
     let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
     let _locks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
+    layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
     for (backup, target) in targets() {
         copy(backup, target, |file| file.kind != FileKind::Identity)?;
@@ -41,6 +44,20 @@ pub fn run(backup: &Path, config: &NodeConfig, as_json: bool) -> io::Result<Stri
         copy(backup, target, |file| file.kind == FileKind::Identity)?;
     }
     report(&config.data, as_json)
+}
+
+/// If a slot moved between two nodes' backups, each backup may lack the slot's data.
+fn check_layout(backup: &Path, expected: u32) -> io::Result<()> {
+    let taken = match layout_of(backup)? {
+        (layout, false) if layout == expected => return Ok(()),
+        (layout, false) => format!("under layout {layout}, not {expected}"),
+        (layout, true) => format!("while data was moving to layout {layout}"),
+    };
+    let what = format!(
+        "the backup was taken {taken}, so a cluster restored with it may lack keys: use backups that were all \
+         taken under one settled layout, or omit `--layout` to accept the risk"
+    );
+    Err(error(ErrorKind::InvalidInput, backup, what))
 }
 
 /// Checks that `backup` matches the member's configuration, then locks the member's empty directory.

@@ -57,6 +57,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
         Message::Gossip(_)
         | Message::LayoutWanted
         | Message::Stopping
+        | Message::Notices(_)
         | Message::Layouts(_)
         | Message::Decision(_)
         | Message::Exchange(_) => return None,
@@ -110,7 +111,7 @@ pub fn carries_data(message: &Message) -> bool {
 pub fn is_routine(message: &Message) -> bool {
     match message {
         Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
-        message => matches!(message, Message::Gossip(_)),
+        message => matches!(message, Message::Gossip(_) | Message::Notices(_)),
     }
 }
 
@@ -208,6 +209,7 @@ pub fn message(message: &Message) -> String {
             format!("news about members{asks}{accused}")
         }
         Message::Stopping => "announces that it is stopping".into(),
+        Message::Notices(_) => "notices about scaling".into(),
         Message::LayoutWanted => "asks for the layouts".into(),
         Message::Layouts(_) => "the layouts".into(),
         Message::Decision(_) => "negotiates the next layout".into(),

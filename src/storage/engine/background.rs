@@ -235,6 +235,11 @@ impl Engine {
         JobId(self.next_job)
     }
 
+    /// Returns whether a flush, a compaction or a repair has yet to be committed.
+    pub fn is_writing_tables(&self) -> bool {
+        self.frozen.is_some() || self.compaction.is_some()
+    }
+
     /// Returns whether `id` belongs to the flush in progress.
     pub fn is_flush(&self, id: JobId) -> bool {
         self.frozen.as_ref().is_some_and(|frozen| frozen.work == Work::Running(id))

@@ -1,0 +1,96 @@
+//! Tests for the scaling policy. The table reports no thread usage, so a cluster is idle unless it refuses requests.
+
+use kvsim::base::id::NodeId;
+use kvsim::base::time::Duration;
+use kvsim::member::gossip::Join;
+use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
+use kvsim::node::message::Message;
+use kvsim::node::wire::{OLDEST, VERSION};
+use kvsim::ring::token::slot_of;
+
+use crate::table::{Table, get};
+
+const SHRINK_AFTER: Duration = Duration::from_secs(20);
+
+/// Returns a cluster of three members and one spare, node 4. Node 1 has the given join mode.
+fn table(first: Join) -> Table {
+    Table::with(4, |config| {
+        let node = config.node.expect("test nodes have IDs").0 as usize;
+        config.join = [first, Join::Auto, Join::Auto, Join::Spare][node - 1];
+        (config.grow_after, config.shrink_after) = (Duration::from_secs(3), SHRINK_AFTER);
+        (config.founders, config.limits.ops_max) = (3, 1);
+    })
+}
+
+/// Makes every member refuse requests for fifteen seconds.
+fn overload(table: &mut Table, key: impl Fn(u64) -> String) {
+    for _ in 0..15 {
+        for number in 0..600 {
+            table.ask(1 + number % 3, get(&key(number)));
+        }
+        table.advance(Duration::from_secs(1));
+    }
+}
+
+fn size(table: &Table) -> Option<usize> {
+    table.members(2).map(|members| members.len())
+}
+
+#[test]
+fn refused_requests_add_a_member_even_if_the_first_member_never_proposes() {
+    for (first, proposer) in [(Join::Auto, 1), (Join::Manual, 2)] {
+        let mut table = table(first);
+        overload(&mut table, |number| format!("key{number}"));
+        assert_eq!(size(&table), Some(4));
+        table.advance(Duration::from_secs(40));
+        assert_eq!(size(&table), Some(3));
+        let decided = table.facts.iter().filter(|(_, fact)| *fact == Fact::LayoutDecided);
+        assert!(decided.map(|(node, _)| *node).eq([proposer; 2]));
+        assert_eq!((table.count(Fact::SlotHot), table.count(Fact::ResizeReversed)), (0, 4));
+    }
+}
+
+#[test]
+fn a_hot_slot_is_reported_to_every_node_that_understands_the_report_and_adds_no_member() {
+    let mut table = table(Join::Auto);
+    table.old_builds.insert(3);
+    table.advance(Duration::from_secs(5));
+    let version = |node: usize| table.nodes[&1].look().status().members[node - 1].version;
+    assert_eq!((version(3), version(2)), (Some(OLDEST), Some(VERSION)));
+    let notified = |table: &Table| {
+        let notices = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Notices(_)));
+        notices.map(|(_, to, _)| *to).collect::<std::collections::BTreeSet<u64>>()
+    };
+    overload(&mut table, |number| format!("{{hot}}{number}"));
+    let status = table.nodes[&4].look().status();
+    assert!(status.load.busy > 90, "{status:?}");
+    assert_eq!((status.hot_slots, status.nodes_wanted, size(&table)), (vec![slot_of(b"hot")], 3, Some(3)));
+    assert_eq!(notified(&table), [1, 2, 4].into());
+
+    table.advance(Duration::from_secs(30));
+    table.delivered.clear();
+    table.advance(Duration::from_secs(5));
+    assert!(table.nodes[&4].look().status().hot_slots.is_empty() && notified(&table).is_empty());
+}
+
+#[test]
+fn an_operators_change_pauses_the_policy_even_if_every_node_restarts() {
+    let mut table = table(Join::Auto);
+    table.step(3, Input::Order(Orders::of(NodeId(4), Order::Join)));
+    let ordered = table.now;
+    while table.nodes[&3].look().has_orders() {
+        table.advance(Duration::from_millis(1));
+    }
+    for node in [3, 1, 2, 4] {
+        let config = table.crash(node);
+        table.boot(config).expect("the node restarts");
+        table.advance(Duration::from_secs(2));
+    }
+    // The pause lasts twice as long as `SHRINK_AFTER`, and only then does the wait for a low load begin.
+    table.advance((ordered + SHRINK_AFTER.saturating_mul(3)).since(table.now));
+    assert_eq!(size(&table), Some(4));
+    table.advance(Duration::from_secs(10));
+    assert_eq!(size(&table), Some(3));
+}
