@@ -170,8 +170,8 @@ pub trait Disk {
     fn list(&mut self) -> Result<Vec<FileName>, DiskError>;
 
     /// Syncs `target`, blocking until the sync completes. The node calls this method only during startup and shutdown,
-    /// when replacing one of its small files (such as its identity), and before joining another cluster. The driver
-    /// runs all other syncs in the background.
+    /// when replacing one of its small files (such as its identity) or its manifest, and before joining another
+    /// cluster. The driver runs all other syncs in the background.
     fn sync(&mut self, target: SyncTarget) -> Result<(), DiskError>;
 
     /// Returns whether a sync is likely to complete. While the disk hangs, the node postpones blocking syncs that can

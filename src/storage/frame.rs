@@ -142,7 +142,8 @@ impl Appender {
         result
     }
 
-    fn write(&mut self, bytes: &[u8], disk: &mut dyn Disk) -> Result<(), DiskError> {
+    /// Like [`Appender::append`], but for frames that are already encoded.
+    pub fn write(&mut self, bytes: &[u8], disk: &mut dyn Disk) -> Result<(), DiskError> {
         let offset = match disk.append(self.file, bytes) {
             Err(DiskError::Full) => return Err(self.undo(disk)),
             result => result?,

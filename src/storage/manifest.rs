@@ -6,6 +6,9 @@
 //! the old manifest. After a restart, the process may have read these edits from the page cache even though they never
 //! reached the disk, so nothing may rely on them until they have been rewritten and synced (see [`super::recovery`]).
 //!
+//! If a store stays open for long, the engine replaces the manifest with a new snapshot from time to time
+//! ([`Manifest::rewrite`]). The file keeps its number, because the logs refer to it.
+//!
 //! `current` also records the number of edits in the snapshot, so that a truncated snapshot is treated as damage rather
 //! than as a torn tail. If a later edit looks torn, either it was never synced, or it is the last edit and was damaged
 //! after being synced. In the latter case, the files that the edit made obsolete may already have been removed.
@@ -36,6 +39,21 @@ pub struct Manifest {
     frames: Appender,
     appended: u64,
     durable: u64,
+    /// The number of edits in the snapshot at the beginning of the file, and their size in bytes.
+    snapshot_edits: u64,
+    snapshot_bytes: u64,
+}
+
+/// Returns the edits that describe `levels` and the edit `rest`, which must list no tables. Each edit adds at most
+/// `edit_tables` tables.
+pub fn snapshot(levels: &Levels, rest: &ManifestEdit, edit_tables: usize) -> Vec<ManifestEdit> {
+    assert!(rest.added.is_empty() && rest.removed.is_empty(), "`rest` must not contain tables");
+    let tables: Vec<_> = levels
+        .iter()
+        .flat_map(|(level, tables)| tables.iter().map(move |table| (level, (**table).clone())))
+        .collect();
+    let adding = |tables: &[_]| ManifestEdit { added: tables.to_vec(), damaged: Vec::new(), ..rest.clone() };
+    [rest.clone()].into_iter().chain(tables.chunks(edit_tables).map(adding)).collect()
 }
 
 impl Manifest {
@@ -43,30 +61,70 @@ impl Manifest {
         self.frames.file
     }
 
-    /// Writes and syncs a new manifest that contains `levels` and the edit `rest`, which must list no tables. Each edit
-    /// in the manifest adds at most `edit_tables` tables. `current` does not refer to the new manifest yet.
+    /// Writes and syncs a new manifest that contains a [`snapshot`]. `current` does not refer to the new manifest yet.
     pub fn create(
         number: u64,
-        levels: &Levels,
-        rest: &ManifestEdit,
-        edit_tables: usize,
+        snapshot: &[ManifestEdit],
         disk: &mut dyn Disk,
     ) -> Result<Manifest, DiskError> {
-        assert!(rest.added.is_empty() && rest.removed.is_empty(), "`rest` must not contain tables");
         let file = FileName::new(FileKind::Manifest, number);
-        let mut manifest = Manifest { frames: Appender::new(file), appended: 0, durable: 0 };
-        let tables: Vec<_> = levels
-            .iter()
-            .flat_map(|(level, tables)| tables.iter().map(move |table| (level, (**table).clone())))
-            .collect();
-        manifest.append(rest, disk)?;
-        let rest = ManifestEdit { damaged: Vec::new(), ..rest.clone() };
-        for tables in tables.chunks(edit_tables) {
-            manifest.append(&ManifestEdit { added: tables.to_vec(), ..rest.clone() }, disk)?;
-        }
+        let (manifest, bytes) = Manifest::encode(file, snapshot);
+        Appender::new(file).write(&bytes, disk)?;
         disk.sync(SyncTarget::File(file))?;
-        manifest.durable = manifest.appended;
         Ok(manifest)
+    }
+
+    /// Returns the contents of a manifest that holds only `snapshot`, and the manifest's state once they are durable.
+    fn encode(file: FileName, snapshot: &[ManifestEdit]) -> (Manifest, Vec<u8>) {
+        let mut bytes = Vec::new();
+        for (first, edit) in (1..).zip(snapshot) {
+            let head = Head { kind: FrameKind::Data, count: 1, first, synced: 0 };
+            bytes.extend(frame::encode(file, bytes.len() as u64, head, edit));
+        }
+        let (edits, len) = (snapshot.len() as u64, bytes.len() as u64);
+        let frames = Appender { file, len };
+        (
+            Manifest { frames, appended: edits, durable: edits, snapshot_edits: edits, snapshot_bytes: len },
+            bytes,
+        )
+    }
+
+    /// Returns whether the edits since the snapshot take up more space than the snapshot plus `slack` bytes.
+    pub fn is_overgrown(&self, slack: u64) -> bool {
+        self.frames.len > 2 * self.snapshot_bytes + slack
+    }
+
+    /// Replaces the manifest, all of whose edits must be durable, with an equivalent [`snapshot`]. A crash leaves one
+    /// or the other. If the disk has no room for the temporary files, the manifest stays as it is.
+    pub fn rewrite(
+        &mut self,
+        mut snapshot: Vec<ManifestEdit>,
+        temps: [FileName; 2],
+        disk: &mut dyn Disk,
+    ) -> Result<(), DiskError> {
+        assert_eq!(self.durable, self.appended, "only a durable manifest can be rewritten");
+        // Until `current` has been replaced too, it demands as many edits as the previous snapshot had.
+        let empty = ManifestEdit { damaged: Vec::new(), ..snapshot[0].clone() };
+        snapshot.resize(snapshot.len().max(self.snapshot_edits as usize), empty);
+        let (next, bytes) = Manifest::encode(self.file(), &snapshot);
+        let current = (next.snapshot_edits > self.snapshot_edits).then(|| (CURRENT, next.current()));
+        let files: Vec<_> =
+            temps.into_iter().zip([(self.file(), bytes)].into_iter().chain(current)).collect();
+        let written = files.iter().try_for_each(|(temp, (_, bytes))| {
+            disk.append(*temp, bytes)?;
+            disk.sync(SyncTarget::File(*temp))
+        });
+        if written == Err(DiskError::Full) {
+            // A file that cannot be removed now is removed when the store is next opened.
+            temps.into_iter().for_each(|temp| disk.remove(temp).unwrap_or(()));
+            return Ok(());
+        }
+        written?;
+        *self = next;
+        files.into_iter().try_for_each(|(temp, (file, _))| {
+            disk.publish(temp, file)?;
+            disk.sync(SyncTarget::Directory)
+        })
     }
 
     /// Appends an edit and returns its number. The edit takes effect once [`Manifest::durable`] reaches that number.
@@ -96,12 +154,16 @@ impl Manifest {
     /// files it lists must already be durable.
     pub fn publish(&self, temp: FileName, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert_eq!(self.durable, self.appended, "only a durable manifest can be published");
-        let current = Current { manifest: self.frames.file.number, edits: self.appended };
-        let head = Head { kind: FrameKind::Start, count: 1, first: 1, synced: 0 };
-        disk.append(temp, &frame::encode(CURRENT, 0, head, &current))?;
+        disk.append(temp, &self.current())?;
         disk.sync(SyncTarget::File(temp))?;
         disk.publish(temp, CURRENT)?;
         disk.sync(SyncTarget::Directory)
+    }
+
+    /// Returns the contents of a `current` file that refers to this manifest.
+    fn current(&self) -> Vec<u8> {
+        let current = Current { manifest: self.frames.file.number, edits: self.snapshot_edits };
+        frame::encode(CURRENT, 0, Head { kind: FrameKind::Start, count: 1, first: 1, synced: 0 }, &current)
     }
 }
 

@@ -124,7 +124,7 @@ fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
         damaged,
         ..ManifestEdit::default()
     };
-    let manifest = Manifest::create(manifest, &levels, &rest, config.edit_tables, disk)?;
+    let manifest = Manifest::create(manifest, &manifest::snapshot(&levels, &rest, config.edit_tables), disk)?;
     disk.sync(SyncTarget::Directory)?;
     manifest.publish(FileName::new(FileKind::Temp, temp), disk)?;
 

@@ -198,3 +198,21 @@ fn opening_a_store_removes_orphans_left_by_a_crash() {
     assert!(orphans > tables_left && tables_left > 0, "{tables_left} of {orphans} orphans are tables");
     assert!(several_logs > 0 && torn_edits > 0, "{several_logs} and {torn_edits}");
 }
+
+#[test]
+fn the_manifest_of_an_open_store_does_not_keep_growing() {
+    let (mut store, mut history) = (Store::must_open(small(), SimDisk::new()), History::default());
+    let files = store.disk.list().expect("the disk works");
+    let manifest = files.into_iter().find(|file| file.kind == FileKind::Manifest).expect("a manifest");
+    let mut lengths = Vec::new();
+    for n in 0..2_000 {
+        assert!(history.put(&mut store, &format!("key-{:02}", n % 30), Some(format!("value-{n}"))));
+        store.pump().expect("the disk works");
+        history.observe(&mut store);
+        lengths.push(store.disk.len(manifest).expect("the manifest keeps its name"));
+    }
+    let longest = |lengths: &[u64]| lengths.iter().copied().max().unwrap_or(0);
+    assert!(longest(&lengths[1_500..]) < 2 * longest(&lengths[..500]), "{lengths:?}");
+    store.disk.crash(Unsynced::Lost, &mut Stream::new(1, "test.crash", 0));
+    history.recovered(&mut Store::must_open(small(), store.disk));
+}

@@ -3,8 +3,9 @@
 //!
 //! The task that runs the node builds the description between steps. At that point, the files are just as a crash would
 //! leave them, so a node can recover from a copy. Tables are immutable and are listed in the manifest, so the
-//! description omits them. Logs and manifests are append-only, so recording their lengths is enough. The remaining
-//! files can be replaced at any time but are small enough to include in full.
+//! description omits them. Logs and manifests are append-only, so recording their lengths is enough. (If the engine
+//! rewrites its manifest in the meantime, the file becomes shorter, and the copy starts over.) The remaining files can
+//! be replaced at any time but are small enough to include in full.
 
 use std::path::{self, PathBuf};
 use std::string::{String, ToString};

@@ -11,6 +11,7 @@ use crate::storage::error::{Operation, Poisoned};
 use crate::storage::job::Job;
 use crate::storage::job::progress::{JobError, JobResult};
 use crate::storage::levels::ManifestEdit;
+use crate::storage::manifest;
 use crate::storage::table::TableMeta;
 
 /// The number of log bytes that [`Engine::shorten_log`] may leave for recovery to replay.
@@ -70,8 +71,30 @@ impl Engine {
             result.map_err(|why| self.poison(Operation::Sync(request.target), why))?;
             self.manifest.synced(covered);
             self.install(disk);
+            self.shorten_manifest(disk)?;
         }
         Ok(())
+    }
+
+    /// Replaces a long manifest with a snapshot, because it would otherwise grow until the next restart. This blocks on
+    /// a few syncs, but with the default settings, it happens only after 8 MiB of edits.
+    fn shorten_manifest(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
+        let is_idle = self.manifest.durable() == self.manifest.appended();
+        if !is_idle || !self.manifest.is_overgrown(self.config.memtable_bytes) || !disk.responds() {
+            return Ok(());
+        }
+        let first = self.take_files(2).start;
+        let temps = [first, first + 1].map(|number| FileName::new(FileKind::Temp, number));
+        let rest = ManifestEdit {
+            log_floor: self.log_floor,
+            flushed: self.flushed.0,
+            next_file: self.next_file,
+            damaged: self.damaged.iter().copied().collect(),
+            ..ManifestEdit::default()
+        };
+        let snapshot = manifest::snapshot(&self.levels, &rest, self.config.edit_tables);
+        let rewritten = self.manifest.rewrite(snapshot, temps, disk);
+        rewritten.map_err(|why| self.poison(Operation::Append(self.manifest.file()), why))
     }
 
     /// Applies all newly durable manifest edits and removes obsolete files. Reads then use the new tables.

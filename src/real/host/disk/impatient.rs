@@ -211,7 +211,12 @@ impl Disk for Impatient {
     }
 
     fn publish(&mut self, from: FileName, to: FileName) -> Result<(), DiskError> {
-        self.settled()?.publish(from, to)
+        self.settled()?.publish(from, to)?;
+        if is_appended_to(to) {
+            let len = self.disk.len(to)?;
+            lock(&self.backlog.expected).lens.insert(to, len);
+        }
+        Ok(())
     }
 
     fn list(&mut self) -> Result<Vec<FileName>, DiskError> {
