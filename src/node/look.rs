@@ -77,6 +77,15 @@ impl<'a> Look<'a> {
         self.at.replica.store.is_counting()
     }
 
+    /// Returns how much of the data for the newest layout this node has fetched, as a percentage.
+    pub fn fetched_percent(self) -> u8 {
+        let standing = self.cluster.view().own_standing();
+        match standing.whole == self.cluster.layout() {
+            true => 100,
+            false => standing.transfer.map_or(0, |transfer| transfer.percent),
+        }
+    }
+
     /// Returns the number of hints that this node keeps for other nodes.
     pub fn hints(self) -> u64 {
         self.at.hints.len() as u64

@@ -59,6 +59,10 @@ pub enum Answer<T> {
 }
 
 impl<T: Clone> Vote<T> {
+    pub fn promised(&self) -> Ballot {
+        self.promised
+    }
+
     /// Returns the voter's reply to a proposer. The caller must persist the updated vote before sending the reply.
     /// `remembers` is false if the voter may have lost earlier votes.
     pub fn reply(&mut self, ballot: Ballot, ask: Ask<T>, remembers: bool) -> Answer<T> {

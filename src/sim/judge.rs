@@ -10,6 +10,8 @@
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
+//! - The record of [`changes`] shows whether the data is in place when a layout change ends, and what it cost to move.
+//!   The [`footprint`] shows whether the nodes need ever more space.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
@@ -20,8 +22,10 @@ pub mod adversary;
 pub mod audit;
 pub mod budget;
 pub mod chain;
+pub mod changes;
 pub mod check;
 pub mod expect;
+pub mod footprint;
 pub mod ghost;
 pub mod hint_ledger;
 pub mod history;
@@ -48,7 +52,9 @@ use crate::sim::judge::adoptions::Adoptions;
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
+use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::footprint::Footprint;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
@@ -80,6 +86,8 @@ pub struct Judge {
     vote_ledger: VoteLedger,
     chains: Chains,
     adoptions: Adoptions,
+    changes: Changes,
+    footprint: Footprint,
     /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
     syncing: Option<usize>,
     /// The end of each node's log after its latest step.
@@ -101,6 +109,8 @@ impl Judge {
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
             adoptions: Adoptions::new(hosts),
+            changes: Changes::default(),
+            footprint: Footprint::default(),
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
@@ -187,6 +197,9 @@ impl Judge {
         if let Some(host) = self.syncing.take() {
             self.follow(host, hosts, now);
         }
+        if world.scenario().expect.growth.is_some() {
+            self.footprint.follow(world);
+        }
         for observation in world.observations() {
             match observation {
                 Observation::Started { host } => self.started(world, *host),
@@ -219,6 +232,10 @@ impl Judge {
                     self.voted(world, *replica, (*proposer, *op), answer);
                 }
                 Observation::Adopted { host } => self.adopted(world, *host),
+                &Observation::VotedOnLayout { host, next, ballot } => {
+                    self.violations.extend(adoptions::check_vote(world, host, next, ballot));
+                }
+                &Observation::Copied { to, bytes } => self.changes.note_sent(world, to, bytes),
                 Observation::Lost { .. } | Observation::OrderDue { .. } | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
@@ -262,11 +279,24 @@ impl Judge {
     fn adopted(&mut self, world: &World, host: usize) {
         self.ghost.steady.follow(world);
         let Some(node) = &world.hosts()[host].node else { return };
-        let Some(finding) = self.adoptions.note(host, node.placement(), world.now()) else { return };
+        let (placement, now) = (node.placement(), world.now());
+        let forces =
+            world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. })).count();
+        // A forced layout skips versions and abandons data.
+        let is_orderly = forces == 0 && !self.ghost.has_second_cluster();
+        let is_intact = |host| !self.ghost.was_harmed(host) && self.ghost.lives(host) == Some(1);
+        if is_orderly && is_intact(host) {
+            self.violations.extend(self.adoptions.check_order(host, placement, now));
+        }
+        let conflict = self.adoptions.note(host, placement, now);
         // Two forced layouts can have the same version, and consensus fails if a voter silently forgets its vote.
-        let forces = world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. }));
-        if forces.count() < 2 && !self.ghost.forgets() {
-            self.violations.push(finding);
+        self.violations.extend(conflict.filter(|_| forces < 2 && !self.ghost.forgets()));
+        if let Some(after) = placement
+            && let Some(before) = self.changes.note(after, now)
+            && !self.stable.is_stopped()
+        {
+            let missed = self.changes.audit(&before, after, world);
+            self.violations.extend(missed.filter(|_| is_orderly && (0..world.hosts().len()).all(is_intact)));
         }
     }
 
@@ -392,6 +422,14 @@ impl Judge {
 
     pub fn vote_ledger(&self) -> &VoteLedger {
         &self.vote_ledger
+    }
+
+    pub fn changes(&self) -> &Changes {
+        &self.changes
+    }
+
+    pub fn footprint(&self) -> &Footprint {
+        &self.footprint
     }
 
     pub fn chains(&self) -> &Chains {

@@ -26,8 +26,10 @@ fn hurried(path: &Path) -> Arc<Scenario> {
     scenario.duration = Duration(scenario.duration.divided(HURRY).0 + FORMING.0);
     scenario.settle = Duration::from_secs(2);
     scenario.heal.every = Duration::ZERO;
-    // Faults take up most of a shortened run, so the availability requirement does not apply.
-    scenario.expect.availability = None;
+    // Faults take up most of a shortened run, so the limits on availability and costs do not apply.
+    let expect = &mut scenario.expect;
+    (expect.availability, expect.overhead, expect.slowdown, expect.growth) = (None, None, None, None);
+    expect.clock_entries = None;
     for group in &mut scenario.clients {
         group.start = group.start.min(Instant::ZERO + Duration::from_millis(1_500));
     }

@@ -8,10 +8,12 @@ use crate::sim::drive::heal::Unhealed;
 use crate::sim::drive::service;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::drive::stuck;
+use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check;
 use crate::sim::judge::check::finding::{Check, failed, texts};
 use crate::sim::judge::check::recency::Quorums;
 use crate::sim::judge::expect;
+use crate::sim::judge::footprint;
 use crate::sim::judge::probe::probe;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::World;
@@ -54,6 +56,9 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.push(check::handoff::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
     checks.extend(expect::absent(&scenario.expect, world.facts()));
+    checks.extend(expect::costs(&scenario.expect, judge.changes(), world.history()));
+    checks.extend(scenario.expect.growth.map(|most| judge.footprint().check(most)));
+    checks.extend(scenario.expect.clock_entries.map(|most| footprint::clocks(most, &probe)));
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);
     // Damage caused by a fault must be repaired in time. If no fault caused damage, the disks must be intact.
@@ -72,6 +77,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(recovery);
     let shown = expect::demonstrations(&scenario.expect, scenario.nodes[0].cluster, world.history());
     let mut vacuous = vacuous(world);
+    vacuous.extend(missed_changes(world, judge.changes()));
     vacuous.extend(failed(&shown));
     vacuous.extend(failed(&unmeasured));
     checks.extend(shown);
@@ -112,10 +118,30 @@ fn vacuous(world: &World) -> Vec<String> {
         if count == 0 && scenario.expect.facts.contains(&fact) {
             reasons.push(format!("the fact {} did not occur", fact.name()));
         }
+        for (_, least) in scenario.expect.at_least.iter().filter(|it| it.0 == fact && count < it.1) {
+            reasons.push(format!("the count of {} is {count}, below the minimum of {least}", fact.name()));
+        }
     }
     let is_idle = !world.history().iter().any(|operation| operation.class() == Class::Ok);
     if is_idle && !scenario.expect.idle {
         reasons.push("no operation succeeded".into());
+    }
+    reasons
+}
+
+/// Returns the ways in which the layout changes did not overlap with faults or with each other as the scenario intends.
+fn missed_changes(world: &World, changes: &Changes) -> Vec<String> {
+    let (expect, mut reasons) = (&world.scenario().expect, Vec::new());
+    if changes.layouts_max < expect.layouts {
+        reasons.push(format!("no node had {} layouts in force", expect.layouts));
+    }
+    for (fault, effect) in world.faults().iter().zip(world.effects()) {
+        let kind = fault.action.kind();
+        if let Some(began) = effect.began.filter(|&began| !changes.covers(began))
+            && expect.during_change.contains(&kind)
+        {
+            reasons.push(format!("the {kind} at {began} did not strike during a layout change"));
+        }
     }
     reasons
 }

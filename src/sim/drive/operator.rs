@@ -2,7 +2,9 @@
 
 use crate::base::id::NodeId;
 use crate::node::cluster::plan::{Order, Orders};
+use crate::sim::judge::ghost;
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::stable::host_of;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
@@ -10,7 +12,10 @@ use crate::sim::world::fault::Action;
 /// Issues the order specified by the fault at `index`.
 pub fn act(world: &mut World, index: usize) {
     match world.faults()[index].action {
-        Action::Abort { node } => intervene(world, index, node, Core::abort),
+        Action::Abort { node, percent } if progress(world) >= percent => {
+            intervene(world, index, node, Core::abort)
+        }
+        Action::Abort { .. } if !world.is_calm() => world.postpone_order(index),
         Action::Force { node } => intervene(world, index, node, Core::force),
         Action::Leave { node } => change(world, index, Some(node), Orders::of(id(node), Order::Leave)),
         Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
@@ -48,6 +53,16 @@ fn intervene(world: &mut World, index: usize, node: usize, orders: fn(&Core) -> 
     if let Some(orders) = world.hosts()[node].node.as_ref().and_then(orders) {
         world.deliver_order(index, node, orders);
     }
+}
+
+/// Returns the percentage of its data that the slowest new replica has fetched, or zero if no change is in progress.
+fn progress(world: &World) -> u8 {
+    let Some(newest) = ghost::newest_placement(world) else { return 0 };
+    let percent = |fetcher: NodeId| {
+        let node = world.hosts().get(host_of(fetcher)?)?.node.as_ref()?;
+        (node.placement()?.id() == newest.id()).then(|| node.fetched_percent())
+    };
+    newest.fetchers().map(|fetcher| percent(fetcher).unwrap_or(0)).min().unwrap_or(0)
 }
 
 fn id(node: usize) -> NodeId {

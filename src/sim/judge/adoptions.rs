@@ -1,6 +1,9 @@
-//! [`Adoptions`]: which layouts each node has used, and when. The judge checks two promises against this record.
+//! [`Adoptions`]: which layouts each node has used, and when. The judge checks the following promises.
 //!
 //! - **One layout per version.** No two nodes adopt different layouts with the same ID.
+//! - **One sequence.** A node's layouts in force are a section of that sequence, without gaps. The section only moves
+//!   forward, even across restarts.
+//! - **Durable votes.** A vote on the next layout is on the voter's disk before it is sent.
 //! - **The fence.** Once a replica has adopted a layout that moves a slot, it no longer counts for a coordinator that
 //!   lacks that layout. In particular, after a majority of an old replica set has adopted the layout, such a
 //!   coordinator cannot complete a new operation that needs a quorum of that set.
@@ -13,11 +16,14 @@ use std::vec::Vec;
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::time::Instant;
+use crate::quorum::ballot::Ballot;
 use crate::ring::layout::{Layout, LayoutId};
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::remains;
 use crate::sim::judge::stable::host_of;
+use crate::sim::world::World;
 use crate::sim::world::operation::Operation;
 
 #[derive(Clone, Debug, Hash)]
@@ -34,6 +40,25 @@ pub struct Adoptions {
 impl Adoptions {
     pub fn new(hosts: usize) -> Adoptions {
         Adoptions { layouts: BTreeMap::new(), newest: 0, used: std::vec![Vec::new(); hosts] }
+    }
+
+    /// Returns a finding if `placement`, which the node on `host` is about to use, skips a version or is older than the
+    /// node's previous placement.
+    pub fn check_order(&self, host: usize, placement: Option<&Placement>, now: Instant) -> Option<Finding> {
+        let versions = |placement: Option<&Placement>| -> Vec<u32> {
+            placement.iter().flat_map(|it| it.history().layouts()).map(|layout| layout.version).collect()
+        };
+        let before = versions(self.used[host].last().and_then(|(_, last)| last.as_ref()));
+        let after = versions(placement);
+        let kind = if after.windows(2).any(|pair| pair[0] + 1 != pair[1]) {
+            "layout-skipped"
+        } else if after.first() < before.first() || after.last() < before.last() {
+            "layout-forgotten"
+        } else {
+            return None;
+        };
+        let text = format!("n{} went from the layouts {before:?} to {after:?} at {now}", host + 1);
+        Some(Finding::new(kind, text).on_host(host).at(now))
     }
 
     /// Records that the node on `host` now uses `placement`. Returns a finding if one of its layouts differs from an
@@ -89,6 +114,19 @@ impl Adoptions {
     }
 }
 
+/// Checks a vote on the layout `next` that the node on `host` has just sent. Returns a finding if a power failure would
+/// make the node forget that it has ruled out the ballots below `ballot`.
+pub fn check_vote(world: &World, host: usize, next: LayoutId, ballot: Ballot) -> Option<Finding> {
+    let notes = remains::notes(&world.hosts()[host])?;
+    // A node that has since adopted a newer layout no longer needs its vote.
+    let is_open = notes.history.is_some_and(|history| history.id().next() == next);
+    (is_open && notes.vote.promised() < ballot).then(|| {
+        let (name, version, now) = (host + 1, next.version, world.now());
+        let text = format!("n{name} voted on layout {version} at {now}, but the vote is not on its disk");
+        Finding::new("vote-not-on-disk", text).on_host(host).at(now)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -125,6 +163,16 @@ mod tests {
         let mut adoptions = Adoptions::new(3);
         let mut adopt = |host, nodes| adoptions.note(host, Some(&placement(2, nodes)), Instant(1)).is_some();
         assert_eq!([adopt(0, &[1, 2]), adopt(1, &[1, 2]), adopt(2, &[1, 3])], [false, false, true]);
+    }
+
+    #[test]
+    fn a_node_that_goes_back_to_an_older_layout_is_reported() {
+        let mut adoptions = Adoptions::new(1);
+        adoptions.note(0, Some(&placement(2, &[1])), Instant(1));
+        let is_reported = |version: Option<u32>| {
+            adoptions.check_order(0, version.map(|it| placement(it, &[1])).as_ref(), Instant(2)).is_some()
+        };
+        assert_eq!([None, Some(1), Some(2), Some(5)].map(is_reported), [true, true, false, false]);
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Checks a run against its scenario's expectations.
 //!
 //! A scenario's expectations consist of *promises* and *demonstrations*. There are three kinds of promise: limits on
-//! availability, throughput, latency and staleness; guarantees that must hold; and limits on how often a fact may
-//! occur. Demonstrations are facts that must occur and guarantees that must be broken. A broken promise yields a
-//! `safety` verdict, and a missing demonstration yields `vacuous`.
+//! availability, throughput, latency, staleness and the cost of layout changes; guarantees that must hold; and limits
+//! on how often a fact may occur. Demonstrations are facts that must occur and guarantees that must be broken. A broken
+//! promise yields a `safety` verdict, and a missing demonstration yields `vacuous`.
 
+use std::collections::BTreeSet;
 use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
@@ -13,6 +14,7 @@ use crate::base::id::ClusterId;
 use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::node::fact::Fact;
+use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::guarantee;
 use crate::sim::judge::check::judgement::Held;
@@ -82,6 +84,52 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
         Check { ok: judged.held == Held::Holds, detail, ..judged.check }
     }));
     checks
+}
+
+/// Checks the limits on the cost of layout changes.
+pub fn costs(expect: &Expect, changes: &Changes, history: &[Operation]) -> Vec<Check> {
+    let overhead = expect.overhead.map(|most| {
+        let (sent, gained) = (changes.sent_bytes, changes.gained_bytes);
+        let found = format!("{sent} bytes were sent to nodes that gained {gained}");
+        above("overhead", (gained > 0).then_some((sent, gained, found)), most)
+    });
+    let slowdown = expect.slowdown.map(|most| {
+        // Clients that only filled the cluster beforehand would distort the comparison.
+        let active = history.iter().filter(|operation| changes.covers(operation.start));
+        let clients: BTreeSet<u32> = active.map(|operation| operation.client).collect();
+        let p99 = |is_changing: bool| {
+            let operations =
+                history.iter().filter(|operation| changes.covers(operation.start) == is_changing);
+            Some(stats::latency(operations.filter(|operation| clients.contains(&operation.client)))?.p99)
+        };
+        let found = p99(true).zip(p99(false)).map(|(during, usual)| {
+            (
+                during,
+                usual,
+                format!("p99 is {} during changes, usually {}", Duration(during), Duration(usual)),
+            )
+        });
+        above("slowdown", found, most)
+    });
+    overhead.into_iter().chain(slowdown).collect()
+}
+
+/// Checks that a figure is at most `most` above its baseline. `found` holds both, followed by their description.
+fn above(name: &'static str, found: Option<(u64, u64, String)>, most: Ppm) -> Check {
+    let mut findings = Findings::default();
+    match &found {
+        None => findings.add(|| Finding::new(NOT_MEASURED, format!("no {name} was measured"))),
+        Some((figure, baseline, text)) if exceeds(*figure, *baseline, most) => {
+            findings.add(|| Finding::new("above-limit", format!("{text}: more than {most} of {name}")));
+        }
+        Some(_) => {}
+    }
+    findings.conclude(name, found.map(|(_, _, text)| text).unwrap_or_default())
+}
+
+/// Returns whether `figure` is more than the share `by` above `baseline`.
+pub fn exceeds(figure: u64, baseline: u64, by: Ppm) -> bool {
+    u128::from(figure.saturating_sub(baseline)) * 1_000_000 > u128::from(baseline) * u128::from(by.0)
 }
 
 /// Checks that no fact occurred more often than the scenario allows. Returns `None` if the scenario sets no such

@@ -113,6 +113,11 @@ pub trait Inspect {
         self.node().look().is_counting()
     }
 
+    /// Returns how much of the data for the newest layout this node has fetched, as a percentage.
+    fn fetched_percent(&self) -> u8 {
+        self.node().look().fetched_percent()
+    }
+
     /// Returns the orders that roll back the layout change in progress, if there is one.
     fn abort(&self) -> Option<Orders> {
         self.node().look().abort()

@@ -6,7 +6,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::{Siblings, SiblingsRef};
-use crate::node::cluster::notes;
+use crate::node::cluster::notes::{self, Notes};
 use crate::node::identity;
 use crate::node::replica::store::Store;
 use crate::node::replica::{hint_store, keyspace};
@@ -37,6 +37,11 @@ pub fn after_kill(host: &Host, mut disk: SimDisk) -> Option<Remains> {
 /// Returns the node that owns the host's disk, according to the identity stored on the disk.
 pub fn owner(host: &Host) -> Option<NodeId> {
     identity::read(&mut host.without_power(host.disk.clone())).ok().flatten().map(|identity| identity.node)
+}
+
+/// Returns the layouts and the vote that would remain on the host's disk if the power failed now.
+pub fn notes(host: &Host) -> Option<Notes> {
+    Notes::read(&mut host.without_power(host.disk.clone())).ok()
 }
 
 /// Returns whether a power failure now would leave a cleanly closed store on the host's disk. If so, the node has

@@ -51,7 +51,7 @@ pub fn plan(scenario: &Scenario, seed: u64) -> Plan {
         let value = if on {
             let every = Duration::from_secs(OFTEN + often);
             let (lasts_min, lasts_max) = (Duration::from_millis(200), Duration::from_secs(4));
-            let rate = Rate { kind, every, lasts_min, lasts_max, start: None, stop: None };
+            let rate = Rate { kind, every, lasts_min, lasts_max, start: None, stop: None, nodes: None };
             let before = plan.faults.len();
             draw_rate(&rate, scenario, seed, &mut plan.faults);
             format!("one every {every}, {} in total", plan.faults.len() - before)
@@ -113,7 +113,7 @@ fn draw_rate(rate: &Rate, scenario: &Scenario, seed: u64, faults: &mut Vec<Fault
     let entities = if rate.kind.is_of_cluster() { 1 } else { nodes };
     let (begin, end) = window(scenario);
     let (begin, end) = (rate.start.unwrap_or(begin), rate.stop.unwrap_or(end).min(end));
-    for entity in 0..entities {
+    for entity in (0..entities).filter(|node| rate.nodes.as_ref().is_none_or(|nodes| nodes.contains(node))) {
         let mut stream = Stream::new(seed, &format!("rate.{}", rate.kind), entity as u64);
         let mut at = begin + gap(&mut stream, rate.every);
         while at < end {

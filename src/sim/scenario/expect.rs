@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::checked::{Checked, refuse, within};
+use super::faults;
 use super::place::Spanned;
 use super::text::As;
 use crate::base::rng::Ppm;
@@ -24,6 +25,13 @@ pub(super) struct File {
     facts: Vec<Spanned<String>>,
     never: Vec<Spanned<String>>,
     at_most: BTreeMap<Spanned<String>, u64>,
+    at_least: BTreeMap<Spanned<String>, u64>,
+    layouts: usize,
+    during_change: Vec<Spanned<String>>,
+    overhead: Option<As<Ppm>>,
+    slowdown: Option<As<Ppm>>,
+    growth: Option<As<Ppm>>,
+    clock_entries: Option<usize>,
     news_rounds: Option<Spanned<u32>>,
     holds: Vec<Spanned<String>>,
     breaks: Vec<Spanned<String>>,
@@ -97,11 +105,14 @@ pub(super) fn check(file: File) -> Checked<Expect> {
         news_rounds,
         facts,
         never,
-        at_most: file
-            .at_most
-            .iter()
-            .map(|(name, count)| Ok((fact(name)?, *count)))
-            .collect::<Checked<Vec<(Fact, u64)>>>()?,
+        at_most: counts(&file.at_most)?,
+        at_least: counts(&file.at_least)?,
+        layouts: file.layouts,
+        during_change: file.during_change.iter().map(faults::kind).collect::<Checked<_>>()?,
+        overhead: file.overhead.map(|share| share.0),
+        slowdown: file.slowdown.map(|share| share.0),
+        growth: file.growth.map(|share| share.0),
+        clock_entries: file.clock_entries,
         holds,
         breaks,
         availability,
@@ -115,6 +126,10 @@ pub(super) fn check(file: File) -> Checked<Expect> {
         stale_time: file.staleness.time.mean(nanos),
         idle: file.idle,
     })
+}
+
+fn counts(facts: &BTreeMap<Spanned<String>, u64>) -> Checked<Vec<(Fact, u64)>> {
+    facts.iter().map(|(name, count)| Ok((fact(name)?, *count))).collect()
 }
 
 fn fact(name: &Spanned<String>) -> Checked<Fact> {

@@ -5,6 +5,7 @@ use std::vec::Vec;
 use crate::base::rng::Ppm;
 use crate::node::fact::Fact;
 use crate::sim::scenario::guarantee::Guarantee;
+use crate::sim::world::fault::FaultKind;
 use crate::sim::world::operation::Kind;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -15,6 +16,20 @@ pub struct Expect {
     pub never: Vec<Fact>,
     /// Facts that may occur only a limited number of times, with their limits.
     pub at_most: Vec<(Fact, u64)>,
+    /// Facts that must occur a minimum number of times, with their minimums.
+    pub at_least: Vec<(Fact, u64)>,
+    /// The number of layouts that some node must have in force at the same time.
+    pub layouts: usize,
+    /// The kinds of faults that must strike only while a layout change is in progress.
+    pub during_change: Vec<FaultKind>,
+    /// How much more data the new replicas may be sent than they have to gain.
+    pub overhead: Option<Ppm>,
+    /// How much higher the p99 latency may be during layout changes than at other times.
+    pub slowdown: Option<Ppm>,
+    /// How much disk space, memory and clocks may grow from the first third of the run to the last.
+    pub growth: Option<Ppm>,
+    /// The maximum number of entries in any clock at the end of the run.
+    pub clock_entries: Option<usize>,
     /// The number of gossip rounds within which all nodes must learn that a node has failed or recovered, or `None` to
     /// skip this check.
     pub news_rounds: Option<u32>,

@@ -68,7 +68,10 @@ impl Stage<'_> {
             Typed::Stop(it) => self.timed(&it.at, &it.lasts, Action::Stop { node: self.node(&it.node)? }),
             Typed::Restart(it) => self.timed(&it.at, &None, Action::Restart { node: self.node(&it.node)? }),
             Typed::Leave(it) => self.timed(&it.at, &None, Action::Leave { node: self.node(&it.node)? }),
-            Typed::Abort(it) => self.timed(&it.at, &None, Action::Abort { node: self.node(&it.node)? }),
+            Typed::Abort(it) => {
+                let percent = within("percent", &it.percent, 0, 0, 99)?;
+                self.timed(&it.at, &None, Action::Abort { node: self.node(&it.node)?, percent })
+            }
             Typed::Force(it) => self.timed(&it.at, &None, Action::Force { node: self.node(&it.node)? }),
             Typed::Replicas(it) => {
                 let nodes = u8::try_from(self.nodes.len()).unwrap_or(N_MAX);
@@ -389,11 +392,16 @@ impl Stage<'_> {
 }
 
 /// Interprets the `[rates]` table.
-pub(super) fn rates(typed: &BTreeMap<Spanned<String>, typed::Rate>) -> Checked<Vec<Rate>> {
+pub(super) fn rates(typed: &BTreeMap<Spanned<String>, typed::Rate>, stage: &Stage) -> Checked<Vec<Rate>> {
     let at = |span: Option<As<Duration>>| span.map(|As(span)| Instant::ZERO + span);
     let rate = |(name, typed): (&Spanned<String>, &typed::Rate)| {
         let rate = rate(kind(name)?, &typed.every, &typed.lasts)?;
-        Ok(Rate { start: at(typed.start), stop: at(typed.stop), ..rate })
+        if typed.nodes.is_some() && rate.kind.is_of_cluster() {
+            let message = format!("a {} does not affect a single node", rate.kind);
+            return refuse(name.span(), message, "a rate without `nodes`");
+        }
+        let nodes = typed.nodes.is_some().then(|| stage.names(&typed.nodes)).transpose()?;
+        Ok(Rate { start: at(typed.start), stop: at(typed.stop), nodes, ..rate })
     };
     typed.iter().map(rate).collect()
 }
@@ -405,7 +413,7 @@ fn rate(kind: FaultKind, every: &Time, lasts: &Option<Spans>) -> Checked<Rate> {
     }
     let default = (Duration::from_millis(500), Duration::from_secs(3));
     let (lasts_min, lasts_max) = between("for", lasts, default)?;
-    Ok(Rate { kind, every: often, lasts_min, lasts_max, start: None, stop: None })
+    Ok(Rate { kind, every: often, lasts_min, lasts_max, start: None, stop: None, nodes: None })
 }
 
 /// Returns the fault kinds selected by the `[swarm]` table.
@@ -453,7 +461,7 @@ fn aim(name: &Spanned<String>) -> Checked<Aim> {
     found.map_or_else(|| refuse(name.span(), unknown(), allowed()), Ok)
 }
 
-fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
+pub(super) fn kind(name: &Spanned<String>) -> Checked<FaultKind> {
     let found = FaultKind::DRAWN.into_iter().find(|kind| kind.name() == name.get_ref());
     let unknown = || format!("unknown random fault kind {}", name.get_ref());
     let allowed = || FaultKind::DRAWN.map(FaultKind::name).join(", ");

@@ -73,7 +73,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
             faults.extend(link_faults(&file.network, nodes.len())?);
             faults
         },
-        rates: rates(&file.rates)?,
+        rates: rates(&file.rates, &Stage { nodes: &nodes, duration })?,
         swarm: swarm(&file.swarm)?,
         adversary: file.adversary.as_ref().map(adversary).transpose()?,
         unrestricted: file.run.unrestricted,

@@ -1,5 +1,7 @@
 //! [`Rate`]: how often faults of one kind occur and how long they last.
 
+use std::vec::Vec;
+
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::fault::FaultKind;
 
@@ -15,4 +17,6 @@ pub struct Rate {
     pub start: Option<Instant>,
     /// The time after which no more faults start. If `None`, no faults start during the last tenth of the run.
     pub stop: Option<Instant>,
+    /// The nodes that the faults affect, or `None` for all nodes.
+    pub nodes: Option<Vec<usize>>,
 }

@@ -28,7 +28,8 @@ impl Failure {
     /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
-        ["availability", "throughput", "latency", "staleness", "never"].contains(&self.check.as_str())
+        let of_clients = ["availability", "throughput", "latency", "staleness", "slowdown"];
+        of_clients.iter().chain(&["never", "overhead", "growth", "clocks"]).any(|name| *name == self.check)
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a

@@ -104,8 +104,9 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
         | Action::Wipe { node }
         | Action::Stop { node }
         | Action::Leave { node }
-        | Action::Abort { node }
+        | Action::Abort { node, percent: 0 }
         | Action::Force { node } => [on(node)].into(),
+        Action::Abort { node, percent } => [on(node), ("percent", number((*percent).into()))].into(),
         Action::Replicas { n } => [("n", number((*n).into()))].into(),
     }
 }

@@ -29,7 +29,20 @@ use crate::sim::world::timing::Timing;
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 6] = ["failures", "throughput", "latency", "staleness", "never", "at_most"];
+const LIMITS: [&str; 10] = [
+    "failures",
+    "throughput",
+    "latency",
+    "staleness",
+    "never",
+    "at_most",
+    "overhead",
+    "slowdown",
+    "growth",
+    "clock_entries",
+];
+/// The expectations that only keep a run from being vacuous.
+const DEMONSTRATIONS: [&str; 5] = ["facts", "breaks", "at_least", "layouts", "during_change"];
 
 /// Returns a copy of the scenario that records the timing of each run. Recording does not affect a run.
 pub fn recording(scenario: &Scenario) -> Arc<Scenario> {
@@ -100,8 +113,7 @@ fn plan(text: &str, seed: u64, world: &World, failure: &Failure) -> Plan {
 fn expect_only(plan: &mut Plan, failure: &Failure) {
     plan.set("expect", "idle", true.into());
     let Some(expect) = plan.table.get_mut("expect").and_then(Value::as_table_mut) else { return };
-    expect.remove("facts");
-    expect.remove("breaks");
+    expect.retain(|key, _| !DEMONSTRATIONS.contains(&key));
     if !failure.is_over_limit() {
         expect.retain(|key, _| !LIMITS.contains(&key));
     }

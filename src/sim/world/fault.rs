@@ -82,8 +82,9 @@ pub enum Action {
     Leave { node: usize },
     /// An operator changes the replication factor.
     Replicas { n: u8 },
-    /// An operator tells a node to roll back the layout change in progress.
-    Abort { node: usize },
+    /// An operator tells a node to roll back the layout change in progress, once each new replica has fetched `percent`
+    /// percent of its data.
+    Abort { node: usize, percent: u8 },
     /// An operator tells a node to continue without the missing members, even though they form a majority.
     Force { node: usize },
 }
@@ -124,7 +125,7 @@ impl Action {
             | Action::Wipe { node }
             | Action::Restore { node, .. }
             | Action::Stop { node }
-            | Action::Abort { node }
+            | Action::Abort { node, .. }
             | Action::Force { node }
             | Action::Leave { node } => [Some(*node), None],
         }
@@ -151,7 +152,7 @@ impl Action {
             | Action::Wipe { node }
             | Action::Restore { node, .. }
             | Action::Stop { node }
-            | Action::Abort { node }
+            | Action::Abort { node, .. }
             | Action::Force { node }
             | Action::Leave { node } => *node = target,
             Action::Link { .. } | Action::Swap { .. } | Action::Replicas { .. } => {}

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::causal::dot::Dot;
+use crate::quorum::ballot::Ballot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
+use crate::ring::layout::LayoutId;
 
 /// A detail of an event. Hosts are numbered from 0.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -59,6 +61,10 @@ pub enum Observation {
     BlindAck,
     /// A node adopted or retired a layout.
     Adopted { host: usize },
+    /// A node sent a proposer its promise or its acceptance for the layout `next`.
+    VotedOnLayout { host: usize, next: LayoutId, ballot: Ballot },
+    /// A transfer or a repair sent this many bytes of keys and values to a node.
+    Copied { to: usize, bytes: u64 },
     /// A node founded a cluster.
     Founded,
     /// A node raised its floor or renumbered a key. Either action makes the dots of two clusters incomparable.

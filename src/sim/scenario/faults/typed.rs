@@ -33,7 +33,7 @@ pub(in crate::sim::scenario) enum Fault {
     Stop(OfNode),
     Restart(Restart),
     Leave(Restart),
-    Abort(Restart),
+    Abort(Abort),
     Force(Restart),
     Replicas(Replicas),
     Rolling(Rolling),
@@ -176,6 +176,15 @@ pub(in crate::sim::scenario) enum On {
 pub(in crate::sim::scenario) struct Restart {
     pub at: Time,
     pub node: Spanned<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::sim::scenario) struct Abort {
+    pub at: Time,
+    pub node: Spanned<String>,
+    /// The percentage of the data that each new replica must have fetched before the operator gives the order.
+    pub percent: Option<Spanned<u8>>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -350,6 +359,7 @@ pub(in crate::sim::scenario) struct Rate {
     pub lasts: Option<Spanned<Between<As<Duration>>>>,
     pub start: Option<As<Duration>>,
     pub stop: Option<As<Duration>>,
+    pub nodes: Option<Names>,
 }
 
 /// The `[adversary]` table.

@@ -15,6 +15,8 @@ use crate::sim::world::workload::Client;
 
 /// How long an operator waits before reissuing an order that no node has accepted.
 const ORDER_AGAIN: Duration = Duration::from_secs(1);
+/// The interval at which an operator checks the progress of a transfer.
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 impl World {
     pub(super) fn fault(&mut self, index: usize) {
@@ -73,6 +75,11 @@ impl World {
     /// Schedules a retry of the operator's order for the fault at `index`.
     pub fn repeat_order(&mut self, index: usize) {
         self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
+    }
+
+    /// Lets the operator, who is watching a transfer, look at its progress again shortly.
+    pub fn postpone_order(&mut self, index: usize) {
+        self.queue.schedule(self.now + LOOK_AGAIN, Event::Order { index });
     }
 
     /// Carries out the fault at `index` by delivering `orders` to a node.

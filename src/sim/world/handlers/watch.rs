@@ -1,7 +1,9 @@
 //! Records details of nodes' replies and messages that the judge could not reconstruct later.
 
-use crate::node::message::Message;
+use crate::node::cluster::decision::DecisionStep;
+use crate::node::message::{Message, NO_REPLY};
 use crate::node::request::Outcome;
+use crate::quorum::ballot::Answer;
 use crate::quorum::write::Ack;
 use crate::sim::world::World;
 use crate::sim::world::observation::Observation;
@@ -32,6 +34,19 @@ impl World {
                 Observation::RegisterAnswered { replica: from, proposer: to, op: *op, answer }
             }
             Message::Stored { ack: Some(Ack::OnNewDisk), .. } => Observation::BlindAck,
+            Message::Decision(decision) => match decision.step {
+                DecisionStep::Ask(_) | DecisionStep::Answer(Answer::Refused(_)) => return,
+                DecisionStep::Answer(_) => {
+                    Observation::VotedOnLayout { host: from, next: decision.next, ballot: decision.ballot }
+                }
+            },
+            Message::Store { op: NO_REPLY, key, siblings, .. } => {
+                Observation::Copied { to, bytes: (key.len() + siblings.value_bytes()) as u64 }
+            }
+            Message::Exchange(page) if !page.entries().is_empty() => {
+                let sizes = page.entries().iter().map(|(key, siblings)| key.len() + siblings.value_bytes());
+                Observation::Copied { to, bytes: sizes.sum::<usize>() as u64 }
+            }
             _ => return,
         };
         self.observations.push(observation);

@@ -1,0 +1,151 @@
+//! [`Changes`]: when the layout was changing, and how much data the changes moved.
+//!
+//! A change begins when the first node adopts a new layout, and ends when the first node retires the older ones. From
+//! then on, a majority of the new replicas can answer a read on its own. At that moment, the judge therefore reads the
+//! disks: **every such majority must include a disk that holds each write that was acknowledged at `quorum`.** The
+//! history rarely reveals a violation, because it takes a crash or an unlucky read before repair fills the gap.
+
+use std::collections::BTreeMap;
+use std::format;
+use std::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::{Names, NodeId};
+use crate::base::time::Instant;
+use crate::causal::dot::Dot;
+use crate::causal::siblings::Siblings;
+use crate::node::consistency::Durability;
+use crate::quorum::tally::Level;
+use crate::ring::history::History;
+use crate::ring::placement::Placement;
+use crate::ring::token::slot_of;
+use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::remains::{self, Remains};
+use crate::sim::judge::stable::{disk_of, host_of};
+use crate::sim::world::World;
+use crate::sim::world::operation::{End, Operation};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Changes {
+    /// The newest layout that any node has used on its own.
+    settled: Option<Placement>,
+    /// The highest version that any node has adopted.
+    newest: u32,
+    /// The beginning and end of each change. Overlapping changes share one entry.
+    periods: Vec<(Instant, Option<Instant>)>,
+    /// The highest number of layouts that one node has had in force at the same time.
+    pub layouts_max: usize,
+    /// The bytes of keys and values that new replicas held in their new slots when a change ended.
+    pub gained_bytes: u64,
+    /// The bytes of keys and values that transfers and repairs have sent to nodes that were fetching slots.
+    pub sent_bytes: u64,
+}
+
+impl Changes {
+    /// Records that a node now uses `placement`. If that ends a change, returns the placement from before the change.
+    pub fn note(&mut self, placement: &Placement, now: Instant) -> Option<Placement> {
+        let (layouts, id) = (placement.history().layouts(), placement.id());
+        let oldest = || Placement::during(&History::from(layouts[0].clone()), Some(placement));
+        self.settled = self.settled.take().or_else(oldest);
+        let settled = self.settled.as_ref()?.id();
+        if !id.is_newer_than(settled) {
+            return None;
+        }
+        self.layouts_max = self.layouts_max.max(layouts.len());
+        self.newest = self.newest.max(id.version);
+        let began = self.periods.pop_if(|(_, ended)| ended.is_none()).map_or(now, |(began, _)| began);
+        let is_alone = layouts.len() == 1;
+        self.periods.push((began, (is_alone && id.version == self.newest).then_some(now)));
+        is_alone.then(|| self.settled.replace(placement.clone())).flatten()
+    }
+
+    /// Records that a transfer or a repair has sent data to the node on host `to`.
+    pub fn note_sent(&mut self, world: &World, to: usize, bytes: u64) {
+        let newest = world.hosts()[to].placement.as_ref();
+        if newest.is_some_and(|placement| placement.slots_to_fetch(NodeId(to as u64 + 1)) > 0) {
+            self.sent_bytes += bytes;
+        }
+    }
+
+    /// Returns whether a change was in progress at `time`.
+    pub fn covers(&self, time: Instant) -> bool {
+        self.periods.iter().any(|&(began, ended)| began <= time && ended.is_none_or(|ended| time < ended))
+    }
+
+    /// Examines the keys whose replicas differ `before` and `after` a change that has just ended. Returns a finding if
+    /// a read quorum could miss an acknowledged write.
+    pub fn audit(&mut self, before: &Placement, after: &Placement, world: &World) -> Option<Finding> {
+        let mut moved: BTreeMap<&Bytes, Vec<&Operation>> = BTreeMap::new();
+        for write in world.history().iter().filter(|operation| operation.is_write()) {
+            if !after.has_same_replicas(before, slot_of(&write.key)) {
+                moved.entry(&write.key).or_default().push(write);
+            }
+        }
+        let (mut disks, mut finding) = (Disks::of(world), None);
+        for (key, writes) in moved {
+            let (slot, now) = (slot_of(key), world.now());
+            let replicas = after.replicas(slot).iter();
+            let copies: Vec<_> = replicas.filter_map(|&node| Some((node, disks.load(node, key)?))).collect();
+            let gained = copies.iter().filter(|(node, held)| !before.owns(*node, slot) && !held.is_empty());
+            self.gained_bytes += gained.map(|(_, held)| (key.len() + held.value_bytes()) as u64).sum::<u64>();
+            finding = finding.or_else(|| {
+                writes.into_iter().find_map(|write| {
+                    let lacking = lacking(quorum_dot(write, world)?, &copies, disks.floor);
+                    (2 * lacking.len() > after.replicas(slot).len()).then(|| {
+                        let (version, names) = (after.id().version, Names(&lacking));
+                        let text = format!(
+                            "{write}: layout {version} took over at {now}, but the write is not on the disks of \
+                             {names}, which form a read quorum"
+                        );
+                        Finding::new("retired-early", text).on(lacking.iter().copied()).at(now).by(write)
+                    })
+                })
+            });
+        }
+        finding
+    }
+}
+
+/// Returns the dot of a write that a majority of the replicas acknowledged from their disks. Registers have their own
+/// checks.
+fn quorum_dot(write: &Operation, world: &World) -> Option<Dot> {
+    let End::Written { dot, .. } = write.result else { return None };
+    let (scenario, group) = (world.scenario(), world.clients[write.client as usize].group);
+    let asked = scenario.clients[group].options.resolve(&scenario.nodes[0].consistency);
+    let is_majority = matches!(asked.w, Level::Quorum | Level::All) && !asked.sloppy;
+    (is_majority && asked.dw == Durability::AsAcknowledged && !write.is_strong).then_some(dot)
+}
+
+/// Returns the replicas whose `copies` lack a write. A deleted value may have left no trace if it is below the `floor`.
+fn lacking(dot: Dot, copies: &[(NodeId, Siblings)], floor: u32) -> Vec<NodeId> {
+    let mut versions = copies.iter().flat_map(|(_, held)| held.versions());
+    let is_live = versions.any(|version| version.dot == dot && version.value.is_some());
+    let is_swept = !is_live && Siblings::missing(floor).clock().covers(dot);
+    copies.iter().filter(|(_, held)| !is_swept && !held.clock().covers(dot)).map(|(node, _)| *node).collect()
+}
+
+/// What the disks would hold after a power failure. Each store is opened on first use.
+struct Disks<'a> {
+    world: &'a World,
+    opened: BTreeMap<usize, Option<Remains>>,
+    /// The highest floor of the running nodes and the opened stores.
+    floor: u32,
+}
+
+impl Disks<'_> {
+    fn of(world: &World) -> Disks<'_> {
+        let floors = world.hosts().iter().filter_map(|host| Some(host.node.as_ref()?.floor()));
+        Disks { world, opened: BTreeMap::new(), floor: floors.max().unwrap_or(0) }
+    }
+
+    /// Returns a node's copy of a key, or `None` if its disk is unreadable.
+    fn load(&mut self, node: NodeId, key: &Bytes) -> Option<Siblings> {
+        let hosts = self.world.hosts();
+        let host = host_of(node).filter(|&host| host < hosts.len())?;
+        let open = || remains::after_power_loss(&hosts[disk_of(host, hosts)]);
+        let store = self.opened.entry(host).or_insert_with(open).as_mut()?;
+        self.floor = self.floor.max(store.floor());
+        store.load(key)
+    }
+}
