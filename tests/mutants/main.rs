@@ -67,7 +67,8 @@ fn every_patch_states_what_it_breaks_and_what_detects_it() {
         assert!(patches.iter().any(|(_, text)| field(text, "Area:") == area), "area {area} has no mutants");
     }
     for (file, text) in &patches {
-        let is_left_to_worlds = file.parent().is_some_and(|folder| folder.ends_with("compound"));
+        let is_compound = file.parent().is_some_and(|folder| folder.ends_with("compound"));
+        let is_left_to_worlds = is_compound && field(text, "Scenarios:").is_empty();
         let file = file.display();
         assert!(
             !text.starts_with("---") && !text.starts_with("Area:"),
