@@ -412,9 +412,7 @@ impl Siblings {
         doomed.sort_unstable();
         let is_doomed = |dot: Dot| doomed.binary_search(&dot).is_ok();
         self.versions.retain(|version| !is_doomed(version.dot));
-        let counts =
-            |part: &TypedPart| matches!(part.content, PartContent::Counted(_) | PartContent::Cleared(_));
-        self.parts.retain(|part| counts(part) || !is_doomed(part.dot));
+        self.parts.retain(|part| part.is_of_counter() || !is_doomed(part.dot));
     }
 
     /// Removes and returns the parts for which `meant` returns true.

@@ -8,7 +8,7 @@ use crate::base::id::RequestId;
 use crate::base::limits::{EDITS_MAX, KEY_MAX, VALUE_MAX};
 use crate::base::time::WallTime;
 use crate::causal::done::Replaced;
-use crate::causal::dot::{Dot, Write};
+use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{Holds, Kind, PartContent, TypedPart};
@@ -103,6 +103,20 @@ impl<V: Value> SiblingsOf<V> {
         self.done().find(id).or_else(counted)
     }
 
+    /// Returns the actors that have a total in one of the key's counters, including deleted counters. The result may
+    /// contain duplicates.
+    pub fn counting_actors(&self) -> Vec<Actor> {
+        let mut actors = Vec::new();
+        for part in self.parts() {
+            match &part.content {
+                PartContent::Counted(_) => actors.push(part.dot.actor),
+                PartContent::Cleared(all) => actors.extend(all.iter().map(|cleared| cleared.actor)),
+                PartContent::Member(_) | PartContent::Assigned(_) | PartContent::Expires(_) => {}
+            }
+        }
+        actors
+    }
+
     /// Returns the value of the counter targeted by `edit`, or zero if the edit does not target a counter.
     pub fn counted(&self, edit: &Edit) -> i64 {
         match edit.update {
@@ -146,6 +160,7 @@ impl Siblings {
             // carry over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
+        next.renew_cleared(write, edits);
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
         let mut result = -next.clear_counters(write, edits);
@@ -163,23 +178,31 @@ impl Siblings {
         next.drop_tombstones();
         let is_gone =
             |part: &TypedPart| next.parts().binary_search_by_key(&part.dot, |held| held.dot).is_err();
-        let counts = |part: &TypedPart| matches!(part.content, PartContent::Counted(_));
-        let took = self.parts().iter().any(|part| !counts(part) && is_gone(part));
+        let took = self.parts().iter().any(|part| !part.is_of_counter() && is_gone(part));
         let replaced = if took { Replaced::Held } else { Replaced::Nothing };
         next.remember(write, dot, edits.len() as u64, replaced);
         *self = next;
         Ok(Edited { dot, result })
     }
 
+    /// Gives a new dot to the record of each deleted counter whose total the write's actor is about to resume. Another
+    /// replica may sweep the old record before the increment arrives, and the deleted count would then reappear.
+    fn renew_cleared(&mut self, write: Write, edits: &[Edit]) {
+        for Edit { field, .. } in edits.iter().filter(|edit| edit.counts()) {
+            if Counter::of(self.field(field.as_ref())).is_resumed_by(write.actor) {
+                let old = self.take_parts(field, |part| matches!(part.content, PartContent::Cleared(_)));
+                self.leave_cleared(write, field, &old);
+            }
+        }
+    }
+
     /// Deletes any counters that assignments in `edits` will overwrite. Returns the number of fields that held only a
     /// counter. Must be called before the first edit is applied, so that each edit still gets exactly one dot.
     fn clear_counters(&mut self, write: Write, edits: &[Edit]) -> i64 {
-        let counts =
-            |part: &TypedPart| matches!(part.content, PartContent::Counted(_) | PartContent::Cleared(_));
         let mut cleared = 0;
         for Edit { field, .. } in edits.iter().filter(|edit| matches!(edit.update, Update::Assign(_))) {
             if Counter::of(self.field(field.as_ref())).value().is_some() {
-                let gone = self.take_parts(field, counts);
+                let gone = self.take_parts(field, TypedPart::is_of_counter);
                 self.leave_cleared(write, field, &gone);
                 cleared += i64::from(self.leaves(field.as_ref()).is_empty());
             }

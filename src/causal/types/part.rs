@@ -107,6 +107,11 @@ impl TypedPart {
         !matches!(self.content, PartContent::Expires(_))
     }
 
+    /// Returns whether the part holds the totals of a counter or of a deleted counter.
+    pub fn is_of_counter(&self) -> bool {
+        matches!(self.content, PartContent::Counted(_) | PartContent::Cleared(_))
+    }
+
     /// Returns the dot of the increment made by request `id`, if the part contains that increment.
     pub fn step(&self, id: RequestId) -> Option<Dot> {
         let PartContent::Counted(counted) = &self.content else { return None };

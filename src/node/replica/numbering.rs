@@ -265,31 +265,42 @@ impl Numbering {
 
     /// Returns the actor for the next write to a key. `known` is the key's clock on this node, and `replicas` are the
     /// key's replicas. Returns `None` if the node must query the other replicas first.
-    pub fn actor(&mut self, known: &Clock, certainty: Certainty, replicas: &[NodeId]) -> Option<Actor> {
+    ///
+    /// `counting` lists the actors that have a total in one of the key's counters. The node returns to such an actor
+    /// even if a sweep has dropped it from the clock, because every new actor would add a total that stays for good.
+    pub fn actor(
+        &mut self,
+        known: &Clock,
+        counting: &[Actor],
+        certainty: Certainty,
+        replicas: &[NodeId],
+    ) -> Option<Actor> {
         if self.loss == Some(OwnLoss::Certain) {
             // The current life has ended, and a new life begins at the end of this step.
             return Some(Actor::guest(self.life.node, self.epochs.next()));
         }
         if !self.is_current {
-            return self.spare_actor(known, certainty);
+            return self.spare_actor(known, &[], certainty);
         }
         let is_confirmed = self.is_confirmed(replicas);
-        let own = known.of_life(self.life).max();
+        // An old copy of the disk may lack an actor's later writes, and the clock would not reveal the gap.
+        let counting = if is_confirmed { counting } else { &[] };
+        let own = last_used(self.life, known, counting);
         match (own, certainty) {
             (None, _) if !self.lacks_keys => Some(self.life.for_key(self.epochs.next())),
             (None, Certainty::Asked) => Some(self.life.for_key(self.epochs.next())),
             (Some(actor), Certainty::Asked) if is_confirmed => Some(actor),
             (Some(actor), _) if self.is_sure(known, actor, is_confirmed) => Some(actor),
-            _ => self.spare_actor(known, certainty),
+            _ => self.spare_actor(known, counting, certainty),
         }
     }
 
     /// Returns the spare actor for a key, or `None` if the node must query the other replicas first. An old copy of a
     /// disk may lack writes by the spare actor too, so the spare actor's first write in each run also waits for the
     /// responsive replicas.
-    fn spare_actor(&mut self, known: &Clock, certainty: Certainty) -> Option<Actor> {
+    fn spare_actor(&mut self, known: &Clock, counting: &[Actor], certainty: Certainty) -> Option<Actor> {
         let spare = self.life.spare();
-        let held = known.of_life(spare).max();
+        let held = last_used(spare, known, counting);
         let is_from_earlier_run = |actor| {
             let run_base = if is_beyond_sweeps(known, actor) { self.interim_base } else { self.run_base };
             known.highest(actor) <= run_base
@@ -378,6 +389,12 @@ fn is_beyond_sweeps(known: &Clock, actor: Actor) -> bool {
     Dot { actor, counter: known.highest(actor) }.series() > SERIES_MAX
 }
 
+/// Returns the actor of `life` that a key's next write should continue with.
+fn last_used(life: Actor, known: &Clock, counting: &[Actor]) -> Option<Actor> {
+    let counted = || counting.iter().copied().filter(|actor| actor.shares_life(life)).max();
+    known.of_life(life).max().or_else(counted)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -403,21 +420,25 @@ mod tests {
         let identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut first = start(&identity, 1);
-        let actor = first.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
+        let actor = first.actor(&clock, &[], Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         write(&first, &mut clock, actor);
-        assert_eq!(first.actor(&clock, Certainty::Stored, &REPLICAS), Some(actor));
+        assert_eq!(first.actor(&clock, &[], Certainty::Stored, &REPLICAS), Some(actor));
         let mut second = start(&identity, 2);
-        assert_eq!(second.actor(&clock, Certainty::Stored, &REPLICAS), None, "a restart must force a query");
+        assert_eq!(
+            second.actor(&clock, &[], Certainty::Stored, &REPLICAS),
+            None,
+            "a restart must force a query"
+        );
         second.confirm(NodeId(2));
         assert_eq!(
-            second.actor(&clock, Certainty::Stored, &REPLICAS),
+            second.actor(&clock, &[], Certainty::Stored, &REPLICAS),
             None,
             "the node should also need confirmation from node 3"
         );
-        let spare = second.actor(&clock, Certainty::Alone, &REPLICAS).expect("node 3 does not respond");
+        let spare = second.actor(&clock, &[], Certainty::Alone, &REPLICAS).expect("node 3 does not respond");
         assert!(spare.is_spare());
         second.confirm(NodeId(3));
-        assert_eq!(second.actor(&clock, Certainty::Stored, &REPLICAS), Some(actor));
+        assert_eq!(second.actor(&clock, &[], Certainty::Stored, &REPLICAS), Some(actor));
         write(&second, &mut clock, actor);
         assert_eq!((clock.entries().len(), clock.cloud().len()), (1, 0), "{clock}");
     }
@@ -431,18 +452,18 @@ mod tests {
             second.crashed();
             let mut clock = Clock::default();
             let spare =
-                second.actor(&clock, Certainty::Partial, &REPLICAS).expect("a new actor covers nothing");
+                second.actor(&clock, &[], Certainty::Partial, &REPLICAS).expect("a new actor covers nothing");
             write(&second, &mut clock, spare);
             let mut copy = clock.clone();
             write(&second, &mut clock, spare);
             let mut third = start(&identity, 3);
             third.crashed();
-            assert_eq!(third.actor(&copy, Certainty::Partial, &REPLICAS), None);
-            assert_eq!(third.actor(&copy, Certainty::Alone, &REPLICAS), Some(spare));
+            assert_eq!(third.actor(&copy, &[], Certainty::Partial, &REPLICAS), None);
+            assert_eq!(third.actor(&copy, &[], Certainty::Alone, &REPLICAS), Some(spare));
             write(&third, &mut copy, spare);
             assert!(copy.highest(spare) > clock.highest(spare), "{copy} reuses a dot from {clock}");
             assert_eq!(
-                third.actor(&copy, Certainty::Partial, &REPLICAS),
+                third.actor(&copy, &[], Certainty::Partial, &REPLICAS),
                 Some(spare),
                 "one query should be enough"
             );
@@ -454,32 +475,37 @@ mod tests {
         let identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut before = start(&identity, 1);
-        let actor = before.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
+        let actor =
+            before.actor(&clock, &[], Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         write(&before, &mut clock, actor);
         let mut after = start(&identity, 2);
         REPLICAS.into_iter().for_each(|node| after.confirm(node));
         after.crashed();
         assert_eq!((after.loss(), after.sure_since()), (Some(OwnLoss::Possible), 2));
-        assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None);
-        let spare = after.actor(&clock, Certainty::Alone, &REPLICAS).expect("a spare is used");
+        assert_eq!(after.actor(&clock, &[], Certainty::Stored, &REPLICAS), None);
+        let spare = after.actor(&clock, &[], Certainty::Alone, &REPLICAS).expect("a spare is used");
         assert!(spare.is_spare() && spare != actor);
         write(&after, &mut clock, spare);
         assert_eq!(
-            after.actor(&clock, Certainty::Alone, &REPLICAS),
+            after.actor(&clock, &[], Certainty::Alone, &REPLICAS),
             Some(spare),
             "the node should reuse its spare actor"
         );
-        assert_eq!(after.actor(&clock, Certainty::Stored, &REPLICAS), None, "a query should still be needed");
-        assert_eq!(after.actor(&clock, Certainty::Asked, &REPLICAS), Some(actor));
+        assert_eq!(
+            after.actor(&clock, &[], Certainty::Stored, &REPLICAS),
+            None,
+            "a query should still be needed"
+        );
+        assert_eq!(after.actor(&clock, &[], Certainty::Asked, &REPLICAS), Some(actor));
         write(&after, &mut clock, actor);
         assert_eq!(
-            after.actor(&clock, Certainty::Stored, &REPLICAS),
+            after.actor(&clock, &[], Certainty::Stored, &REPLICAS),
             Some(actor),
             "one query per key should be enough"
         );
         after.doubt();
         assert_eq!(
-            after.actor(&clock, Certainty::Stored, &REPLICAS),
+            after.actor(&clock, &[], Certainty::Stored, &REPLICAS),
             None,
             "a further loss should require another query"
         );
@@ -501,7 +527,8 @@ mod tests {
         let mut identity = Bench::new(3).shared.identity;
         let mut clock = Clock::default();
         let mut numbering = start(&identity, 2);
-        let actor = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new key needs no query");
+        let actor =
+            numbering.actor(&clock, &[], Certainty::Stored, &REPLICAS).expect("a new key needs no query");
         let dot = clock.next_dot(actor, numbering.base());
         clock.claim(dot);
         numbering.crashed();
@@ -510,7 +537,7 @@ mod tests {
         assert_eq!(numbering.loss(), Some(OwnLoss::Possible), "the crash should explain the loss");
         numbering.note_missing(Some(dot));
         assert_eq!(numbering.loss(), Some(OwnLoss::Certain));
-        let between = numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("no query is needed");
+        let between = numbering.actor(&clock, &[], Certainty::Stored, &REPLICAS).expect("no query is needed");
         assert!(between.is_guest());
         identity.life += 1;
         numbering.renew(&identity);
@@ -519,7 +546,7 @@ mod tests {
             "the new series should need confirmation too"
         );
         let next =
-            numbering.actor(&clock, Certainty::Stored, &REPLICAS).expect("a new life has no writes yet");
+            numbering.actor(&clock, &[], Certainty::Stored, &REPLICAS).expect("a new life has no writes yet");
         assert!(numbering.loss().is_none() && !next.shares_life(actor) && !next.is_guest());
     }
 
@@ -532,19 +559,24 @@ mod tests {
         let (mut numbering, mut clock) = (Numbering::new(identity, 1), Clock::default());
         bench.act(|_, ctx| {
             numbering.look_around(ctx);
-            assert_eq!(numbering.actor(&clock, Certainty::Stored, &REPLICAS), None);
-            let spare = numbering.actor(&clock, Certainty::Alone, &REPLICAS).expect("no reply is expected");
+            assert_eq!(numbering.actor(&clock, &[], Certainty::Stored, &REPLICAS), None);
+            let spare =
+                numbering.actor(&clock, &[], Certainty::Alone, &REPLICAS).expect("no reply is expected");
             let dot = clock.next_dot(spare, numbering.base());
             assert!(spare.is_spare() && dot.series() > SERIES_MAX);
             clock.claim(dot);
-            assert_eq!(numbering.actor(&clock, Certainty::Alone, &REPLICAS), Some(spare), "one is enough");
+            assert_eq!(
+                numbering.actor(&clock, &[], Certainty::Alone, &REPLICAS),
+                Some(spare),
+                "one is enough"
+            );
             numbering.confirm(NodeId(2));
             numbering.look_around(ctx);
             assert!(!numbering.is_current(), "the node should wait for node 2 to report its series");
             numbering.confirm_by_gossip(NodeId(2));
             numbering.look_around(ctx);
             let actor =
-                numbering.actor(&clock, Certainty::Asked, &REPLICAS).expect("a majority has responded");
+                numbering.actor(&clock, &[], Certainty::Asked, &REPLICAS).expect("a majority has responded");
             assert!(!actor.is_spare() && clock.next_dot(actor, numbering.base()).series() == 2);
         });
     }

@@ -53,6 +53,16 @@ fn counter(value: i64) -> Option<View> {
 }
 
 #[test]
+fn a_deleted_count_stays_deleted_if_a_replica_sweeps_the_delete_before_the_next_increment_arrives() {
+    let mut own = Siblings::default();
+    edit(&mut own, by(1), &top(Update::Count(5)));
+    own.put(by(2), None, None);
+    let next_series = Write { above: crate::causal::dot::last_before(1), ..by(1) };
+    assert_eq!(edit(&mut own, next_series, &top(Update::Count(1))), 1);
+    assert_eq!(shown(&merged(&own, &Siblings::missing(1))), counter(1));
+}
+
+#[test]
 fn all_concurrent_increments_are_counted() {
     let mut a = Siblings::default();
     assert_eq!(edit(&mut a, by(1), &top(Update::Count(5))), 5);

@@ -135,7 +135,7 @@ pub fn number_again(
             // This node usually reuses the actor of the first dot. If another node assigned that dot, this node needs
             // an actor of its own. It may have to use a spare actor, because it has not asked the other replicas about
             // its earlier writes.
-            unused(&siblings, || replica.numbering.actor(siblings.clock(), Certainty::Alone, replicas))
+            unused(&siblings, || replica.numbering.actor(siblings.clock(), &[], Certainty::Alone, replicas))
         }
         Source::Hints => Some(replica.numbering.stand_in_actor(&first.key, siblings.clock())),
     };
@@ -201,7 +201,8 @@ fn number<V: Value>(
             if missing.is_some() && certainty == Certainty::Stored {
                 return Ok(None);
             }
-            unused(before, || numbering.actor(before.clock(), certainty, replicas))
+            let counting = before.counting_actors();
+            unused(before, || numbering.actor(before.clock(), &counting, certainty, replicas))
         }
         Basis::Hints => {
             let known = seen.as_ref().map_or(before.clock().clone(), |seen| before.clock().joined(seen));
@@ -242,13 +243,26 @@ fn number<V: Value>(
             _ => None,
         });
     })?;
-    let mut seen = match request.command {
+    let seen = match request.command {
         // Edits may replace versions that the client has not seen, so the context covers only the edits.
         Command::Edit { .. } => Clock::EMPTY,
         _ => seen.unwrap_or_else(|| before.clock().clone()),
     };
-    seen.record_after(before.clock(), dot);
-    Ok(Some(Numbered { siblings, dot, seen, result, again: false }))
+    Ok(Some(Numbered { siblings, dot, seen: with_write(seen, before, dot), result, again: false }))
+}
+
+/// Returns a client's context, `seen`, extended by the client's own write.
+fn with_write<V: Value>(mut seen: Clock, before: &SiblingsOf<V>, dot: Dot) -> Clock {
+    match is_retired(before, dot.actor) {
+        true => seen.record(dot),
+        false => seen.record_after(before.clock(), dot),
+    }
+    seen
+}
+
+/// Returns whether a sweep has dropped `actor` from the key's clock, although some of the actor's writes still stand.
+fn is_retired<V: Value>(held: &SiblingsOf<V>, actor: Actor) -> bool {
+    !held.clock().names(actor) && held.has_actor(actor)
 }
 
 /// Returns the result of a retry whose first attempt already has `dot`.
@@ -260,13 +274,12 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
     Numbered { siblings, dot, seen, result, again: true }
 }
 
-/// Calls `choose` to pick the actor for a new write to a key, retrying if the chosen actor belongs to an old version.
-/// (After a sweep, a key's clock no longer contains the actors of old versions.) If a new write reused such an actor,
-/// the write's context would cover the old version, which the client may not have seen.
+/// Calls `choose` to pick the actor for a new write to a key, and calls it again if the actor is [retired](is_retired).
+/// An actor that was drawn by chance is thus replaced, because the node may not know all its writes. An actor that
+/// continues a counter is chosen again.
 fn unused<V: Value>(held: &SiblingsOf<V>, mut choose: impl FnMut() -> Option<Actor>) -> Option<Actor> {
-    let is_taken = |actor: &Actor| !held.clock().names(*actor) && held.has_actor(*actor);
     let chosen = choose();
-    if chosen.as_ref().is_some_and(is_taken) { choose() } else { chosen }
+    if chosen.is_some_and(|actor| is_retired(held, actor)) { choose() } else { chosen }
 }
 
 /// Returns the expiry time of a new value that replaces the value in `before`.
@@ -351,6 +364,16 @@ mod tests {
             let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");
         });
+    }
+
+    #[test]
+    fn the_context_of_a_write_by_a_retired_actor_does_not_cover_its_old_version() {
+        let mut siblings = written("old");
+        let old = siblings.versions()[0].dot;
+        siblings.raise_floor(old.series() + 1);
+        let dot = siblings.clock().next_dot(old.actor, 0);
+        let seen = with_write(Clock::EMPTY, &siblings, dot);
+        assert!(seen.covers(dot) && !seen.covers(old), "{seen}");
     }
 
     #[test]
