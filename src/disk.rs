@@ -41,7 +41,7 @@ pub enum FileKind {
     Reserve,
     /// The cluster's layouts and the node's vote on the next layout. The file number is always 0.
     Layout,
-    /// The Merkle trees saved at a clean shutdown. The file number is always 0.
+    /// The Merkle trees that version 17 saves at shutdown. Recovery removes the file.
     Trees,
 }
 

@@ -10,6 +10,9 @@ use crate::base::few::Few;
 use crate::base::limits::ACTORS_MAX;
 use crate::causal::dot::{Actor, Dot, last_before};
 
+/// The maximum number of entries in a short clock: a regular and a spare actor for each of three replicas.
+pub const SHORT_MAX: usize = 6;
+
 /// A set of writes to one key. For each actor, it contains all writes up to some counter, plus a *cloud* of individual
 /// writes beyond that counter. (This is the causal context that Almeida, Shoker and Baquero describe in "Delta State
 /// Replicated Data Types", 2018, section 7.2.)
@@ -62,6 +65,11 @@ impl Clock {
         self.entries.is_empty() && self.cloud.is_empty()
     }
 
+    /// Returns the number of entries and dots in the cloud.
+    pub fn len(&self) -> usize {
+        self.entries.len() + self.cloud.len()
+    }
+
     /// Returns the floor: the set contains every write in all series below it.
     pub fn floor(&self) -> u32 {
         self.floor
@@ -77,6 +85,12 @@ impl Clock {
             let clouded: Few<Actor, 2> = self.cloud.iter().map(|dot| dot.actor).collect();
             clouded.into_iter().for_each(|actor| self.dissolve(actor));
         }
+    }
+
+    /// Returns whether a floor could replace more than [`SHORT_MAX`] entries and dots in the cloud.
+    pub fn is_long(&self) -> bool {
+        self.len() > SHORT_MAX
+            && self.entries.iter().chain(&self.cloud).filter(|dot| dot.is_sweepable()).count() > SHORT_MAX
     }
 
     /// Returns whether all entries and all dots in the cloud belong to series below `series`.

@@ -236,6 +236,11 @@ impl ClusterView {
         self.down.contains(&node)
     }
 
+    /// Returns whether this node watches `node`. Watching is mutual if both nodes have the same view.
+    pub fn watches(&self, node: NodeId) -> bool {
+        self.watched.binary_search(&node).is_ok()
+    }
+
     /// Returns the members that are down.
     pub fn down(&self) -> impl Iterator<Item = NodeId> {
         self.down.iter().copied()

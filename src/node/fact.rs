@@ -42,6 +42,8 @@ facts! {
     SweepEnded = "sweep_ended",
     /// A node removed the tombstone of a deleted key after a sweep.
     TombstoneRemoved = "tombstone_removed",
+    /// A sweep removed the entries of old actors from a long clock.
+    ClockShortened = "clock_shortened",
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
     /// discard the data.
     SweptReturned = "swept_returned",
@@ -113,6 +115,8 @@ facts! {
     AccusationWithheld = "accusation_withheld",
     /// After its disk had been lost or replaced with an old copy, a node moved to a higher generation.
     GenerationRaised = "generation_raised",
+    /// A member proved that a node's disk lacks writes that were once durable on it.
+    OldCopyNoticed = "old_copy_noticed",
     /// A node received gossip from another running process with the same identity.
     DuplicateMet = "duplicate_met",
     /// A node recovered all its data from the other replicas after its disk had been lost or replaced with an old copy.
@@ -325,7 +329,7 @@ facts! {
     ReadRetried = "read_retried",
     /// A table's filter was damaged, so every read had to search the table itself.
     FilterLost = "filter_lost",
-    /// A node started with the Merkle trees that it had saved at shutdown.
+    /// A node started with the Merkle trees that it had saved on disk.
     TreesLoaded = "trees_loaded",
     /// A node finished computing its Merkle trees after it had started serving requests.
     TreesCounted = "trees_counted",

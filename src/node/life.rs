@@ -1,10 +1,11 @@
 //! The node lifecycle: how a node's identity, numbering and data change when the node learns that its disk is missing
 //! writes ([`identity`]).
 
-use crate::base::id::{Generation, NodeId};
+use crate::base::id::Generation;
 use crate::disk::DiskError;
 use crate::member::gossip::Gossip;
 use crate::node::cluster::Cluster;
+use crate::node::cluster::testimony::Testimony;
 use crate::node::context::Shared;
 use crate::node::duplicate::Encounter;
 use crate::node::fact::Fact;
@@ -14,7 +15,6 @@ use crate::node::mechanisms::Mechanisms;
 use crate::node::message::Message;
 use crate::node::outbox::Halt;
 use crate::node::replica::numbering::OwnLoss;
-use crate::node::replica::saved_trees::SavedTrees;
 use crate::node::replica::{Replica, acquaintances};
 use crate::node::wire::Sender;
 use crate::storage::{self, Position};
@@ -31,7 +31,9 @@ pub fn on_own_frame(
 ) -> Result<(), Halt> {
     let own = shared.identity.generation;
     match message {
-        Message::Gossip(gossip) if gossip.sender.card.address != shared.config.address => {
+        Message::Gossip(gossip) | Message::Attested(gossip, _)
+            if gossip.sender.card.address != shared.config.address =>
+        {
             let encounter =
                 at.duplicates.meet(gossip, &mut shared.context(cluster.view(), cluster.placement(), env));
             if encounter != Encounter::Continue && own.count < u32::MAX {
@@ -50,10 +52,10 @@ pub fn on_own_frame(
     }
 }
 
-/// Handles gossip from a peer, which may know of another incarnation of this node.
+/// Handles gossip from a peer, which may know of another incarnation of this node or of writes that its disk lacks.
 pub fn on_gossip(
-    from: NodeId,
-    gossip: &Gossip,
+    sender: Sender,
+    (gossip, testimony): (&Gossip, &Testimony),
     shared: &mut Shared,
     cluster: &mut Cluster,
     at: &mut Mechanisms,
@@ -73,10 +75,16 @@ pub fn on_gossip(
         }
         None => {}
     }
+    let (from, own) = (sender.node, shared.identity.generation);
+    if cluster.witness.is_old_copy(testimony) && own.count < u32::MAX {
+        env.out.facts.push(Fact::OldCopyNoticed);
+        begin_after_loss(own, gossip.newest_series(), shared, cluster, at, env)?;
+    }
+    cluster.witness.hear(from, sender.generation, testimony);
     if cluster.view().is_told_of(gossip) {
         at.replica.numbering.confirm_by_gossip(from);
     }
-    cluster.on_gossip(from, gossip, &mut shared.rng, env);
+    cluster.on_gossip(sender, gossip, &mut shared.rng, env);
     if !at.replica.numbering.is_current() {
         begin_due_series(shared, cluster, at, env)?;
     }
@@ -99,6 +107,7 @@ pub fn begin_after_loss(
     // In-flight operations may still send writes from the earlier series, so the sweep must wait for those operations
     // to finish.
     at.repair.sweep.begin_series(shared.ops.peek(), env.now.mono);
+    cluster.witness.reborn(&shared.identity, &mut at.replica.store, env.disk);
     cluster.reborn(&shared.identity);
     at.repair.rebuild.restart();
     at.replica.completeness.clear(&mut at.replica.store, env.disk);
@@ -200,7 +209,5 @@ pub fn close(shared: &mut Shared, replica: &mut Replica, env: &mut Env) -> Resul
     if replica.numbering.loss().is_some() {
         return Err(DiskError::Full);
     }
-    replica.close(env.disk)?;
-    SavedTrees::save(&replica.store, &shared.identity, env.disk);
-    Ok(())
+    replica.close(env.disk)
 }

@@ -48,7 +48,7 @@ chosen_limits! {
     /// Entries restored to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts as
     /// an additional entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;
-    /// Entries that a node recovering from a crash adds to its Merkle trees before it starts serving requests.
+    /// Entries that a node without saved Merkle trees adds to its trees before it starts serving requests.
     counted_at_start: usize = 16_384, 0 to 1 << 20;
     /// Entries processed per step while the remaining trees are computed.
     counted_at_once: usize = 256, 1 to 1 << 16;

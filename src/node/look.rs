@@ -72,7 +72,7 @@ impl<'a> Look<'a> {
         self.shared.arrivals.has_open()
     }
 
-    /// Returns whether the node is still computing its Merkle trees after a crash.
+    /// Returns whether the node is still computing its Merkle trees after starting without saved ones.
     pub fn is_counting(self) -> bool {
         self.at.replica.store.is_counting()
     }

@@ -18,6 +18,7 @@ use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
 use crate::node::message::{Message, NO_REPLY};
 use crate::node::repair::Repair;
+use crate::node::repair::recount::Recount;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, names, votes};
@@ -105,6 +106,7 @@ impl Mechanisms {
             }
             Message::Stopping => ctx.note_stopping(from, sender.generation),
             Message::Exchange(exchange) => repair.on_exchange(sender, *exchange, replica, ctx),
+            Message::Attested(..) => debug_assert!(false, "gossip must not reach the mechanisms"),
             Message::Gossip(_) | Message::LayoutWanted | Message::Layouts(_) | Message::Decision(_) => {
                 debug_assert!(false, "cluster messages must not reach the mechanisms");
             }
@@ -142,6 +144,7 @@ impl Mechanisms {
                     self.hints.find(&range, &mut self.replica, ctx);
                 }
             }
+            Timer::SaveTrees => Recount::save(&mut self.replica, ctx),
             Timer::Transfer => self.repair.resume(&self.replica, ctx),
             Timer::Op(op) => self.expire(op, ctx),
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),

@@ -12,6 +12,7 @@ use crate::causal::siblings::Siblings;
 use crate::causal::types::edit::edits_are_valid;
 use crate::member::gossip::Gossip;
 use crate::node::cluster::decision::Decision;
+use crate::node::cluster::testimony::{self, Testimony};
 use crate::node::listing::{KeyPage, ListRange};
 use crate::node::request::{Command, Outcome, Request};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
@@ -114,6 +115,8 @@ pub enum Message {
     },
     /// "I am about to stop: do not forward any more writes to me."
     Stopping,
+    /// Gossip with testimony about the logs of its sender and its recipient.
+    Attested(Box<Gossip>, Testimony),
 }
 
 /// The data that one node holds for a key.
@@ -142,8 +145,7 @@ impl Message {
     /// understand the message. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
         match self {
-            Message::Forward { request, .. } => request.command.since(),
-            Message::Forwarded { outcome, .. } => outcome.as_ref()?.since(),
+            Message::Attested(..) => Some(testimony::SINCE),
             _ => None,
         }
     }
@@ -175,7 +177,7 @@ impl Message {
     /// downstream code relies on this check.
     pub fn is_valid(&self) -> bool {
         match self {
-            Message::Gossip(gossip) => gossip.is_valid(),
+            Message::Gossip(gossip) | Message::Attested(gossip, _) => gossip.is_valid(),
             Message::Layouts(history) => history.is_valid(),
             Message::Decision(decision) => decision.is_valid(),
             Message::Forward { zone, request, .. } => zone.0.is_valid() && request_is_valid(request),

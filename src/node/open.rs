@@ -21,6 +21,7 @@ use crate::node::input::Env;
 use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::repair::Repair;
+use crate::node::repair::recount::Recount;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
@@ -39,7 +40,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         let is_damage = matches!(error, IdentityError::Flawed(IdentityFlaw::Damaged | IdentityFlaw::Missing));
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
     })?;
-    let (mut store, recovery) = open_store(&config, &identity, env)?;
+    let (mut store, recovery) = open_store(&config, env)?;
     let hints = Hints::open(&mut store, env.disk)?;
     let notes = Notes::open(env.disk).map_err(OpenError::Disk)?;
     let cluster = Cluster::open(notes, &config, &identity, &mut store, env);
@@ -83,18 +84,18 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         own: VecDeque::new(),
     };
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+    Recount::save(&mut at.replica, ctx);
     at.replica.store.floor.place(at.replica.completeness.complete_slots(ctx));
     Ok((shared, cluster, at))
 }
 
-fn open_store(config: &Config, identity: &Identity, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
-    let saved = SavedTrees::read(env.disk);
-    let (engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
+fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
+    let (mut engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
         let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
         OpenError::Storage(error)
     })?;
-    let forest = saved.and_then(|saved| saved.of(&engine, identity));
+    let forest = SavedTrees::load(&mut engine, env.disk);
     env.out.facts.extend(forest.is_some().then_some(Fact::TreesLoaded));
     Ok((Store::new(engine, forest, config.limits.counted_at_start, env.disk)?, recovery))
 }

@@ -103,11 +103,6 @@ impl Command {
         }
     }
 
-    /// Returns the version that introduced this command, or `None` if all supported versions understand it.
-    pub fn since(&self) -> Option<u8> {
-        matches!(self, Command::Alter(_)).then_some(17)
-    }
-
     pub fn is_write(&self) -> bool {
         !matches!(self, Command::Get { .. })
     }
@@ -147,11 +142,6 @@ impl Outcome {
         let &Outcome::Swapped { dot, acks, .. } = self else { return self.clone() };
         let context = context::seal_revision(&register::upto(dot.counter));
         Outcome::Written { dot, acks, hints: 0, durable: acks, rounds: 1, context, result: 1 }
-    }
-
-    /// Returns the version that introduced this outcome, or `None` if all supported versions understand it.
-    pub fn since(&self) -> Option<u8> {
-        matches!(self, Outcome::Swapped { .. } | Outcome::Rejected(Rejection::NotRegister)).then_some(17)
     }
 }
 

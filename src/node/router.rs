@@ -131,11 +131,11 @@ impl Node {
         let from = sender.node;
         match message {
             Message::Gossip(gossip) => {
-                self.follow(env, |shared, cluster, at, env| {
-                    life::on_gossip(from, &gossip, shared, cluster, at, env)
-                });
-                self.cluster.note_version(sender);
+                self.on_message(sender, Message::Attested(gossip, Default::default()), env);
             }
+            Message::Attested(gossip, testimony) => self.follow(env, |shared, cluster, at, env| {
+                life::on_gossip(sender, (&gossip, &testimony), shared, cluster, at, env)
+            }),
             Message::LayoutWanted => self.cluster.on_layout_wanted(from, env.out),
             Message::Layouts(history) => self
                 .follow(env, |shared, cluster, at, env| layouts::adopt(&history, shared, cluster, at, env)),
@@ -164,6 +164,7 @@ impl Node {
                 self.follow(env, layouts::propose);
             }
             Timer::Gossip => {
+                self.cluster.witness.round(&mut self.at.replica.store, env.disk);
                 self.cluster.remember(&mut self.at.replica.store, env.disk);
                 self.cluster.gossip_round(&mut self.shared.rng, env.out);
             }
@@ -192,6 +193,7 @@ impl Node {
         }
         life::settle(durable, &mut self.shared, &mut self.at, env)?;
         if !env.is_followed {
+            self.cluster.witness.follow(&mut self.at.replica.store, env.disk);
             self.act(env, Mechanisms::request_work)?;
         }
         self.at.replica.check()
@@ -218,6 +220,7 @@ impl Node {
             return;
         }
         self.act(env, Mechanisms::close);
+        self.cluster.witness.save(&mut self.at.replica.store, env.disk);
         self.halted = true;
         let closed = life::close(&mut self.shared, &mut self.at.replica, env);
         env.out.halt = closed.err().map(Halt::Storage);

@@ -38,8 +38,10 @@ pub enum Timer {
     Jobs,
     /// Restore a chunk of the reserved space after a disk-full condition.
     Reserve,
-    /// After a crash, compute the next batch of missing Merkle trees.
+    /// Compute the next batch of missing Merkle trees.
     Count,
+    /// Save the next batch of recomputed Merkle trees.
+    SaveTrees,
     /// Request the next page of a transfer.
     Transfer,
     /// An operation has timed out.

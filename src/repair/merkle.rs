@@ -76,14 +76,6 @@ impl Default for Forest {
     }
 }
 
-impl FromIterator<(Slot, [u64; LEAVES])> for Forest {
-    fn from_iter<I: IntoIterator<Item = (Slot, [u64; LEAVES])>>(trees: I) -> Forest {
-        let mut forest = Forest::default();
-        trees.into_iter().for_each(|(slot, leaves)| forest.set(slot, leaves));
-        forest
-    }
-}
-
 /// Returns the leaf index of `key` within its slot. Keys with the same hash tag share a slot but are still spread
 /// across its leaves.
 pub fn leaf_of(key: &[u8]) -> u8 {
@@ -100,8 +92,8 @@ fn root_of(leaves: &[u64; LEAVES]) -> u64 {
 
 impl Forest {
     /// Updates the tree for `slot` when the digest for `key` changes from `old` to `new`. `None` means that nothing is
-    /// stored under the key.
-    pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) {
+    /// stored under the key. Returns the index and the new value of the key's leaf.
+    pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) -> (usize, u64) {
         assert!(slot.0 < SLOTS, "no such slot");
         let hash = |digest: Option<u128>| digest.map_or(0, |digest| entry_hash(key, digest));
         let (leaf, change) = (usize::from(leaf_of(key)), hash(new).wrapping_sub(hash(old)));
@@ -112,14 +104,16 @@ impl Forest {
             && let sum @ 1.. = group.trees[index][leaf].wrapping_add(change)
         {
             group.trees[index][leaf] = sum;
-            return;
+            return (leaf, sum);
         }
         let mut leaves = self.leaves(slot);
         leaves[leaf] = leaves[leaf].wrapping_add(change);
         self.set(slot, leaves);
+        (leaf, leaves[leaf])
     }
 
-    fn set(&mut self, slot: Slot, leaves: [u64; LEAVES]) {
+    /// Replaces the tree for `slot`. Does nothing if there is no such slot.
+    pub fn set(&mut self, slot: Slot, leaves: [u64; LEAVES]) {
         let groups = Arc::make_mut(&mut self.groups);
         let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
         // The trees of empty slots are removed, so that the forest depends only on the stored data.
@@ -236,7 +230,9 @@ mod tests {
     #[test]
     fn every_slot_with_data_is_listed_from_the_first_to_the_last() {
         let (mut forest, slots) = (Forest::default(), [Slot(0), S, Slot(SLOTS - 1)]);
-        slots.iter().for_each(|&slot| forest.update(slot, b"key", None, Some(7)));
+        for slot in slots {
+            forest.update(slot, b"key", None, Some(7));
+        }
         assert_eq!(forest.slots().collect::<Vec<_>>(), slots);
     }
 

@@ -57,7 +57,9 @@ mod tests {
 
     fn forest(digests: [u128; 4]) -> Forest {
         let mut forest = Forest::default();
-        (0..).zip(digests).for_each(|(slot, digest)| forest.update(Slot(slot), b"key", None, Some(digest)));
+        for (slot, digest) in (0..).zip(digests) {
+            forest.update(Slot(slot), b"key", None, Some(digest));
+        }
         forest
     }
 

@@ -154,7 +154,12 @@ impl Judge {
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.vote_ledger.excuse_keys(&lost.forgotten);
             self.excuse_last_votes(world, *host, disk);
+            // A slot that moves before the node notices the loss may never receive the lost writes.
+            let is_curable = restores_next(world) && lost.versions.is_empty() && !scenario.changes_layout();
             self.ghost.note(harm, lost);
+            if is_curable {
+                self.ghost.note_old_copy();
+            }
             self.note_bad_disk(world, *host);
         }
         allowed
@@ -233,6 +238,8 @@ impl Judge {
                     self.audit.audit(hosts, now);
                     self.ghost.note_renewal(*host);
                 }
+                Observation::OldCopyNoticed { host } => self.noticed(*host, now),
+                Observation::Reborn { host } => self.ghost.note_reborn(*host, now),
                 Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
                 Observation::Founded => self.ghost.note_founding(now),
                 Observation::SeriesUsed => self.ghost.note_series_used(),
@@ -253,8 +260,23 @@ impl Judge {
         self.adopted(world, host);
         self.membership.started(host, hosts, now);
         if !self.stable.is_stopped() {
+            if hosts[host].node.as_ref().is_some_and(|node| node.reader(&hosts[host].disk).has_wrong_trees())
+            {
+                let text =
+                    format!("n{} started at {now} with Merkle trees that differ from its data", host + 1);
+                self.violations.push(Finding::new("wrong-trees", text).on_host(host).at(now));
+            }
             self.stable.start(host, &hosts[host]);
             self.hint_ledger.start(host, &hosts[host], &mut self.stable);
+        }
+    }
+
+    /// Checks that a node does not mistake an intact disk for an old copy.
+    fn noticed(&mut self, host: usize, now: Instant) {
+        if self.ghost.lives(host).is_some() {
+            let text =
+                format!("n{} took its disk for an old copy at {now}, but the disk is intact", host + 1);
+            self.violations.push(Finding::new("false-alarm", text).on_host(host).at(now));
         }
     }
 
@@ -419,6 +441,12 @@ impl Judge {
         self.audit.stop();
         self.stable.stop();
     }
+}
+
+/// Returns whether the next event replaces a disk with an old copy.
+fn restores_next(world: &World) -> bool {
+    let is_restore = |index: usize| matches!(world.faults()[index].action, Action::Restore { .. });
+    matches!(world.next_event(), Some((_, Event::Fault { index })) if is_restore(*index))
 }
 
 /// Returns the replicas of an operation's key according to the node that the client contacted. That node may have

@@ -2,6 +2,7 @@
 
 mod background;
 mod damage;
+mod journal;
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -16,6 +17,7 @@ use crate::storage::compaction::merge::{Merge, MergeSource};
 use crate::storage::config::{Config, LEVEL0_STALL};
 use crate::storage::error::{OpenError, Operation, Poisoned, ReadError, WriteError};
 use crate::storage::job::Job;
+use crate::storage::journal::Journal;
 use crate::storage::key::compare;
 use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::{KEY_MAX, VALUE_MAX};
@@ -123,6 +125,7 @@ pub struct Engine {
     levels: Levels,
     cache: Cache,
     wal: Wal,
+    journal: Option<Journal>,
     log_sync: Option<SyncRequest>,
     manifest: Manifest,
     /// The manifest sync in progress, with the number of the last edit that it covers.
@@ -171,6 +174,7 @@ impl Engine {
             log_floor: wal.active().number,
             flushed: wal.appended(),
             wal,
+            journal: None,
             log_sync: None,
             manifest,
             manifest_sync: None,
@@ -423,6 +427,9 @@ impl Engine {
         if self.is_behind() {
             return Err(WriteError::Overloaded);
         }
+        if self.wal.is_frame_full(self.config.frame_bytes) {
+            self.write_page();
+        }
         let position = self.wal.append((key, value), self.config.frame_bytes);
         Arc::make_mut(&mut self.active).insert(key, value);
         Ok(position)
@@ -481,6 +488,7 @@ impl Engine {
         if !is_full || self.frozen.is_some() || !self.reserve.takes_writes() {
             return Ok(());
         }
+        self.write_page();
         let (log, log_len, last) = (self.wal.active(), self.wal.len(), self.wal.appended());
         let number = self.take_files(1).start;
         match self.wal.rotate(number, disk) {
@@ -526,6 +534,7 @@ impl Engine {
         if !matches!(self.status, EngineStatus::Open) {
             return Err(WriteError::Poisoned);
         }
+        self.write_page();
         self.wal.sync_now(disk).map_err(|failure| match failure {
             (Operation::Append(_), DiskError::Full) => WriteError::Full,
             (operation, why) => {
@@ -547,6 +556,7 @@ impl Engine {
             // Release the partially restored reserve to make room for the end frame.
             reserve::release(disk);
         }
+        self.write_page();
         self.wal.end(disk).map_err(|(operation, why)| self.poison(operation, why))?;
         self.status = EngineStatus::Closed;
         Ok(())

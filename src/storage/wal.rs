@@ -195,6 +195,11 @@ impl Wal {
         self.appended
     }
 
+    /// Returns whether the next write would close the current frame.
+    pub fn is_frame_full(&self, frame_bytes: usize) -> bool {
+        self.group.frames.back().is_some_and(|frame| frame.bytes.len() >= frame_bytes)
+    }
+
     /// Returns whether the log is writable (no sync is in progress).
     pub fn is_idle(&self) -> bool {
         self.in_flight.is_none()

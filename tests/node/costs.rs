@@ -159,7 +159,11 @@ fn least_body(message: &Message) -> usize {
 fn is_of_an_operation(message: &Message) -> bool {
     !matches!(
         message,
-        Message::Gossip(_) | Message::Exchange(_) | Message::LayoutWanted | Message::Layouts(_)
+        Message::Gossip(_)
+            | Message::Attested(..)
+            | Message::Exchange(_)
+            | Message::LayoutWanted
+            | Message::Layouts(_)
     )
 }
 

@@ -82,8 +82,11 @@ fn a_node_can_move_to_another_address_with_or_without_its_disk() {
 /// the original's writes.
 #[test]
 fn a_partitioned_original_halts_and_its_copy_fetches_the_missing_writes() {
-    let (mut table, copy) = with_a_copy();
+    let (mut table, _) = with_a_copy();
     table.advance(LONG);
+    // The original is cut off before it can report the last write, so its peers cannot tell that the copy is old.
+    let copy = table.disks[&3].clone();
+    table.put(3, "key", "newer");
     start_duplicate(&mut table, copy);
     table.partition(&[3]);
     table.advance(Duration::from_secs(10));

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kvsim::base::id::{Address, ClusterId};
+use kvsim::base::id::{Address, ClusterId, Slot};
+use kvsim::base::limits::SLOTS;
 use kvsim::base::time::{Instant, Now, WallTime};
-use kvsim::disk::{Disk, FileKind, FileName};
+use kvsim::disk::{Disk, FileName};
 use kvsim::node::Node;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
@@ -45,15 +46,13 @@ fn frames_from_each_supported_version_decode_and_re_encode_identically() {
     }
 }
 
-/// Starts a node from a recorded directory, optionally omitting one kind of file.
-fn open(version: u8, without: Option<FileKind>) -> (Node, SimDisk, Vec<Fact>) {
+/// Starts a node from a recorded directory.
+fn open(version: u8) -> (Node, SimDisk, Vec<Fact>) {
     let mut disk = SimDisk::new();
     for entry in fs::read_dir(recorded(version, "data")).expect("a directory") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|name| FileName::parse(name.to_str()?)).expect(ADVICE);
-        if Some(name.kind) != without {
-            disk.append(name, &fs::read(path).expect("readable")).expect("there is space");
-        }
+        disk.append(name, &fs::read(path).expect("readable")).expect("there is space");
     }
     let config = Config::new(ClusterId::of_name(CLUSTER), Address("n1".into()));
     let (now, mut out) = (Now { mono: Instant::ZERO, wall: WallTime(0) }, Outbox::default());
@@ -65,14 +64,12 @@ fn open(version: u8, without: Option<FileKind>) -> (Node, SimDisk, Vec<Fact>) {
 #[test]
 fn files_from_each_supported_version_are_readable() {
     for version in OLDEST..=VERSION {
-        let (mut node, mut disk, facts) = open(version, None);
+        let (mut node, mut disk, facts) = open(version);
         let status = node.look().status();
         let members = status.members.iter().filter(|member| member.slots.is_some()).count();
         assert_eq!((status.node.0, members, status.damaged_tables), (1, 3, 0), "{ADVICE}");
-        assert!(
-            status.hints > 0 && node.look().floor() > 0 && facts.contains(&Fact::TreesLoaded),
-            "{ADVICE}"
-        );
+        assert!(status.hints > 0 && node.look().floor() > 0, "{ADVICE}");
+        assert_eq!(facts.contains(&Fact::TreesLoaded), version > 17, "{ADVICE}");
 
         let mut stored = |key: &str| node.store().load(key.as_bytes(), &mut disk).expect(ADVICE);
         for (key, expected) in [
@@ -92,10 +89,8 @@ fn files_from_each_supported_version_are_readable() {
         assert!(["counter", "set", "map"].iter().all(|key| stored(key).parts().len() == 1), "{ADVICE}");
 
         // If the fingerprints changed, replicas running different versions would never agree.
-        let (mut counted, ..) = open(version, Some(FileKind::Trees));
-        assert_eq!(
-            counted.store().exact_forest().expect("few keys"),
-            node.store().exact_forest().expect("saved")
-        );
+        let saved = node.store().exact_forest().expect("few keys").clone();
+        node.store().recount((Slot(0), Slot(SLOTS - 1)), usize::MAX, &mut disk).expect(ADVICE);
+        assert_eq!(node.store().exact_forest(), Some(&saved));
     }
 }

@@ -3,6 +3,7 @@
 mod boot;
 mod bounds;
 mod changes;
+mod copies;
 mod costs;
 mod damage;
 mod duplicates;

@@ -83,7 +83,7 @@ fn one_lying_peer_cannot_get_a_member_declared_down() {
     for _ in 0..30 {
         table.advance(Duration::from_millis(500));
         let own = table.delivered.iter().rev().find_map(|(from, _, message)| match message {
-            Message::Gossip(gossip) if *from == 2 => Some(gossip.clone()),
+            Message::Gossip(gossip) | Message::Attested(gossip, _) if *from == 2 => Some(gossip.clone()),
             _ => None,
         });
         let own = own.expect("node 2 gossips");
@@ -98,7 +98,7 @@ fn one_lying_peer_cannot_get_a_member_declared_down() {
         assert!((1..=5).all(|by| down(&table, by).is_empty()));
     }
     let passed_on = table.delivered.iter().any(|(_, _, message)| match message {
-        Message::Gossip(gossip) => !gossip.accusations.is_empty(),
+        Message::Gossip(gossip) | Message::Attested(gossip, _) => !gossip.accusations.is_empty(),
         _ => false,
     });
     assert!(!passed_on, "a node relayed a single observer's accusations");
@@ -128,7 +128,9 @@ fn a_long_partition_heals_automatically() {
 /// `delivered[first]`.
 fn wanted(table: &Table, first: usize) -> Vec<Vec<u64>> {
     let questions = table.delivered[first..].iter().filter_map(|(from, _, message)| match message {
-        Message::Gossip(gossip) if *from == 1 && gossip.wants_reply => Some(&gossip.wanted),
+        Message::Gossip(gossip) | Message::Attested(gossip, _) if *from == 1 && gossip.wants_reply => {
+            Some(&gossip.wanted)
+        }
         _ => None,
     });
     questions.map(|wanted| wanted.iter().map(|node| node.0).collect()).collect()

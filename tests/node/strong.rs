@@ -124,8 +124,10 @@ fn a_home_on_the_previous_version_receives_only_messages_that_it_supports() {
     let (mut table, [home, other, _]) = cluster();
     table.old_builds.insert(home);
     table.advance(Duration::from_secs(5));
+    let since = table.delivered.len();
     assert_eq!(old_value(table.request(other, swap(Some("new"), None))), Bytes::from("old"));
-    assert!(table.delivered.iter().all(|(.., message)| message.since().is_none()));
+    table.advance(Duration::from_secs(2));
+    assert!(table.delivered[since..].iter().all(|(_, to, message)| *to != home || message.since().is_none()));
     let members = table.nodes[&other].look().status().members;
     let version =
         |node| members.iter().find(|member| member.node.0 == node).and_then(|member| member.version);

@@ -7,7 +7,7 @@ use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, get};
+use crate::table::{Table, at, get, put_with};
 
 const EVERY: Duration = Duration::from_secs(5);
 
@@ -114,6 +114,24 @@ fn the_next_write_after_a_sweep_prunes_the_clock() {
     table.put(1, "key", "value");
     let siblings = table.peek(1, "key");
     assert!(before == 3 && siblings.clock().entries().len() == 1, "{}", siblings.clock());
+}
+
+#[test]
+fn a_sweep_shortens_a_long_clock_even_if_the_key_is_never_written_again() {
+    let mut table = Table::with(7, |config| (config.n, config.sweep_every) = (7, EVERY));
+    for (key, writers) in [("long", 7), ("short", 6)] {
+        (1..=writers).for_each(|node| drop(table.put(node, key, "value")));
+        assert_eq!(table.peek(1, key).clock().len() as u64, writers);
+    }
+    table.advance(Duration::from_secs(60));
+    for node in 1..=7 {
+        assert_eq!(["long", "short"].map(|key| table.peek(node, key).clock().len()), [0, 6]);
+    }
+    assert_eq!(table.count(Fact::SeriesBegun), 7, "one sweep should be enough");
+    let (values, context) = table.get(2, "long");
+    assert_eq!(values, ["value"]);
+    table.request(3, put_with("long", "next", Some(context)));
+    assert_eq!(table.get(4, "long").0, ["next"]);
 }
 
 /// After all nodes have removed a key's tombstone, one node's disk is restored from a copy taken before the delete.

@@ -16,6 +16,8 @@ pub mod notes;
 pub mod plan;
 pub mod scaling;
 pub mod seed;
+pub mod testimony;
+pub mod witness;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -32,6 +34,7 @@ use crate::node::cluster::notes::Notes;
 use crate::node::cluster::plan::{IsSilent, Order, Orders};
 use crate::node::cluster::scaling::Scaling;
 use crate::node::cluster::seed::Seed;
+use crate::node::cluster::witness::Witness;
 use crate::node::config::Config;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
@@ -58,6 +61,7 @@ const PATIENCE: u32 = 5;
 #[derive(Clone, Debug, Hash)]
 pub struct Cluster {
     view: ClusterView,
+    pub(in crate::node) witness: Witness,
     /// The configured seeds, excluding this node's own address.
     seeds: Vec<Seed>,
     /// The replicas of every slot; `None` while the cluster is forming.
@@ -109,8 +113,10 @@ impl Cluster {
         let mut view = ClusterView::new(card, every, suspect_after, config.gossip.clone(), env.now.mono);
         let members: Vec<NodeId> = notes.history.iter().flat_map(History::nodes).collect();
         view.expect(members.iter().copied());
+        let is_member = |node| node == identity.node || members.binary_search(&node).is_ok();
         let mut cluster = Cluster {
             view,
+            witness: Witness::open(identity, is_member, store, env.disk),
             seeds: Seed::all(config),
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
             layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
@@ -122,7 +128,6 @@ impl Cluster {
             met: Vec::new(),
             forming: 0,
         };
-        let is_member = |node| node == identity.node || members.binary_search(&node).is_ok();
         for card in acquaintances::load(store, is_member, env.disk) {
             let changes = cluster.view.restore(card, env.now.mono);
             cluster.note_changes(&changes, env.out);
@@ -207,11 +212,17 @@ impl Cluster {
 
     pub fn gossip_to(&mut self, node: NodeId, audience: Audience, rng: &mut Stream, out: &mut Outbox) {
         let gossip = Box::new(self.gossip(audience, rng, out));
-        out.sends.push(Send { to: Target::Node(node), message: Message::Gossip(gossip) });
+        let message = match self.witness.tell(node, &self.view) {
+            Some(testimony) => Message::Attested(gossip, testimony),
+            None => Message::Gossip(gossip),
+        };
+        out.sends.push(Send { to: Target::Node(node), message });
     }
 
-    pub fn on_gossip(&mut self, from: NodeId, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
+    pub fn on_gossip(&mut self, sender: Sender, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
+        let from = sender.node;
         let changes = self.view.merge(from, gossip, env.now.mono);
+        self.view.note_version(from, sender.version);
         self.note_changes(&changes, env.out);
         if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
             self.layout_heard = gossip.layout;
@@ -220,7 +231,7 @@ impl Cluster {
         if gossip.layout.is_newer_than(self.layout()) || is_other_cluster {
             env.out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
-        if gossip.wants_reply {
+        if gossip.wants_reply || self.witness.unchecked(from, &self.view).is_some() {
             self.gossip_to(from, Audience::Asker(from, &gossip.wanted), rng, env.out);
         }
     }
@@ -231,11 +242,6 @@ impl Cluster {
             self.layout_heard = layout;
             out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
-    }
-
-    /// Records the build version of a gossip message's sender.
-    pub fn note_version(&mut self, from: Sender) {
-        self.view.note_version(from.node, from.version);
     }
 
     /// Returns whether a frame comes from a stale generation of its sender.
@@ -250,7 +256,7 @@ impl Cluster {
     /// address in the request, because the later generation may have had a different address.
     pub fn on_stale(&self, from: NodeId, message: &Message, out: &mut Outbox) {
         out.facts.push(Fact::StaleFrame);
-        if let Message::Gossip(request) = message
+        if let Message::Gossip(request) | Message::Attested(request, _) = message
             && request.wants_reply
             && let Some(gossip) = self.view.tell_of_itself(from, self.layout())
         {

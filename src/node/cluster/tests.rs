@@ -3,6 +3,11 @@ use crate::base::time::Duration;
 use crate::member::gossip::News;
 use crate::node::testing::{Bench, card};
 
+fn sender_of(gossip: &Gossip) -> Sender {
+    let Card { node, generation, .. } = gossip.sender.card;
+    Sender { node, generation, layout: gossip.layout, version: crate::node::wire::VERSION }
+}
+
 /// Returns the view of a founder that has not yet discovered any other member.
 fn founder(bench: &mut Bench, founders: u16) -> Cluster {
     bench.shared.config.founders = founders;
@@ -27,7 +32,7 @@ fn meet(cluster: &mut Cluster, bench: &mut Bench, node: u64, layout: LayoutId) {
     let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
     let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
     let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-    cluster.on_gossip(NodeId(node), &gossip, &mut bench.shared.rng, &mut env);
+    cluster.on_gossip(sender_of(&gossip), &gossip, &mut bench.shared.rng, &mut env);
 }
 
 #[test]
@@ -136,7 +141,7 @@ fn a_layout_change_completes_once_the_new_member_has_its_data() {
         let (others, accusations, wanted) = (Vec::new(), Vec::new(), Vec::new());
         let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-        cluster.on_gossip(NodeId(2), &gossip, &mut bench.shared.rng, &mut env);
+        cluster.on_gossip(sender_of(&gossip), &gossip, &mut bench.shared.rng, &mut env);
     };
     news(&mut cluster, &mut bench, history.id());
     let changing = decide(&mut cluster, &mut bench).expect("the only member has voted");
@@ -186,7 +191,7 @@ fn a_member_that_loses_its_disk_during_a_change_is_replaced() {
         let layout = history.id();
         let gossip = Gossip { sender, others, accusations, layout, wants_reply: false, wanted };
         let mut env = Env::new(bench.now, &mut bench.disk, &mut bench.out);
-        cluster.on_gossip(NodeId(node), &gossip, &mut bench.shared.rng, &mut env);
+        cluster.on_gossip(sender_of(&gossip), &gossip, &mut bench.shared.rng, &mut env);
     };
     for _ in 0..100 {
         bench.pass(Duration::from_secs(1));

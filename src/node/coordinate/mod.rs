@@ -144,8 +144,6 @@ impl Coordinator {
         }
         let home = first_without_doubt(&replicas, &request.key, ctx);
         let home = home.filter(|&home| home != ctx.me() && hops == 0 && request.command.is_write());
-        // A home that runs an older version may not know the command, but it can vote on the resulting state.
-        let home = home.filter(|&home| request.command.since() <= ctx.view.version(home));
         let strict = Options::of(Word::Quorum);
         let consistency =
             Options { timeout: Some(consistency.timeout), ..strict }.resolve(&Consistency::default());

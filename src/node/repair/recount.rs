@@ -3,7 +3,7 @@
 //! damage is gone: when a repair or a compaction has replaced the damaged table, or when the disk has become readable
 //! again.
 //!
-//! After a crash, the node has no [saved trees](crate::node::replica::saved_trees) and computes all its trees in small
+//! If a node starts without usable [saved trees](crate::node::replica::saved_trees), it computes all its trees in small
 //! steps. Reads and writes do not need the trees, but comparisons, sweeps and incoming transfers must wait for them.
 
 use alloc::collections::BTreeSet;
@@ -20,6 +20,8 @@ use crate::storage::{KeyRange, Suspect};
 
 /// The pause that lets the node serve requests between computation steps.
 const PAUSE: Duration = Duration::from_millis(1);
+/// The pause between the steps that save recomputed trees.
+const SAVE_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Recount {
@@ -69,6 +71,13 @@ impl Recount {
         self.compare(replica, ctx)
     }
 
+    /// Saves the next batch of trees if the trees are exact but not yet on disk.
+    pub fn save(replica: &mut Replica, ctx: &mut Context) {
+        if replica.store.keep_trees() {
+            ctx.timers.replace(ctx.now.mono + SAVE_PAUSE, Timer::SaveTrees);
+        }
+    }
+
     /// Schedules a recount of the slots whose damage has cleared since the last call. Returns the corresponding ranges.
     fn compare(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let damage = replica.store.engine.suspects(ctx.disk);
@@ -81,6 +90,7 @@ impl Recount {
         }
         self.left_out = damage;
         replica.store.awaits_recount = !self.left_out.is_empty() || !self.slots.is_empty();
+        Recount::save(replica, ctx);
         ended
     }
 }

@@ -144,6 +144,9 @@ impl TableRepair {
         if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx)) > durable {
             return;
         }
+        if replica.store.saved.abandoned() > durable {
+            return; // After a crash, the saved trees would still describe the data that the repair replaces.
+        }
         let (suspect, is_shared) = (job.suspect.clone(), job.refetch.is_shared());
         // Read the damaged ranges once more. The replicas that replied may have lost their copies, and this is the last
         // chance to salvage the original data.

@@ -17,6 +17,11 @@
 //! Once all nodes have completed the last stage, each node removes the tombstones from the older series. No node leads
 //! the sweep. A restarted node starts over from the first stage, and a lost message only delays the sweep.
 //!
+//! The floor also replaces the entries of old actors in a key's clock. A write applies the floor at no extra cost, but
+//! a key may never be written again. Keys with [long](crate::causal::clock::Clock::is_long) clocks therefore share the
+//! tombstones' index, and the sweep rewrites them. Short clocks are left alone: nearly every key that has been
+//! overwritten has an entry to spare, and rewriting the value would cost far more than the few bytes that it saves.
+//!
 //! While a member is down, the sweep has to wait, because that member may still hold an old value or the only copy of a
 //! write. The tombstones stay until the member returns or has been removed from the cluster.
 
@@ -25,12 +30,14 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
+use crate::base::limits::BATCH_BYTES;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::member::gossip::SweepProgress;
 use crate::member::view::ClusterView;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::{Replica, keyspace, promises};
@@ -228,22 +235,20 @@ impl Sweep {
         }
     }
 
-    /// Removes the next batch of tombstones.
+    /// Processes the next batch of tombstones and long clocks.
     fn remove(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(from) = self.next.take() else { return };
         let max = ctx.config.limits.tombstones_swept;
-        let keys = deleted(Some(from), max, replica, ctx);
-        for key in &keys {
-            // If the disk is full or damaged, the tombstone stays until the next sweep.
-            let _later = remove_tombstone(key, self.removes, replica, ctx);
-        }
-        if keys.len() == max
-            && let Some(last) = keys.last()
-        {
-            let mut next = Vec::new();
-            keyspace::deleted_key(last, &mut next);
-            next.push(0);
-            self.next = Some(next);
+        let mut rewritten = 0;
+        for (done, key) in (1..).zip(&deleted(Some(from), max, replica, ctx)) {
+            // If the disk is full or damaged, the key stays as it is until the next sweep.
+            rewritten += sweep_key(key, self.removes, replica, ctx).unwrap_or(0);
+            if done == max || rewritten >= BATCH_BYTES {
+                let mut next = Vec::new();
+                keyspace::deleted_key(key, &mut next);
+                next.push(0);
+                return self.next = Some(next);
+            }
         }
     }
 }
@@ -299,34 +304,49 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
     keys
 }
 
-/// Removes a key's tombstone and index entry if every replica has all writes to the key and none of those writes is
-/// recent. If the key has a value again or has moved to other nodes, only the index entry is removed.
-fn remove_tombstone(
+/// Removes a key's tombstone if every replica has all writes to the key and none of those writes is recent, or shortens
+/// the clock of a key with a value. Removes the index entry unless a later sweep has more to do. Returns the size of
+/// the rewritten values, in bytes.
+fn sweep_key(
     key: &Bytes,
     series: u32,
     replica: &mut Replica,
     ctx: &mut Context,
-) -> Result<(), StoreError> {
+) -> Result<usize, StoreError> {
     let series = series.min(replica.store.floor_of(key));
     let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
-    let (is_deleted, is_old) = replica.store.look_at(key, ctx.disk, |held| {
+    let (is_deleted, is_old, is_long) = replica.store.look_at(key, ctx.disk, |held| {
         let is_old = held.clock().is_before(series) && held.last_coordinated() <= recent;
-        (held.is_deleted() && !held.is_empty(), is_old)
+        (held.is_deleted() && !held.is_empty(), is_old, held.clock().is_long())
     })?;
     if is_deleted && !is_old {
-        return Ok(());
+        return Ok(0);
     }
+    let mut rewritten = 0;
     if is_deleted {
         if ctx.is_strong(key) {
             promises::forget(key, &mut replica.store, ctx.disk)?;
         }
         replica.store.remove(key, ctx.disk)?;
         ctx.fact(Fact::TombstoneRemoved);
+    } else if is_long {
+        // Every replica makes the same change, so the trees match again without a repair.
+        let mut held = replica.store.load(key, ctx.disk)?;
+        let (before, entries) = (fingerprint(&held), held.clock().len());
+        held.raise_floor(series);
+        if held.clock().len() < entries {
+            replica.store.save(key, before, &held, ctx.disk)?;
+            rewritten = held.value_bytes();
+            ctx.fact(Fact::ClockShortened);
+        }
+        if held.clock().is_long() {
+            return Ok(rewritten);
+        }
     }
     let mut engine_key = Vec::new();
     keyspace::deleted_key(key, &mut engine_key);
     replica.store.engine.put(&engine_key, None, ctx.disk)?;
-    Ok(())
+    Ok(rewritten)
 }
 
 #[cfg(test)]

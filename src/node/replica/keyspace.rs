@@ -6,11 +6,12 @@
 //! 01 · target node (8, big-endian) · key     a hint: siblings that the target lacks
 //! 02 · name                                  one of the node's own notes
 //! 03 · expiry time (8, big-endian) · key     an entry in the index of expiring keys
-//! 04 · key                                   an entry in the index of deleted keys
+//! 04 · key                                   an entry in the index of keys that await a sweep
 //! 05 · key                                   a promise for a register
 //! ```
 //!
-//! Entries in the expiry and deleted-key indexes have empty values. Every other value begins with its format version.
+//! Entries in the two indexes have empty values. Every other value begins with its format version, except for the pages
+//! of the [saved trees](crate::node::replica::saved_trees).
 
 use alloc::vec::Vec;
 
@@ -48,7 +49,24 @@ pub const SWEPT_SERIES: &[u8] = &[NOTE, b's', b'w', b'e', b'p', b't'];
 /// The engine key of the note holding the [fence](crate::node::replica::fence).
 pub const FENCE: &[u8] = &[NOTE, b'f', b'e', b'n', b'c', b'e'];
 
+/// The engine key of the note listing this node's latest [generations](crate::node::cluster::witness).
+pub const RUNS: &[u8] = &[NOTE, b'r', b'u', b'n', b's'];
+
+/// The key prefixes of the two journals that hold the [Merkle trees](crate::node::replica::saved_trees).
+pub const TREES: [&[u8]; 2] = [&[NOTE, b't', 0], &[NOTE, b't', 1]];
+
+const MARK: u8 = b'k';
 const MEMBER: u8 = b'm';
+
+/// Returns the engine key for the latest mark that a member has reported.
+pub fn mark_key(node: NodeId) -> Vec<u8> {
+    [&[NOTE, MARK][..], &node.0.to_be_bytes()].concat()
+}
+
+/// Returns the engine key range for all marks.
+pub fn marks_range() -> (Vec<u8>, Vec<u8>) {
+    (alloc::vec![NOTE, MARK], alloc::vec![NOTE, MARK + 1])
+}
 
 /// Returns the engine key for a member's description.
 pub fn member_key(node: NodeId) -> [u8; 10] {

@@ -267,7 +267,8 @@ impl Replica {
     ) -> Result<(), DiskError> {
         let before = self.store.engine.durable();
         self.store.engine.synced(ticket, result, ctx.disk).map_err(|poisoned| poisoned.why)?;
-        if self.store.engine.durable().0 > before.0 + 1 {
+        // A single write takes two positions, because the journal adds a page to it.
+        if self.store.engine.durable().0 > before.0 + 2 {
             ctx.fact(Fact::GroupCommitted);
         }
         Ok(())

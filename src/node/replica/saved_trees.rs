@@ -1,51 +1,157 @@
-//! [`SavedTrees`]: Merkle trees saved during a clean shutdown to avoid a full data scan on restart.
+//! [`SavedTrees`]: keeps the Merkle trees on disk, so that a node need not read its data after a restart or a crash.
 //!
-//! The file is only a cache. Recovery removes it, and a node that cannot use the file recomputes its trees.
+//! Each write adds the new value of its leaf to the engine's [journal](crate::storage::Journal), which always describes
+//! exactly the writes on disk. To keep the journal short, the node alternates between two journals. When one has grown
+//! to a few times the size of the forest, the node starts the other and copies the forest into it, one tree per write.
+//! Until the copy is complete, a restart needs both journals; afterwards, it needs only the newer one.
+//!
+//! ```text
+//! slot u16 | bitmap of leaves u16 | the value of each of these leaves u64        (little-endian)
+//! ```
+//!
+//! While a table is damaged, the trees may not match the data, and a repair changes data without using the log. The
+//! node therefore abandons the journal and starts a new one once its trees are exact again. If the node restarts in the
+//! meantime, it has to [recompute](crate::node::repair::recount) the trees.
 
-use alloc::vec::Vec;
-
-use crate::base::codec::{Decode, Encode};
 use crate::base::id::Slot;
-use crate::base::limits::DECODE_LIMIT;
-use crate::disk::{Disk, FileKind, FileName};
-use crate::node::identity::Identity;
-use crate::node::replica::store::Store;
-use crate::node::whole_file::WholeFile;
+use crate::base::limits::SLOTS;
+use crate::disk::Disk;
+use crate::node::replica::keyspace::TREES;
 use crate::repair::merkle::{Forest, LEAVES};
-use crate::storage::Engine;
+use crate::storage::{Engine, Position};
 
-const FILE: WholeFile = WholeFile {
-    name: FileName::new(FileKind::Trees, 0),
-    format: 1,
-    context: 0x7472_6565_735f_7631,
-    bytes_max: DECODE_LIMIT as u64,
-};
+/// The entry that marks the end of the copy.
+const COPIED: [u8; 4] = [0xff, 0xff, 0, 0];
+/// The size of a full journal, as a multiple of the size of the copy. A larger value makes writes cheaper and restarts
+/// slower.
+const GROWTH: u64 = 4;
+/// The minimum size of a full journal, in bytes.
+const FULL_MIN: u64 = 16 << 10;
+/// The number of trees per call to [`SavedTrees::keep`].
+const COPIED_AT_ONCE: usize = 256;
 
-#[derive(Encode, Decode)]
+const _: () = assert!(LEAVES == u16::BITS as usize && SLOTS < u16::MAX);
+
+#[derive(Clone, Debug, Default, Hash)]
 pub struct SavedTrees {
-    /// The disk's birth number, the count of the generation allowed to use the trees, and the log's end position. A
-    /// crash can undo the file's removal, so the file's presence does not prove that the trees are current.
-    valid_for: (u64, u32, u64),
-    trees: Vec<(Slot, [u64; LEAVES])>,
+    /// The index in [`TREES`] of the current journal.
+    current: usize,
+    /// The next slot to copy; `None` if no copy is in progress.
+    next: Option<Slot>,
+    /// The size at which the current journal is full, in bytes.
+    full: u64,
+    /// Whether the journals describe the whole forest.
+    is_complete: bool,
+    /// The log position at which the journal was abandoned; `None` once a new one has been started.
+    abandoned: Option<Position>,
 }
 
 impl SavedTrees {
-    /// Tries to save a closed store's trees, provided that they match its data.
-    pub fn save(store: &Store, identity: &Identity, disk: &mut dyn Disk) {
-        if let Some(forest) = store.exact_forest().filter(|_| !store.engine.is_full()) {
-            let valid_for = (identity.birth, identity.generation.count.wrapping_add(1), store.appended().0);
-            let _optional = FILE.replace(&SavedTrees { valid_for, trees: forest.trees().collect() }, disk);
+    /// Returns the forest of a newly opened engine and resumes its journal, provided that the journals are intact and
+    /// describe all of the engine's data.
+    pub fn load(engine: &mut Engine, disk: &mut dyn Disk) -> Option<(SavedTrees, Forest)> {
+        let [first, second] = TREES.map(|prefix| engine.read_journal(prefix, disk).unwrap_or_default());
+        let current = usize::from(second.0.last > first.0.last);
+        let ((newer, bytes), (older, older_bytes)) =
+            if current == 0 { (first, second) } else { (second, first) };
+        if newer.last != engine.appended() {
+            return None;
+        }
+        let mut forest = Forest::default();
+        let is_copied = apply(&bytes, &mut forest)?;
+        if !is_copied {
+            forest = Forest::default();
+            if older.last != newer.after || !apply(&older_bytes, &mut forest)? {
+                return None;
+            }
+            apply(&bytes, &mut forest)?;
+        }
+        engine.resume_journal(newer);
+        let next = (!is_copied).then_some(Slot(0));
+        Some((SavedTrees { current, next, full: full(&forest), is_complete: true, abandoned: None }, forest))
+    }
+
+    /// Records the new value of a leaf. Must directly follow the write that changed the leaf.
+    pub fn note(&mut self, slot: Slot, (leaf, value): (usize, u64), forest: &Forest, engine: &mut Engine) {
+        let Some(weight) = engine.journal().map(|journal| journal.weight) else { return };
+        add(slot, 1 << leaf, [value], engine);
+        if self.next.is_none() && weight >= self.full {
+            (self.current, self.next) = (1 - self.current, Some(Slot(0)));
+            engine.begin_journal(TREES[self.current]);
+        }
+        self.copy(1, forest, engine);
+    }
+
+    /// Saves the next part of a forest that is not yet on disk. `forest` is `None` if the trees may not match the data.
+    pub fn keep(&mut self, forest: Option<&Forest>, engine: &mut Engine) {
+        let Some(forest) = forest else {
+            let abandoned = self.abandoned.unwrap_or_else(|| engine.abandon_journal(TREES[0]));
+            return *self = SavedTrees { abandoned: Some(abandoned), ..SavedTrees::default() };
+        };
+        if engine.journal().is_none() {
+            *self = SavedTrees { next: Some(Slot(0)), ..SavedTrees::default() };
+            engine.begin_journal(TREES[self.current]);
+        }
+        if !self.is_complete && !engine.is_full() && !engine.is_page_pending() {
+            self.copy(COPIED_AT_ONCE, forest, engine);
         }
     }
 
-    /// Reads the file. Must be called before the engine is opened.
-    pub fn read(disk: &mut dyn Disk) -> Option<SavedTrees> {
-        FILE.read(disk).ok()
+    /// Returns whether further calls to [`SavedTrees::keep`] are needed to save the forest.
+    pub fn is_saving(&self) -> bool {
+        !self.is_complete && self.next.is_some()
     }
 
-    /// Returns the trees if they describe the data of the newly opened `engine`.
-    pub fn of(self, engine: &Engine, identity: &Identity) -> Option<Forest> {
-        let now = (identity.birth, identity.generation.count, engine.appended().0);
-        (self.valid_for == now).then(|| self.trees.into_iter().collect())
+    /// Returns the log position that must be durable before any data changes without passing through the log.
+    pub fn abandoned(&self) -> Position {
+        self.abandoned.unwrap_or_default()
     }
+
+    /// Continues the copy in progress, if any, with up to `trees` trees.
+    fn copy(&mut self, trees: usize, forest: &Forest, engine: &mut Engine) {
+        let Some(first) = self.next else { return };
+        let mut slots = forest.slots_from(first);
+        for slot in slots.by_ref().take(trees) {
+            let leaves = forest.leaves(slot);
+            let bitmap = (0..LEAVES).fold(0, |bitmap, leaf| bitmap | u16::from(leaves[leaf] != 0) << leaf);
+            add(slot, bitmap, leaves.into_iter().filter(|&value| value != 0), engine);
+        }
+        self.next = slots.next();
+        if self.next.is_none() {
+            engine.add_to_journal(&COPIED);
+            (self.is_complete, self.full) = (true, full(forest));
+        }
+    }
+}
+
+fn add(slot: Slot, bitmap: u16, values: impl IntoIterator<Item = u64>, engine: &mut Engine) {
+    engine.add_to_journal(&(u32::from(bitmap) << 16 | u32::from(slot.0)).to_le_bytes());
+    values.into_iter().for_each(|value| engine.add_to_journal(&value.to_le_bytes()));
+}
+
+/// Applies a journal's entries to `forest`. Returns whether the journal contains a complete copy, or `None` if it is
+/// malformed.
+fn apply(mut bytes: &[u8], forest: &mut Forest) -> Option<bool> {
+    let mut is_copied = false;
+    while !bytes.is_empty() {
+        let head: &[u8; 4];
+        (head, bytes) = bytes.split_first_chunk()?;
+        is_copied |= *head == COPIED;
+        let (slot, bitmap) =
+            (Slot(u16::from_le_bytes([head[0], head[1]])), u16::from_le_bytes([head[2], head[3]]));
+        let mut leaves = forest.leaves(slot);
+        for leaf in (0..LEAVES).filter(|leaf| bitmap & 1 << leaf != 0) {
+            let value;
+            (value, bytes) = bytes.split_first_chunk()?;
+            leaves[leaf] = u64::from_le_bytes(*value);
+        }
+        forest.set(slot, leaves);
+    }
+    Some(is_copied)
+}
+
+/// Returns the size at which a journal that begins with a copy of `forest` is full.
+fn full(forest: &Forest) -> u64 {
+    let size = |leaves: [u64; LEAVES]| 4 + 8 * leaves.iter().filter(|&&value| value != 0).count() as u64;
+    FULL_MIN.max(GROWTH * forest.trees().map(|(_, leaves)| size(leaves)).sum::<u64>())
 }

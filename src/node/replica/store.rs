@@ -20,6 +20,7 @@ use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
 use crate::node::replica::keyspace;
 use crate::node::replica::queue::in_log_order;
+use crate::node::replica::saved_trees::SavedTrees;
 use crate::quorum::register::Promise;
 use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
@@ -40,6 +41,7 @@ const RECOUNTED_AS_ONE: usize = 4 << 10;
 pub struct Store {
     pub(in crate::node) engine: Engine,
     pub(in crate::node) forest: Forest,
+    pub(in crate::node) saved: SavedTrees,
     /// The first slot whose tree has not been computed since startup, if any.
     uncounted: Option<Slot>,
     /// Whether some trees have to be recomputed because of damage.
@@ -52,6 +54,8 @@ pub struct Store {
     unsynced: Map<Bytes, Position>,
     /// The keys of `unsynced` in log order, each with its position. A key written more than once has multiple entries.
     syncing: VecDeque<(Position, Bytes)>,
+    /// The position of the latest durable write of a key since startup.
+    last_durable: Option<Position>,
     scratch: Scratch,
 }
 
@@ -145,14 +149,14 @@ impl Store {
     /// first `max` entries, and [`Store::count`] has to compute the rest.
     pub fn new(
         engine: Engine,
-        saved: Option<Forest>,
+        saved: Option<(SavedTrees, Forest)>,
         max: usize,
         disk: &mut dyn Disk,
     ) -> Result<Store, ReadError> {
         let mut store = Store::over(engine, disk);
         store.floor.suspend();
         match saved {
-            Some(forest) => (store.forest, store.uncounted) = (forest, None),
+            Some((saved, forest)) => (store.saved, store.forest, store.uncounted) = (saved, forest, None),
             None => store.count(max, disk)?,
         }
         Ok(store)
@@ -179,6 +183,14 @@ impl Store {
         (!self.is_counting() && !self.awaits_recount && !self.engine.is_damaged()).then_some(&self.forest)
     }
 
+    /// Starts or continues saving the trees if they are exact, and abandons the saved trees otherwise. Returns whether
+    /// another call is needed to finish saving them.
+    pub fn keep_trees(&mut self) -> bool {
+        let is_exact = self.exact_forest().is_some();
+        self.saved.keep(is_exact.then_some(&self.forest), &mut self.engine);
+        self.saved.is_saving()
+    }
+
     /// Opens a disk solely to read its data. The Merkle forest is not built, so only [`Store::load`],
     /// [`Store::appended`] and the functions that load hints work.
     pub fn look(config: storage::Config, disk: &mut dyn Disk) -> Result<Store, storage::OpenError> {
@@ -195,6 +207,7 @@ impl Store {
         Store {
             engine,
             forest,
+            saved: SavedTrees::default(),
             uncounted: Some(Slot(0)),
             awaits_recount: false,
             floor,
@@ -202,6 +215,7 @@ impl Store {
             promises: Recent::default(),
             unsynced,
             syncing,
+            last_durable: None,
             scratch: Scratch::default(),
         }
     }
@@ -286,9 +300,15 @@ impl Store {
         !self.unsynced.contains(key)
     }
 
+    /// Returns the position of the latest durable write of a key since startup.
+    pub fn last_durable(&self) -> Option<Position> {
+        self.last_durable
+    }
+
     /// Records that the log is durable up to `durable`.
     pub fn note_durable(&mut self, durable: Position) {
-        while let Some((_, key)) = self.syncing.pop_front_if(|entry| entry.0 <= durable) {
+        while let Some((written, key)) = self.syncing.pop_front_if(|entry| entry.0 <= durable) {
+            self.last_durable = Some(written);
             // A key that has since been rewritten must wait for its later position.
             if self.unsynced.get(&key).is_some_and(|&position| position <= durable) {
                 self.unsynced.remove(&key);
@@ -317,7 +337,7 @@ impl Store {
         if let Some(until) = after.until() {
             self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
         }
-        if after.is_deleted() && !after.is_empty() {
+        if after.is_deleted() && !after.is_empty() || after.clock().is_long() {
             let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
             self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
         }
@@ -326,7 +346,7 @@ impl Store {
             true => Ok(store.engine.put(key, None, disk)?),
             false => store.write(key, after, disk).map(|(_, position)| position),
         })?;
-        self.forest.update(slot, key, before, fingerprint(after));
+        self.update_tree(slot, key, before, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
         self.syncing.push_back((position, key.clone()));
         Ok(position)
@@ -336,8 +356,14 @@ impl Store {
     pub fn remove(&mut self, key: &Bytes, disk: &mut dyn Disk) -> Result<(), StoreError> {
         let before = fingerprint(&self.load(key, disk)?);
         self.with_key(data_key(key), |store, engine_key| store.engine.put(engine_key, None, disk))?;
-        self.forest.update(slot_of(key), key, before, None);
+        self.update_tree(slot_of(key), key, before, None);
         Ok(())
+    }
+
+    /// Updates the trees, in memory and on disk, directly after a write to `key`.
+    fn update_tree(&mut self, slot: Slot, key: &[u8], before: Option<u128>, after: Option<u128>) {
+        let leaf = self.forest.update(slot, key, before, after);
+        self.saved.note(slot, leaf, &self.forest, &mut self.engine);
     }
 
     /// Merges `news` into a key's stored siblings. `life` is this node's current life. If `news` covers a write from

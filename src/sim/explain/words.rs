@@ -55,6 +55,7 @@ pub fn operation(message: &Message) -> Option<(OpId, bool)> {
         | Message::List { op, .. }
         | Message::Listed { op, .. } => *op,
         Message::Gossip(_)
+        | Message::Attested(..)
         | Message::LayoutWanted
         | Message::Stopping
         | Message::Layouts(_)
@@ -110,14 +111,14 @@ pub fn carries_data(message: &Message) -> bool {
 pub fn is_routine(message: &Message) -> bool {
     match message {
         Message::Exchange(exchange) => matches!(**exchange, Exchange::Groups { .. }),
-        message => matches!(message, Message::Gossip(_)),
+        message => matches!(message, Message::Gossip(_) | Message::Attested(..)),
     }
 }
 
 /// Returns whether the sender of a message is waiting for the recipient to act on it.
 pub fn calls_for_action(message: &Message) -> bool {
     match message {
-        Message::Gossip(gossip) => gossip.wants_reply,
+        Message::Gossip(gossip) | Message::Attested(gossip, _) => gossip.wants_reply,
         // Matching hashes need no reply, and only the recipient can tell whether the hashes match.
         Message::Exchange(_) => !is_routine(message),
         Message::LayoutWanted => true,
@@ -144,6 +145,7 @@ pub fn timer(timer: Timer) -> &'static str {
         Timer::Jobs => "it is time to retry jobs",
         Timer::Reserve => "it is time to reserve disk space",
         Timer::Count => "it is time to compute hashes",
+        Timer::SaveTrees => "it is time to save hashes",
         Timer::Transfer => "it is time to continue a transfer",
         Timer::Op(_) => "an operation times out",
         Timer::Late(_) | Timer::Whole(_) => "a reply is overdue",
@@ -200,7 +202,7 @@ pub fn event(world: &World, event: &Event) -> String {
 /// Describes a message without mentioning its sender, recipient or key.
 pub fn message(message: &Message) -> String {
     match message {
-        Message::Gossip(gossip) => {
+        Message::Gossip(gossip) | Message::Attested(gossip, _) => {
             let accused: Vec<String> = gossip.accusations.iter().map(|one| one.accused.to_string()).collect();
             let accused =
                 if accused.is_empty() { String::new() } else { format!(", suspects {}", accused.join(" ")) };

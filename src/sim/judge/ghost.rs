@@ -60,6 +60,8 @@ pub struct Losses {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ghost {
     harms: Vec<Harm>,
+    /// The indices of the harms that a rebuild undoes, each with the time at which the node began that rebuild.
+    old_copies: BTreeMap<usize, Option<Instant>>,
     /// The nodes whose disks have been damaged by a fault, including disks attached to another host at the time.
     bad_disks: BTreeSet<usize>,
     /// The number of times each node has switched to new actors to repair a table. Read errors can also trigger a
@@ -92,6 +94,18 @@ impl Ghost {
         self.predicted.extend(lost.versions);
         for key in lost.forgotten {
             self.forgotten.entry(key).or_insert(harm.at);
+        }
+    }
+
+    /// Records that the latest harm replaced a disk with an old copy, and that other replicas have the lost data.
+    pub fn note_old_copy(&mut self) {
+        self.old_copies.extend(self.harms.len().checked_sub(1).map(|latest| (latest, None)));
+    }
+
+    /// Records that `node` has stopped serving reads until it has rebuilt its data.
+    pub fn note_reborn(&mut self, node: usize, now: Instant) {
+        for (_, noticed) in self.old_copies.iter_mut().filter(|(harm, _)| self.harms[**harm].node == node) {
+            noticed.get_or_insert(now);
         }
     }
 
@@ -197,11 +211,18 @@ impl Ghost {
     }
 
     /// Returns whether replicas lost data before `operation` completed, in which case overlapping quorums guarantee
-    /// nothing for the operation.
+    /// nothing for the operation. An old copy of a disk excuses nothing that starts after the node has noticed it,
+    /// except for operations on registers, which may have forked in the meantime.
     pub fn excuses(&self, operation: &Operation) -> bool {
         let end = operation.end.unwrap_or(operation.start);
         let forgotten = self.forgotten.get(&operation.key).copied();
-        self.forgets_since().into_iter().chain(forgotten).any(|since| since <= end)
+        let is_undone = |harm: usize| {
+            let noticed = self.old_copies.get(&harm).copied().flatten();
+            !operation.is_strong && noticed.is_some_and(|at| at < operation.start)
+        };
+        let losses = self.harms.iter().enumerate().filter(|&(index, harm)| harm.forgets && !is_undone(index));
+        let losses = losses.map(|(_, harm)| harm.at).chain(self.foundings.get(1).copied());
+        losses.chain(forgotten).any(|since| since <= end)
     }
 
     pub fn is_quiet(&self) -> bool {

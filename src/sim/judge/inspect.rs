@@ -3,6 +3,7 @@
 
 use crate::base::id::{NodeId, Slot};
 use crate::base::invariant::Broken;
+use crate::base::limits::SLOTS;
 use crate::causal::siblings::Siblings;
 use crate::node::Node;
 use crate::node::cluster::plan::Orders;
@@ -108,7 +109,7 @@ pub trait Inspect {
         layouts.any(|layout| layout.member(self.id()).is_some_and(|member| member.birth != birth))
     }
 
-    /// Returns whether this node is still computing its Merkle trees after a crash.
+    /// Returns whether this node is still computing its Merkle trees.
     fn is_counting(&self) -> bool {
         self.node().look().is_counting()
     }
@@ -171,6 +172,14 @@ pub struct Reader {
 impl Reader {
     pub fn read(&mut self, key: &[u8]) -> Result<Siblings, Rejection> {
         self.node.store().load(key, &mut self.disk).map_err(|_| Rejection::Damaged)
+    }
+
+    /// Returns whether the node considers its Merkle trees exact even though they differ from its data.
+    pub fn has_wrong_trees(&mut self) -> bool {
+        let store = self.node.store();
+        let Some(trees) = store.exact_forest().cloned() else { return false };
+        store.recount((Slot(0), Slot(SLOTS - 1)), usize::MAX, &mut self.disk).is_ok()
+            && store.exact_forest().is_some_and(|counted| *counted != trees)
     }
 
     /// Returns the number of hints in the store, including those unknown to the node.

@@ -52,6 +52,10 @@ pub enum Observation {
     Replaced { host: usize },
     /// A node started to rewrite a damaged table and is therefore entitled to new actors.
     RewriteStarted { host: usize },
+    /// A node concluded from a member's testimony that its disk is an old copy.
+    OldCopyNoticed { host: usize },
+    /// A node learned that its disk may lack writes, and began a rebuild.
+    Reborn { host: usize },
     /// A node is repairing a table even though another replica is damaged in the same range. Any data held only by
     /// those two replicas is lost.
     DamageShared { host: usize },

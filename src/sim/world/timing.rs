@@ -46,7 +46,7 @@ pub fn is_local(kind: &str) -> bool {
 
 pub fn kind_of(message: &Message) -> &'static str {
     match message {
-        Message::Gossip(_) => "gossip",
+        Message::Gossip(_) | Message::Attested(..) => "gossip",
         Message::LayoutWanted | Message::Layouts(_) => "layout",
         Message::Decision(_) => "decision",
         Message::Stopping => "stopping",

@@ -27,6 +27,7 @@ impl Engine {
             EngineStatus::Poisoned(poisoned) => return Err(poisoned),
         }
         if self.wal.is_idle() {
+            self.write_page();
             self.freeze(self.config.memtable_bytes, disk)?;
         }
         if self.wal.is_group_due() {

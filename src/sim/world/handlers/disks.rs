@@ -72,7 +72,7 @@ impl World {
             Action::Restore { node, .. } => {
                 let disk = &self.hosts[node].disk;
                 let (amount, disk) = (disk.used(), disk.replaced_by(self.copies.get(&index)?.clone()));
-                // If the copy was taken after the node last started, the node cannot tell that its data is stale.
+                // The node cannot tell that its data is stale until it hears from a member that knows better.
                 return Some(Destruction { host: node, disk, forgets: true, amount });
             }
             _ => return None,

@@ -183,6 +183,8 @@ impl World {
                     self.observations.push(Observation::Believes { host: node });
                 }
                 Fact::RewriteStarted => self.observations.push(Observation::RewriteStarted { host: node }),
+                Fact::OldCopyNoticed => self.observations.push(Observation::OldCopyNoticed { host: node }),
+                Fact::GenerationRaised => self.observations.push(Observation::Reborn { host: node }),
                 Fact::DamageShared => self.observations.push(Observation::DamageShared { host: node }),
                 Fact::ClusterFounded => self.observations.push(Observation::Founded),
                 Fact::SweepEnded | Fact::KeyRenumbered => self.observations.push(Observation::SeriesUsed),

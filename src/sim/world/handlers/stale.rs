@@ -37,7 +37,10 @@ impl World {
         before.step(Input::Wake, self.now, &mut out);
         let same_state = state_hash(&before.node) == state_hash(&self.hosts[node].node);
         let sends = |out: &Outbox| {
-            out.sends.iter().filter(|sent| !matches!(sent.message, Message::Gossip(_))).count()
+            out.sends
+                .iter()
+                .filter(|sent| !matches!(sent.message, Message::Gossip(_) | Message::Attested(..)))
+                .count()
         };
         if !same_state || sends(&out) != sends(&self.scratch.outbox) {
             let (name, now) = (node + 1, self.now);

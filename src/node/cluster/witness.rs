@@ -1,0 +1,217 @@
+//! [`Witness`]: detects that a node has been started from a copy of its disk that was taken while the node was running.
+//!
+//! Such a copy looks like a disk after a crash. The difference is that a crash never loses a durable write:
+//!
+//! 1. In its gossip, a node tells the members that watch it the position of its latest durable write. Each of these
+//!    members keeps the latest [`Mark`] and stores it on disk.
+//! 2. At startup, a node records the position up to which it has recovered its log.
+//! 3. A member that meets a new generation of the node returns the mark, and repeats it until the node has checked it.
+//! 4. If the mark lies beyond the recovered position, the disk lacks durable writes, and the node
+//!    [rebuilds](crate::node::repair::rebuild) its data.
+//!
+//! A mark counts only writes of keys. If it counted the stored marks too, idle members would keep each other writing.
+//!
+//! Limitation: a copy goes undetected if the node reported none of the missing writes, or if every member that received
+//! such a report crashed before storing it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::base::codec::{Decode, Encode};
+use crate::base::id::{Generation, NodeId};
+use crate::disk::Disk;
+use crate::member::view::ClusterView;
+use crate::node::cluster::testimony::{Mark, SINCE, Testimony};
+use crate::node::identity::Identity;
+use crate::node::replica::keyspace;
+use crate::node::replica::store::Store;
+use crate::storage::{Engine, Position};
+
+/// The number of its own generations that a node remembers. Marks from older generations are ignored.
+const RUNS_MAX: usize = 16;
+/// The number of gossip rounds for which a new mark waits to share a sync with another write.
+const QUIET_ROUNDS: u8 = 4;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Witness {
+    runs: Runs,
+    /// The log position of the note that holds `runs`; `None` if the note could not be written yet.
+    recorded: Option<Position>,
+    /// The position that this node reports.
+    reached: Option<Position>,
+    /// The members that have yet to learn that this node has checked their marks.
+    checked: BTreeSet<NodeId>,
+    /// The latest mark of each member that reports to this node.
+    marks: BTreeMap<NodeId, Mark>,
+    /// The members whose latest marks are not in the log.
+    unsaved: BTreeSet<NodeId>,
+    /// The number of gossip rounds for which `unsaved` has been waiting.
+    waited: u8,
+}
+
+/// This node's latest generations, oldest first, each with the position at which it began.
+#[derive(Clone, Debug, Default, Hash, Encode, Decode)]
+struct Runs {
+    /// The disk's birth number. The number changes when a loss is detected, and the ensuing rebuild makes up for
+    /// anything that earlier generations lost.
+    birth: u64,
+    starts: Vec<Mark>,
+}
+
+impl Runs {
+    fn begin(&mut self, identity: &Identity, position: Position) {
+        let kept = if self.birth == identity.birth { RUNS_MAX - 1 } else { 0 };
+        self.starts.drain(..self.starts.len().saturating_sub(kept));
+        self.starts.push(Mark { generation: identity.generation, position });
+        self.birth = identity.birth;
+    }
+
+    /// Returns whether the disk lacks the write at `mark`.
+    fn lack(&self, mark: Mark) -> bool {
+        let is_next = |runs: &&[Mark]| runs[1].generation.count > mark.generation.count;
+        let Some([run, next]) = self.starts.windows(2).find(is_next) else { return false };
+        run.generation.count <= mark.generation.count
+            && (run.generation != mark.generation || next.position < mark.position)
+    }
+}
+
+impl Witness {
+    /// Records the start of a generation in a newly opened store. Loads the marks of the nodes for which `is_member`
+    /// returns true, and deletes the rest.
+    pub fn open(
+        identity: &Identity,
+        is_member: impl Fn(NodeId) -> bool,
+        store: &mut Store,
+        disk: &mut dyn Disk,
+    ) -> Witness {
+        let mut runs: Runs = store.note(keyspace::RUNS, disk).unwrap_or_default();
+        runs.begin(identity, store.appended());
+        let ((from, to), mut marks) = (keyspace::marks_range(), BTreeMap::new());
+        let _optional = store.scan_with(Engine::scan, from, &to, disk, |_, _, value| {
+            marks.extend(keyspace::decode_value::<(NodeId, Mark)>(value).ok());
+            true
+        });
+        for (node, _) in marks.extract_if(.., |&node, _| !is_member(node)) {
+            let _optional = store.engine.put(&keyspace::mark_key(node), None, disk);
+        }
+        let (checked, unsaved) = Default::default();
+        let mut witness = Witness { runs, recorded: None, reached: None, checked, marks, unsaved, waited: 0 };
+        witness.record(store, disk);
+        witness
+    }
+
+    /// Records that this node has begun a new generation after a loss.
+    pub fn reborn(&mut self, identity: &Identity, store: &mut Store, disk: &mut dyn Disk) {
+        self.runs.begin(identity, store.appended());
+        self.reached = None;
+        self.record(store, disk);
+    }
+
+    fn record(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.recorded = store.write(keyspace::RUNS, &self.runs, disk).ok().map(|(_, position)| position);
+    }
+
+    /// Returns whether a member's testimony proves that this node's disk lacks durable writes.
+    pub fn is_old_copy(&self, testimony: &Testimony) -> bool {
+        testimony.earlier.is_some_and(|mark| self.runs.lack(mark))
+    }
+
+    /// Takes note of the testimony of the given generation of `from`, after [`Witness::is_old_copy`] has been heeded.
+    pub fn hear(&mut self, from: NodeId, generation: Generation, testimony: &Testimony) {
+        self.checked.extend(testimony.earlier.map(|_| from));
+        if self.marks.get(&from).is_some_and(|kept| kept.generation != generation) {
+            if !testimony.has_checked {
+                return;
+            }
+            self.marks.remove(&from);
+        }
+        if let Some(position) = testimony.reached
+            && self.marks.get(&from).is_none_or(|kept| kept.position < position)
+        {
+            self.marks.insert(from, Mark { generation, position });
+            self.unsaved.insert(from);
+        }
+    }
+
+    /// Returns the mark that the current generation of `node` has yet to check, if the node is able to.
+    pub fn unchecked(&self, node: NodeId, view: &ClusterView) -> Option<Mark> {
+        let is_due = |mark: &Mark| view.generation(node) != Some(mark.generation);
+        self.marks.get(&node).copied().filter(|mark| is_due(mark) && view.version(node) >= Some(SINCE))
+    }
+
+    /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to tell.
+    pub fn tell(&mut self, node: NodeId, view: &ClusterView) -> Option<Testimony> {
+        let reached = self.reached.filter(|_| view.watches(node));
+        let (earlier, has_checked) = (self.unchecked(node, view), self.checked.remove(&node));
+        let testimony = Testimony { reached, earlier, has_checked };
+        (testimony != Testimony::default() && view.version(node) >= Some(SINCE)).then_some(testimony)
+    }
+
+    /// Follows the log at the end of a step. If a sync is due anyway, it also covers the new marks.
+    pub fn follow(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        // A generation that a crash could erase from `runs` must leave no marks, or they would cause a false alarm.
+        self.reached = store.last_durable().filter(|&last| self.recorded.is_some_and(|note| note < last));
+        if !self.unsaved.is_empty() && store.engine.written() < store.appended() {
+            self.save(store, disk);
+        }
+    }
+
+    /// Writes the notes that have waited long enough. Called in every gossip round.
+    pub fn round(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        if self.recorded.is_none() && !store.engine.is_full() {
+            self.record(store, disk);
+        }
+        self.waited += u8::from(!self.unsaved.is_empty());
+        if self.waited >= QUIET_ROUNDS {
+            self.save(store, disk);
+        }
+    }
+
+    /// Writes the new marks to the log. If a write fails, a later call retries it.
+    pub fn save(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.waited = 0;
+        if !store.engine.is_full() {
+            self.unsaved.retain(|&node| {
+                let failed = |&mark| store.write(&keyspace::mark_key(node), &(node, mark), disk).is_err();
+                self.marks.get(&node).is_some_and(failed)
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    fn mark(count: u32, chance: u32, position: u64) -> Mark {
+        Mark { generation: Generation { count, chance }, position: Position(position) }
+    }
+
+    #[test]
+    fn a_mark_is_compared_with_the_end_of_its_own_generation() {
+        // Generation 5 crashed before its record was durable.
+        let runs = Runs { birth: 1, starts: [mark(3, 0, 10), mark(4, 0, 20), mark(6, 0, 30)].into() };
+        assert!(!runs.lack(mark(3, 0, 20)) && runs.lack(mark(3, 0, 21)));
+        assert!(!runs.lack(mark(4, 0, 30)) && runs.lack(mark(4, 0, 31)));
+        assert!(
+            runs.lack(mark(4, 7, 21)) && runs.lack(mark(5, 0, 21)),
+            "these ran on another copy of the disk"
+        );
+        assert!(!runs.lack(mark(2, 0, 99)), "nothing is known about a forgotten generation");
+    }
+
+    #[test]
+    fn a_loss_is_detected_only_once() {
+        let mut identity = Bench::new(3).shared.identity;
+        let mut runs = Runs::default();
+        for count in 1..=40 {
+            identity.generation = Generation::nth(count);
+            runs.begin(&identity, Position(count.into()));
+        }
+        assert!(runs.starts.len() == RUNS_MAX && runs.lack(mark(39, 0, 99)));
+        (identity.generation, identity.birth) = (Generation::nth(41), identity.birth + 1);
+        runs.begin(&identity, Position(41));
+        assert!(!runs.lack(mark(39, 0, 99)));
+    }
+}

@@ -1,0 +1,95 @@
+//! Writes and reads the pages of the [journal](crate::storage::journal).
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::{Engine, EngineStatus};
+use crate::disk::Disk;
+use crate::storage::error::ReadError;
+use crate::storage::journal::{HEAD_LEN, Journal};
+use crate::storage::wal::Position;
+
+impl Engine {
+    /// Starts an empty journal whose keys begin with `prefix`. If a journal is open, the new one begins where that
+    /// journal ends.
+    pub fn begin_journal(&mut self, prefix: &[u8]) {
+        self.write_page();
+        let after = self.appended();
+        self.journal = Some(Journal { prefix: prefix.to_vec(), after, last: after, ..Journal::default() });
+    }
+
+    /// Returns the stored journal with this prefix and its bytes, up to the first gap.
+    pub fn read_journal(
+        &mut self,
+        prefix: &[u8],
+        disk: &mut dyn Disk,
+    ) -> Result<(Journal, Vec<u8>), ReadError> {
+        let (mut journal, mut all) = (Journal { prefix: prefix.to_vec(), ..Journal::default() }, Vec::new());
+        let (to, max) = (journal.key(u32::MAX), self.config.scan_entries);
+        loop {
+            let pages = self.scan(&journal.key(journal.pages), &to, max, disk)?;
+            for (key, value) in &pages {
+                let Some(bytes) = journal.take_page(key, value) else { return Ok((journal, all)) };
+                all.extend_from_slice(bytes);
+            }
+            if pages.len() < max {
+                return Ok((journal, all));
+            }
+        }
+    }
+
+    /// Reopens a stored journal, which must describe every write so far.
+    pub fn resume_journal(&mut self, journal: Journal) {
+        assert_eq!(journal.last, self.appended(), "a journal must have no gaps");
+        self.journal = Some(journal);
+    }
+
+    /// Returns the open journal, if any.
+    pub fn journal(&self) -> Option<&Journal> {
+        self.journal.as_ref()
+    }
+
+    /// Adds bytes to the open journal. They become durable together with the preceding write.
+    pub fn add_to_journal(&mut self, bytes: &[u8]) {
+        if let Some(journal) = &mut self.journal {
+            journal.pending.extend_from_slice(bytes);
+        }
+    }
+
+    /// Returns whether any bytes of the journal are waiting for the next page.
+    pub fn is_page_pending(&self) -> bool {
+        self.journal.as_ref().is_some_and(|journal| !journal.pending.is_empty())
+    }
+
+    /// Closes the open journal, if any, and deletes the first page under `prefix`. Once the returned position is
+    /// durable, no stored journal reaches the end of the log. Succeeds even while the engine is rejecting writes.
+    pub fn abandon_journal(&mut self, prefix: &[u8]) -> Position {
+        self.journal = None;
+        self.add_to_frame(&Journal { prefix: prefix.to_vec(), ..Journal::default() }.key(0), None);
+        self.appended()
+    }
+
+    /// Adds a page to the current frame, unless nothing has happened since the previous page.
+    pub(super) fn write_page(&mut self) {
+        let appended = self.appended();
+        let is_due = |journal: &mut Journal| journal.last < appended || !journal.pending.is_empty();
+        let Some(mut journal) = self.journal.take_if(is_due) else { return };
+        let position = appended.next();
+        let covered = u32::try_from(position.0 - journal.last.0).expect("a page covers only one frame");
+        let mut value = Vec::with_capacity(HEAD_LEN + journal.pending.len());
+        value.extend_from_slice(&position.0.to_le_bytes());
+        value.extend_from_slice(&covered.to_le_bytes());
+        value.append(&mut journal.pending);
+        self.add_to_frame(&journal.key(journal.pages), Some(&value));
+        journal.add_page(position, value.len() - HEAD_LEN);
+        self.journal = Some(journal);
+    }
+
+    /// Adds a write to the current frame, even if that frame is full.
+    fn add_to_frame(&mut self, key: &[u8], value: Option<&[u8]>) {
+        if matches!(self.status, EngineStatus::Open) {
+            self.wal.append((key, value), usize::MAX);
+            Arc::make_mut(&mut self.active).insert(key, value);
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Tests for disk copies taken while the node was running: the node's peers reveal that writes are missing.
+
+use kvsim::base::time::Duration;
+use kvsim::node::config::Config;
+use kvsim::node::fact::Fact;
+use kvsim::node::message::Message;
+
+use crate::table::Table;
+
+/// Restores node 1 from a copy that lacks the latest writes. Returns the configuration with which to start the node.
+fn restore(table: &mut Table) -> Config {
+    let copy = table.disks[&1].clone();
+    table.fill(40, "new");
+    table.advance(Duration::from_secs(10));
+    let config = table.crash(1);
+    table.disks.insert(1, copy);
+    config
+}
+
+fn restart(table: &mut Table, node: u64) {
+    let config = table.crash(node);
+    table.boot(config).expect("the node starts");
+}
+
+#[test]
+fn a_snapshot_is_noticed_even_if_every_node_has_restarted_since() {
+    let mut table = Table::new(3);
+    let config = restore(&mut table);
+    [2, 3].into_iter().for_each(|node| restart(&mut table, node));
+    table.partition(&[1]);
+    table.boot(config).expect("the node starts");
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(1));
+    assert!(table.nodes[&1].look().is_complete());
+    table.heal();
+    table.advance(Duration::from_secs(10));
+    assert_eq!((table.count(Fact::OldCopyNoticed), table.count(Fact::DiskRebuilt)), (1, 1));
+}
+
+#[test]
+fn a_snapshot_is_noticed_in_a_cluster_in_which_only_neighbours_keep_marks() {
+    let mut table = Table::new(14);
+    let config = restore(&mut table);
+    table.boot(config).expect("the node starts");
+    table.advance(Duration::from_secs(3));
+    assert_eq!(table.count(Fact::OldCopyNoticed), 1);
+}
+
+#[test]
+fn writes_lost_before_their_sync_cause_no_alarm() {
+    let mut table = Table::new(3);
+    table.put(2, "synced", "value");
+    table.slow_disks.insert(1);
+    table.put(2, "unsynced", "value");
+    table.advance(Duration::from_secs(3));
+    table.slow_disks.clear();
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(5));
+    assert_eq!(table.count(Fact::GenerationRaised), 0);
+}
+
+#[test]
+fn marks_cost_no_syncs_in_a_busy_or_an_idle_cluster() {
+    let mut table = Table::new(3);
+    let before = table.syncs;
+    for _ in 0..20 {
+        table.put(1, "key", "value");
+        table.advance(Duration::from_secs(1));
+    }
+    assert_eq!(table.syncs - before, 3 * 20);
+    table.advance(Duration::from_secs(10));
+    let before = table.syncs;
+    table.advance(Duration::from_secs(30));
+    assert_eq!(table.syncs, before);
+}
+
+#[test]
+fn the_previous_version_receives_no_testimony() {
+    let mut table = Table::forming(3);
+    table.old_builds.insert(3);
+    table.advance(Duration::from_secs(4));
+    table.put(1, "key", "value");
+    table.advance(Duration::from_secs(3));
+    let is_told = |node| {
+        table.delivered.iter().any(|(_, to, message)| *to == node && matches!(message, Message::Attested(..)))
+    };
+    assert_eq!([1, 2, 3].map(is_told), [true, true, false]);
+}
