@@ -247,6 +247,7 @@ fn is_of_an_operation(message: &Message) -> bool {
         message,
         Message::Gossip(_)
             | Message::Notices(_)
+            | Message::Attested(..)
             | Message::Exchange(_)
             | Message::LayoutWanted
             | Message::Layouts(_)

@@ -13,6 +13,7 @@ use crate::causal::types::edit::edits_are_valid;
 use crate::member::gossip::Gossip;
 use crate::member::notices::Notices;
 use crate::node::cluster::decision::Decision;
+use crate::node::cluster::testimony::{self, Testimony};
 use crate::node::listing::{KeyPage, ListRange};
 use crate::node::request::{Command, Outcome, Request};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
@@ -117,6 +118,8 @@ pub enum Message {
     Stopping,
     /// The hot slots and the pause that the scaling policy must take into account.
     Notices(Notices),
+    /// Gossip with testimony about the logs of its sender and its recipient.
+    Attested(Box<Gossip>, Testimony),
 }
 
 /// The data that one node holds for a key.
@@ -144,7 +147,7 @@ impl Message {
     /// Returns the protocol version that introduced this kind of message, or `None` if all supported versions
     /// understand the message. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
-        matches!(self, Message::Notices(_)).then_some(18)
+        matches!(self, Message::Notices(_) | Message::Attested(..)).then_some(testimony::SINCE)
     }
 
     /// Returns whether the message is a response to a request from its recipient.
@@ -174,7 +177,7 @@ impl Message {
     /// downstream code relies on this check.
     pub fn is_valid(&self) -> bool {
         match self {
-            Message::Gossip(gossip) => gossip.is_valid(),
+            Message::Gossip(gossip) | Message::Attested(gossip, _) => gossip.is_valid(),
             Message::Notices(notices) => notices.is_valid(),
             Message::Layouts(history) => history.is_valid(),
             Message::Decision(decision) => decision.is_valid(),
