@@ -58,6 +58,8 @@ pub enum Change {
     Cleared(NodeId),
     /// An accusation against the member has expired because it was not renewed in time.
     Lapsed(NodeId),
+    /// The member now has all its data under another layout.
+    Progressed(Card),
     /// Another member has accused this node.
     Accused,
     /// This node was paused, so it has reset its timeouts for the other members.
@@ -571,18 +573,22 @@ impl ClusterView {
             return Vec::new();
         }
         (member.heartbeat, member.advanced, member.suspected) = (news.heartbeat, now, false);
-        // While a cluster is forming, every node's standing changes at the same time and no node is waiting for the
-        // news, so these changes are not spread as rumours.
-        let is_awaited = member.standing.whole != news.standing.whole && news.standing.whole.version > 1;
+        let progress =
+            (member.standing.whole != news.standing.whole).then(|| Change::Progressed(news.card.clone()));
         member.standing = news.standing;
         if member.keeps_for != news.keeps_for {
             self.keepers.change(node, &member.keeps_for, &news.keeps_for);
             member.keeps_for.clone_from(&news.keeps_for);
             self.rumours.start(index);
-        } else if is_awaited {
+        }
+        self.refute(index).into_iter().chain(progress).collect()
+    }
+
+    /// Starts a rumour about `node`.
+    pub fn spread(&mut self, node: NodeId) {
+        if let Some(index) = self.members.index_of(node) {
             self.rumours.start(index);
         }
-        self.refute(index).into_iter().collect()
     }
 
     fn join(&mut self, news: &News, now: Instant) -> Vec<Change> {

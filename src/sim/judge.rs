@@ -3,7 +3,7 @@
 //!
 //! - The judge reads running nodes through [`inspect`] and their disks through [`remains`].
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
-//!   fault may happen.
+//!   fault may happen. A fault must also leave the members a [`majority`].
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
 //! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
@@ -13,7 +13,7 @@
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
-//!   scenario's expectations.
+//!   scenario's expectations, and so does the [`footprint`] of its layout changes.
 
 pub mod adoptions;
 pub mod adversary;
@@ -22,10 +22,12 @@ pub mod budget;
 pub mod chain;
 pub mod check;
 pub mod expect;
+pub mod footprint;
 pub mod ghost;
 pub mod hint_ledger;
 pub mod history;
 pub mod inspect;
+pub mod majority;
 pub mod membership;
 pub mod probe;
 pub mod promise;
@@ -49,9 +51,11 @@ use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::footprint::Footprint;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::majority::Majority;
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
 use crate::sim::judge::stable::{StableStorage, host_of};
@@ -85,6 +89,7 @@ pub struct Judge {
     /// The end of each node's log after its latest step.
     appended: Vec<Position>,
     membership: Membership,
+    footprint: Footprint,
     /// Failures that no simulated fault explains.
     violations: Vec<Finding>,
 }
@@ -104,6 +109,7 @@ impl Judge {
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
+            footprint: Footprint::default(),
             violations: Vec::new(),
         }
     }
@@ -130,14 +136,18 @@ impl Judge {
         if changes_disks || (self.syncing.is_some() && self.audit.is_due(at)) {
             self.audit.audit(world.hosts(), at);
         }
-        !matches!(event, Event::Fault { .. })
-            || world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction))
+        let Event::Fault { index } = event else { return true };
+        let is_replaced = matches!(world.faults()[*index].action, Action::Replace { .. });
+        world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction, is_replaced))
     }
 
-    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction) -> bool {
+    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction, is_replaced: bool) -> bool {
         let Destruction { host, disk, forgets, .. } = destruction;
         let lost = self.ghost.lost(world, Some((*host, disk)));
-        let harm = Harm { at, node: *host, forgets: *forgets || !lost.versions.is_empty() };
+        let majority = majority::after(world, &self.ghost, *host, is_replaced);
+        // A forced layout voids the guarantees of quorums, just as an unnoticed loss of data does.
+        let is_forcible = majority == Majority::Forcible && world.scenario().forces_takeovers();
+        let harm = Harm { at, node: *host, forgets: *forgets || is_forcible || !lost.versions.is_empty() };
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
         // A node cannot repair damage without another replica.
@@ -146,11 +156,13 @@ impl Judge {
                 .is_some_and(|placement| placement.layout().members().len() == 1);
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
             && (scenario.unrestricted || !is_alone)
+            && (majority == Majority::Kept || is_forcible)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {
             // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
             // earlier.
-            let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
+            let is_excused =
+                |other: &usize| !lost.versions.is_empty() || (*forgets || is_replaced) && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.vote_ledger.excuse_keys(&lost.forgotten);
             self.excuse_last_votes(world, *host, disk);
@@ -219,6 +231,7 @@ impl Judge {
                     self.voted(world, *replica, (*proposer, *op), answer);
                 }
                 Observation::Adopted { host } => self.adopted(world, *host),
+                Observation::Gossiped { bytes } => self.footprint.gossiped(world, *bytes),
                 Observation::Lost { .. } | Observation::OrderDue { .. } | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
@@ -262,6 +275,7 @@ impl Judge {
     fn adopted(&mut self, world: &World, host: usize) {
         self.ghost.steady.follow(world);
         let Some(node) = &world.hosts()[host].node else { return };
+        self.footprint.adopted(world, node);
         let Some(finding) = self.adoptions.note(host, node.placement(), world.now()) else { return };
         // Two forced layouts can have the same version, and consensus fails if a voter silently forgets its vote.
         let forces = world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. }));
@@ -290,7 +304,11 @@ impl Judge {
 
     fn believes(&mut self, world: &World, host: usize) {
         let Some(node) = &world.hosts()[host].node else { return };
-        let down = node.down().filter_map(host_of).filter(|&other| other < world.hosts().len());
+        let down = node
+            .down()
+            .filter(|&other| !world.is_replaced(other))
+            .filter_map(host_of)
+            .filter(|&other| other < world.hosts().len());
         self.membership.heard(host, &down.collect(), world);
     }
 
@@ -402,6 +420,10 @@ impl Judge {
     /// callers that need one at a specific moment.
     pub fn audit_now(&mut self, world: &World) {
         self.audit.audit(world.hosts(), world.now());
+    }
+
+    pub fn footprint(&self) -> &Footprint {
+        &self.footprint
     }
 
     pub fn membership(&self) -> &Membership {

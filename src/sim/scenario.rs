@@ -158,10 +158,7 @@ impl Scenario {
 
     /// Returns every value that N takes during the run: the initial value and each value set by an operator.
     pub fn orders_of_n(&self) -> impl Iterator<Item = u8> {
-        let orders = self.faults.iter().filter_map(|fault| match fault.action {
-            Action::Replicas { n } => Some(n),
-            _ => None,
-        });
+        let orders = self.faults.iter().filter_map(|fault| fault.action.replicas());
         core::iter::once(self.nodes[0].n).chain(orders)
     }
 
@@ -175,10 +172,13 @@ impl Scenario {
     /// Returns the minimum number of replicas per key. The result allows for a temporarily smaller cluster, because
     /// some nodes may leave before others join.
     pub fn fewest_replicas(&self) -> u8 {
-        if self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. })) {
+        if self.may_force() {
             return 1;
         }
-        let leavers = self.nodes.len() - self.members();
+        // Aborting a replacement removes the new node without bringing back the old one.
+        let replaced = self.faults.iter().filter(|fault| fault.action.kind() == FaultKind::Replace).count();
+        let leavers =
+            self.nodes.len() - self.members() + if self.has_open_membership() { replaced } else { 0 };
         let members = usize::from(self.nodes[0].founders).saturating_sub(leavers).max(1);
         self.orders_of_n().min().unwrap_or(1).min(u8::try_from(members).unwrap_or(u8::MAX))
     }
@@ -189,6 +189,26 @@ impl Scenario {
             || self.members() < self.nodes.len()
             || self.orders_of_n().count() > 1
             || self.has_open_membership()
+            || self
+                .faults
+                .iter()
+                .any(|fault| matches!(fault.action, Action::Replace { .. } | Action::Configure { .. }))
+    }
+
+    /// Returns whether an operator may force a layout, which voids the guarantees of quorums.
+    pub fn may_force(&self) -> bool {
+        self.forces_takeovers()
+            || self.faults.iter().any(|fault| matches!(fault.action, Action::Force { .. }))
+    }
+
+    /// Returns whether an operator forces a layout whenever replaced nodes leave the members without a majority.
+    pub fn forces_takeovers(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.action, Action::Replace { force: true, .. }))
+    }
+
+    /// Returns whether an operator orders `node` to leave at any point in the run.
+    pub fn removes(&self, node: usize) -> bool {
+        self.faults.iter().any(|fault| fault.action.leavers().contains(&node))
     }
 
     /// Returns whether the final membership depends on the load or on the cluster's state when an operator intervenes.
@@ -210,12 +230,7 @@ impl Scenario {
 
     /// Returns the number of members that remain after all departures.
     pub fn members(&self) -> usize {
-        let leaves = |node: &usize| {
-            self.faults
-                .iter()
-                .any(|fault| matches!(fault.action, Action::Leave { node: gone } if gone == *node))
-        };
-        (0..self.nodes.len()).filter(|node| !leaves(node)).count()
+        (0..self.nodes.len()).filter(|&node| !self.removes(node)).count()
     }
 
     /// Returns the maximum time allowed for news of a node's failure or recovery to spread. Acting on stale information

@@ -35,6 +35,7 @@ use std::vec::Vec;
 use std::{format, vec};
 
 use crate::base::checksum::{mix, state_hash};
+use crate::base::id::NodeId;
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
 use crate::member::gossip::Join;
@@ -46,7 +47,7 @@ use crate::sim::world::coverage::Coverage;
 use crate::sim::world::disk::SimDisk;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Effect, Fault, FaultKind};
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 use crate::sim::world::network::Network;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::operation::Operation;
@@ -309,6 +310,11 @@ impl World {
 
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
+    }
+
+    /// Returns whether a node with a new identity has replaced `node` on its host.
+    pub fn is_replaced(&self, node: NodeId) -> bool {
+        host_of(node).and_then(|host| self.hosts.get(host)).is_some_and(|host| node < host.id())
     }
 
     /// Returns a mutable reference to a host, so that tests can tamper with it.

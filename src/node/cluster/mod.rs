@@ -278,6 +278,18 @@ impl Cluster {
                     self.seeds.iter_mut().for_each(|seed| seed.hear_of(card));
                     out.addresses.push((card.node, card.address.clone()));
                 }
+                // Every node reports progress after a layout change. As rumours, all these reports would crowd out the
+                // few that matter.
+                Change::Progressed(card) => {
+                    let whole = self.view.standing(card.node).whole;
+                    if self
+                        .placement
+                        .as_ref()
+                        .is_some_and(|placement| plan::waits_for(card, whole, placement))
+                    {
+                        self.view.spread(card.node);
+                    }
+                }
                 Change::Withheld(_) => out.facts.push(Fact::AccusationWithheld),
                 Change::Up(_) => out.facts.push(Fact::MemberUp),
                 Change::Down(_) => out.facts.push(Fact::MemberDown),

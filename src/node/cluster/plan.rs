@@ -15,7 +15,7 @@ use crate::base::id::{Generation, NodeId};
 use crate::member::gossip::{Card, Join};
 use crate::member::view::ClusterView;
 use crate::ring::history::History;
-use crate::ring::layout::{Layout, LayoutError, Member};
+use crate::ring::layout::{Layout, LayoutError, LayoutId, Member};
 use crate::ring::placement::Placement;
 
 /// A predicate that reports whether the given generation of a node has recently failed to respond to this node.
@@ -101,6 +101,14 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
     let layout = placement.layout();
     let is_in_force = placement.history().nodes().binary_search(&node).is_ok();
     is_in_force && layout.member(node).is_none() && !layout.is_lost(node)
+}
+
+/// Returns whether a change may be waiting for the news that a node has all its data under the layout `whole`: the node
+/// is not a member, needs a new description, or has slots to fetch. The last is unknown if that layout is too new.
+pub fn waits_for(card: &Card, whole: LayoutId, placement: &Placement) -> bool {
+    placement.layout().member(card.node).is_none_or(|member| *member != in_seat_of(member, card))
+        || placement.slots_to_fetch(card.node) > 0
+        || whole.is_newer_than(placement.id())
 }
 
 /// Returns the responsive members whose descriptions in `layout` no longer match their cards.

@@ -12,6 +12,7 @@ use crate::sim::explain::watched::Watched;
 use crate::sim::explain::words;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
+use crate::sim::world::host::host_of;
 
 /// The syntax and meaning of each condition.
 pub const CONDITIONS: [(&str, &str); 6] = [
@@ -63,7 +64,7 @@ impl Condition {
             [of, "changes"] => (What::Changes, Some(key(of))),
             [of, "differs"] => (What::Differs(key(of)), Some(key(of))),
             [who, "down", whom] => {
-                (What::Down(node(world, who)?, NodeId(node(world, whom)? as u64 + 1)), None)
+                (What::Down(node(world, who)?, world.hosts()[node(world, whom)?].id()), None)
             }
             ["fact", name] => {
                 let fact = Fact::ALL.iter().copied().find(|fact| fact.name() == name);
@@ -122,7 +123,7 @@ impl Condition {
             What::Changes => changed,
             What::Differs(key) => {
                 let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key)));
-                let replicas = replicas.unwrap_or_default().iter().map(|id| id.0 as usize - 1);
+                let replicas = replicas.unwrap_or_default().iter().filter_map(|&id| host_of(id));
                 let mut held = replicas.filter(|node| world.hosts()[*node].is_up()).map(data);
                 let first = held.next();
                 held.any(|other| Some(other) != first)

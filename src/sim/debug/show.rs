@@ -75,8 +75,8 @@ pub fn key(world: &World, key: &Bytes) -> String {
     let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key).to_vec()));
     let replicas = replicas.unwrap_or_default();
     let mut text = format!("{}\n", key.escape_ascii());
-    for (number, host) in world.hosts().iter().enumerate() {
-        let id = number as u64 + 1;
+    for host in world.hosts() {
+        let id = host.id().0;
         let place = replicas.iter().position(|replica| replica.0 == id);
         let role = place.map_or("non-replica".into(), |place| format!("replica {}", place + 1));
         let hint = match &host.node {

@@ -53,6 +53,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.extend(judge.chains().check());
     checks.push(check::handoff::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
+    checks.extend(judge.footprint().check(world));
     checks.extend(expect::absent(&scenario.expect, world.facts()));
     checks.push(check::membership::convictions(judge.membership(), scenario.news_within()));
     let mut recovery = check::liveness(scenario, &probe);

@@ -1,20 +1,31 @@
 //! The simulated operator, who reads each node's status and issues the scenario's orders.
 
+use std::vec::Vec;
+
 use crate::base::id::NodeId;
 use crate::node::cluster::plan::{Order, Orders};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::Action;
+use crate::sim::world::host::host_of;
 
 /// Issues the order specified by the fault at `index`.
 pub fn act(world: &mut World, index: usize) {
     match world.faults()[index].action {
         Action::Abort { node } => intervene(world, index, node, Core::abort),
         Action::Force { node } => intervene(world, index, node, Core::force),
-        Action::Leave { node } => change(world, index, Some(node), Orders::of(id(node), Order::Leave)),
+        // A later commit may have readmitted the node.
+        Action::Leave { node }
+            if world.is_calm()
+                && world.last_order_for(node) != Some(index)
+                && world.effects()[index].effective => {}
+        Action::Leave { node } => change(world, index, Some(node), None),
+        Action::Commit { .. } if world.is_calm() => complete_commits(world, index),
+        Action::Commit { node, .. } => commit(world, index, node),
+        Action::Replace { .. } if world.scenario().forces_takeovers() => force_takeover(world, index),
         Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
-            change(world, index, None, Orders { n: Some(n), ..Orders::default() });
+            change(world, index, None, Some(n))
         }
         _ => {}
     }
@@ -23,22 +34,16 @@ pub fn act(world: &mut World, index: usize) {
 /// Delivers an order to the first running member other than `leaver`. If no such member exists, the operator retries
 /// later. As in the real runtime, an order to remove a node has no effect if the recipient does not list the node as a
 /// member.
-fn change(world: &mut World, index: usize, leaver: Option<usize>, orders: Orders) {
-    let lists = |by: usize, node: usize| {
-        let placement = world.hosts()[by].node.as_ref().and_then(Core::placement);
-        placement.is_some_and(|placement| placement.layout().member(id(node)).is_some())
-    };
-    let Some(by) = (0..world.hosts().len()).find(|&by| leaver != Some(by) && lists(by, by)) else {
-        return world.repeat_order(index);
-    };
-    let is_needed = leaver.is_none_or(|node| lists(by, node));
+fn change(world: &mut World, index: usize, leaver: Option<usize>, n: Option<u8>) {
+    let Some(by) = members(world).find(|&by| leaver != Some(by)) else { return world.repeat_order(index) };
+    let orders = edits(world, by, &[], leaver.as_slice(), n);
     // An order is lost if its recipient leaves or the recipient's cluster yields to another cluster. A different node
     // may also apply an earlier order after this one. The operator therefore checks the result repeatedly once all
     // faults have ended.
     if world.is_calm() {
         world.repeat_order(index);
     }
-    if is_needed {
+    if orders != Orders::default() {
         world.deliver_order(index, by, orders);
     }
 }
@@ -50,6 +55,62 @@ fn intervene(world: &mut World, index: usize, node: usize, orders: fn(&Core) -> 
     }
 }
 
-fn id(node: usize) -> NodeId {
-    NodeId(node as u64 + 1)
+/// Delivers the edits of a commit that no later order has superseded. Like the real runtime, the recipient `by` refuses
+/// a commit unless it can make all the edits at once. The operator then retries later.
+fn commit(world: &mut World, index: usize, by: usize) {
+    let action = &world.faults()[index].action;
+    let [join, leave] = [action.joiners(), action.leavers()].map(|nodes| {
+        nodes.iter().copied().filter(|&node| world.last_order_for(node) == Some(index)).collect::<Vec<_>>()
+    });
+    let n = action.replicas().filter(|_| world.last_order_of_n() == Some(index));
+    let orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
+    match world.hosts()[by].node.as_ref().is_some_and(|node| node.accepts(&orders)) {
+        true => world.deliver_order(index, by, orders),
+        false => world.repeat_order(index),
+    }
+}
+
+/// Orders whatever is still missing from the layout that the operator wants. Repeats until the run ends.
+fn complete_commits(world: &mut World, index: usize) {
+    world.repeat_order(index);
+    let [join, leave] = [true, false].map(|is_wanted| {
+        (0..world.hosts().len()).filter(|&node| world.is_wanted(node) == Some(is_wanted)).collect::<Vec<_>>()
+    });
+    let n = world.last_order_of_n().and_then(|last| world.faults()[last].action.replicas());
+    if let Some(by) = members(world).min_by_key(|by| leave.contains(by)) {
+        let orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
+        world.give_order(by, orders);
+    }
+}
+
+/// Forces a layout as soon as a member reports that the majority is lost and that only replaced nodes are missing.
+/// These nodes cannot return, and the budget has verified that they took no acknowledged write with them.
+fn force_takeover(world: &mut World, index: usize) {
+    world.repeat_order(index);
+    let forced = members(world).find_map(|by| {
+        let host = &world.hosts()[by];
+        let node = host.node.as_ref().filter(|node| node.placement() == host.placement.as_ref())?;
+        Some((by, node.force().filter(|orders| orders.gone.iter().all(|&gone| world.is_replaced(gone)))?))
+    });
+    if let Some((by, orders)) = forced {
+        world.give_order(by, orders);
+    }
+}
+
+/// Returns the orders that the node on host `by` needs in order to make the given edits. An operator names nodes by
+/// their addresses, so `leave` also covers the former nodes of a host.
+fn edits(world: &World, by: usize, join: &[usize], leave: &[usize], n: Option<u8>) -> Orders {
+    let placement = world.hosts()[by].node.as_ref().and_then(Core::placement);
+    let listed: Vec<NodeId> =
+        placement.into_iter().flat_map(|placement| placement.layout().nodes()).collect();
+    let joiners =
+        join.iter().map(|&node| world.hosts()[node].id()).filter(|node| listed.binary_search(node).is_err());
+    let leavers = listed.iter().filter(|&&node| host_of(node).is_some_and(|host| leave.contains(&host)));
+    let nodes = joiners.map(|node| (node, Order::Join)).chain(leavers.map(|&node| (node, Order::Leave)));
+    Orders { nodes: nodes.collect(), n, ..Orders::default() }
+}
+
+/// Returns the hosts of the running nodes that consider themselves members.
+fn members(world: &World) -> impl Iterator<Item = usize> {
+    (0..world.hosts().len()).filter(|&host| world.hosts()[host].node.as_ref().is_some_and(Core::is_member))
 }

@@ -26,6 +26,7 @@ use crate::sim::scenario::verdict::Verdict;
 use crate::sim::shrink::attempt::EVENTS_OF_START;
 use crate::sim::shrink::failure::Failure;
 use crate::sim::world::Change;
+use crate::sim::world::host::host_of;
 
 /// The total event budget for each kind of rerun. The budget limits the number of reruns.
 const EVENTS_MAX: u64 = 600_000;
@@ -302,7 +303,7 @@ fn end_of(finding: &Finding) -> Option<Instant> {
 fn stuck_nodes(ended: &Ended) -> BTreeSet<Lane> {
     let findings = ended.checks.iter().filter(|check| !check.ok).flat_map(|check| &check.findings);
     let nodes = findings.filter(|finding| finding.kind != "beliefs").flat_map(|finding| &finding.nodes);
-    nodes.map(|node| Lane::Node(node.0 as u32)).collect()
+    nodes.filter_map(|&node| Some(Lane::Node(host_of(node)? as u32 + 1))).collect()
 }
 
 /// Annotates the row of each missed chance to say that the node did nothing.

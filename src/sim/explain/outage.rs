@@ -14,6 +14,7 @@ use crate::base::time::Instant;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::world::event::Event;
+use crate::sim::world::host::host_of;
 
 pub struct Outage {
     /// The last event before the power fails.
@@ -52,7 +53,7 @@ impl Outage {
     /// Returns the restarts in which a node loses its data for the key or loses writes that it considered durable.
     pub fn losses(&self, finding: &Finding) -> Vec<u64> {
         let mistaken = finding.nodes.first().filter(|_| finding.kind == "not-on-disk");
-        let mistaken = mistaken.map(|node| Lane::Node(node.0 as u32));
+        let mistaken = mistaken.and_then(|&node| Some(Lane::Node(host_of(node)? as u32 + 1)));
         let restarts =
             self.recorder.rows.iter().filter(|row| row.event > self.after && row.kind == Kind::Fault);
         let loses = |row: &&Row| !row.changed.is_empty() || mistaken.is_some_and(|node| row.to == Some(node));

@@ -341,7 +341,9 @@ impl Recorder {
                     [Some(node), None] => Some(Lane::Node(node as u32 + 1)),
                     _ => None,
                 };
-                let whom = if to.is_none() { format!(" {}", action.whom()) } else { String::new() };
+                let has_details = matches!(action, Action::Configure { .. } | Action::Commit { .. });
+                let whom =
+                    if to.is_none() || has_details { format!(" {}", action.whom()) } else { String::new() };
                 let what = format!("{}{whom}{ends}", action.kind());
                 let row = Row { to, faults: [*index].into(), ..row(Kind::Fault, what) };
                 if matches!(event, Event::Strike { .. }) {

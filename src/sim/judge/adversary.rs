@@ -23,7 +23,7 @@ use crate::sim::scenario::Asked;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
 use crate::sim::world::fault::{Aim, FaultKind};
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 use crate::sim::world::operation::Operation;
 
 /// How long the adversary waits for an ideal target before settling for a worse one. If no target appears within twice
@@ -109,7 +109,7 @@ fn running(world: &World) -> impl Iterator<Item = (usize, &Core)> {
 /// Returns the hosts of a key's replicas in ring order, according to the first node that knows the layout.
 fn replicas(world: &World, key: &[u8]) -> Vec<usize> {
     let found = running(world).map(|(_, node)| node.replicas(key)).find(|replicas| !replicas.is_empty());
-    let numbers = found.unwrap_or_default().iter().filter_map(|id| (id.0 as usize).checked_sub(1));
+    let numbers = found.unwrap_or_default().iter().filter_map(|&id| host_of(id));
     numbers.filter(|&number| number < world.hosts().len()).collect()
 }
 
@@ -161,7 +161,7 @@ fn flushing(world: &World) -> Vec<usize> {
 /// false belief instead, because a wiped node needs data from the peers that it believes to be down.
 fn believed_dead(world: &World, kind: FaultKind) -> Vec<usize> {
     let pairs = running(world).flat_map(|(by, node)| {
-        node.down().filter_map(|id| (id.0 as usize).checked_sub(1)).map(move |dead| (by, dead))
+        node.down().filter(|&id| !world.is_replaced(id)).filter_map(host_of).map(move |dead| (by, dead))
     });
     let alive = pairs.filter(|&(_, dead)| world.hosts().get(dead).is_some_and(Host::is_up));
     alive.map(|(by, dead)| if kind == FaultKind::Wipe { by } else { dead }).collect()

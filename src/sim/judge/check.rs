@@ -5,8 +5,8 @@
 //! - [`context`], [`visibility`], [`lifetime`], [`recency`], [`results`], [`handoff`], [`siblings`], [`types`] and
 //!   [`provenance`] examine the history. Like [`durable`], the last three also compare the history with the nodes'
 //!   final data.
-//! - [`converge`], [`placement`], [`hints`] and [`actors`] examine only the nodes' final data, and [`storage`] examines
-//!   the nodes' disks.
+//! - [`converge`], [`placement`], [`layout`], [`hints`] and [`actors`] examine only the nodes' final state, and
+//!   [`storage`] examines the nodes' disks.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
 //!
 //! Whether a [`guarantee`] holds depends on the quorums and on client behaviour; [`linear`] and [`session`] judge the
@@ -25,6 +25,7 @@ pub mod handover;
 pub mod hints;
 pub mod judgement;
 pub mod keys;
+pub mod layout;
 pub mod levels;
 pub mod lifetime;
 pub mod linear;
@@ -200,13 +201,13 @@ fn without(history: &[Operation], is_dropped: impl Fn(&Operation) -> bool) -> Co
 
 /// Runs the checks for all properties that a cluster must eventually satisfy once faults stop.
 pub fn liveness(scenario: &Scenario, probe: &Probe) -> Vec<Check> {
-    let members = scenario.nodes.iter().enumerate().filter(|(node, _)| !probe.gone.contains(node));
-    let sites: BTreeMap<_, _> =
-        members.filter_map(|(_, config)| Some((config.node?, config.site.clone()))).collect();
+    let sites: BTreeMap<_, _> = probe.members.iter().map(|(&node, (site, _))| (node, site.clone())).collect();
     let replicas = usize::from(probe.n.unwrap_or(scenario.nodes[0].n)).min(Site::count_hosts(sites.values()));
-    std::vec![
+    let mut checks = std::vec![
         converge::check(replicas, probe),
         placement::check(replicas, &sites, probe),
         hints::check(probe)
-    ]
+    ];
+    checks.extend(scenario.changes_layout().then(|| layout::check(probe)));
+    checks
 }

@@ -32,7 +32,6 @@ use crate::sim::judge::stable::host_of;
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
-use crate::sim::world::fault::Action;
 use crate::sim::world::operation::{End, Operation};
 
 pub type Version = (Bytes, Dot);
@@ -247,7 +246,7 @@ impl Ghost {
         for (key, Told { writes, seen }) in self.told(world) {
             // A former replica may still hold the key's data, but no request reads that copy.
             let is_used = |number: usize| {
-                let node = NodeId(number as u64 + 1);
+                let node = world.hosts()[number].id();
                 placement.is_none_or(|placement| placement.owns(node, slot_of(key)))
                     && !leavers.contains(&number)
             };
@@ -318,11 +317,8 @@ fn is_exposed(dot: Dot, host: usize, held: &Clock) -> bool {
 /// down.
 fn leavers(world: &World) -> Vec<usize> {
     let faults = world.faults().iter().zip(world.effects());
-    let leavers = faults.filter_map(|(fault, effect)| match fault.action {
-        Action::Leave { node } => effect.began.map(|_| node),
-        _ => None,
-    });
-    leavers.collect()
+    let begun = faults.filter(|(_, effect)| effect.began.is_some());
+    begun.flat_map(|(fault, _)| fault.action.leavers()).copied().collect()
 }
 
 /// Opens each damaged disk in its current state. A pending sync may still replace the files that would survive a power

@@ -124,6 +124,19 @@ pub trait Inspect {
         (!gone.is_empty()).then(|| Orders { gone, ..Orders::default() })
     }
 
+    /// Returns whether this node's newest layout lists the node.
+    fn is_member(&self) -> bool {
+        self.placement().is_some_and(|placement| placement.layout().member(self.id()).is_some())
+    }
+
+    /// Returns whether this node could carry out all of `orders` in its next proposal.
+    fn accepts(&self, orders: &Orders) -> bool {
+        let Some(Ok(next)) = self.node().look().after_orders(orders) else { return false };
+        self.is_member()
+            && self.force().is_none()
+            && orders.nodes.iter().all(|(&node, order)| next.member(node).is_none() == order.leaves())
+    }
+
     /// Returns this node's floor: every replica is known to have all writes from every series below the floor.
     fn floor(&self) -> u32 {
         self.node().look().floor()

@@ -13,7 +13,6 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use crate::base::id::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
@@ -157,7 +156,7 @@ fn ignorant(
 ) -> impl Iterator<Item = usize> {
     let (node, failed) = (news.node, news.failed);
     let others = (0..runs.len()).filter(move |&by| by != node && runs[by].is_some());
-    let knows = move |by: usize| hosts[by].node.as_ref().is_some_and(|by| by.knows(NodeId(node as u64 + 1)));
+    let knows = move |by: usize| hosts[by].node.as_ref().is_some_and(|by| by.knows(hosts[node].id()));
     others.filter(move |&by| beliefs[by].contains(&node) != failed && (!failed || knows(by)))
 }
 

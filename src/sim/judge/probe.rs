@@ -9,13 +9,16 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::map::Map;
+use crate::base::site::Site;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
+use crate::member::gossip::Join;
 use crate::node::request::Rejection;
+use crate::ring::layout::Layout;
+use crate::sim::judge::ghost::newest_placement;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains;
 use crate::sim::world::World;
-use crate::sim::world::fault::Action;
 
 #[derive(Clone, Debug, Default)]
 pub struct Probe {
@@ -25,8 +28,10 @@ pub struct Probe {
     pub hinted: BTreeMap<NodeId, Bytes>,
     /// The one-based numbers of the nodes that are not running.
     pub down: Vec<u32>,
-    /// The zero-based indices of the nodes that were instructed to leave the cluster.
-    pub gone: BTreeSet<usize>,
+    /// The nodes that should be members, each with its configured site and capacity.
+    pub members: BTreeMap<NodeId, (Site, u16)>,
+    /// The newest layout known to any running node.
+    pub layout: Option<Layout>,
     /// The number of replicas per key, as last set by an operator.
     pub n: Option<u8>,
     /// Every key that appears in the history or in a hint.
@@ -69,26 +74,33 @@ impl Key {
 /// Returns whether any running node considers `node` a member.
 fn is_member(world: &World, node: usize) -> bool {
     let mut placements = world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
-    placements.any(|placement| placement.layout().member(NodeId(node as u64 + 1)).is_some())
+    placements.any(|placement| placement.layout().member(world.hosts()[node].id()).is_some())
+}
+
+/// Returns whether `node` should be a member, given the operator's orders so far.
+fn is_expected(world: &World, node: usize) -> bool {
+    let host = &world.hosts()[node];
+    let ordered = world.last_order_for(node).and_then(|index| world.effects()[index].began);
+    match world.is_wanted(node) {
+        _ if world.scenario().has_open_membership() => is_member(world, node),
+        Some(true) => true,
+        // If the disk was replaced after the node left, the node has no record of having left and may rejoin.
+        Some(false) => host.replaced > ordered && is_member(world, node),
+        None => host.config().join == Join::Auto || is_member(world, node),
+    }
 }
 
 /// Reads every running node's data.
 pub fn probe(world: &World) -> Probe {
-    let mut probe = Probe::default();
-    if let Some(Action::Replicas { n }) = world.last_order_of_n().map(|index| &world.faults()[index].action) {
-        probe.n = Some(*n);
-    }
-    for (fault, effect) in world.faults().iter().zip(world.effects()) {
-        let Action::Leave { node } = fault.action else { continue };
-        // If the disk was replaced after the node left, the node has no record of having left and may rejoin.
-        let may_join = world.hosts()[node].replaced > effect.began;
-        if effect.effective && !(may_join && is_member(world, node)) {
-            probe.gone.insert(node);
-        }
-    }
-    if world.scenario().has_open_membership() {
-        probe.gone = (0..world.hosts().len()).filter(|&node| !is_member(world, node)).collect();
-    }
+    let members = world.hosts().iter().enumerate().filter(|(node, _)| is_expected(world, *node));
+    let mut probe = Probe {
+        members: members
+            .map(|(_, host)| (host.id(), (host.site().clone(), host.config().capacity)))
+            .collect(),
+        layout: newest_placement(world).map(|placement| placement.layout().clone()),
+        n: world.last_order_of_n().and_then(|index| world.faults()[index].action.replicas()),
+        ..Probe::default()
+    };
     let (mut named, mut floor) = (Map::default(), 0);
     for operation in world.history() {
         if named.insert(&operation.key, ()).is_none() {

@@ -23,6 +23,7 @@ use crate::quorum::tally::Level;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::scenario::Asked;
 use crate::sim::world::World;
+use crate::sim::world::host::{Host, host_of};
 
 /// The durability guarantee implied by a write acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -61,7 +62,7 @@ impl Places {
     /// Returns the placement requirements for a write sent to host `asked` with the given `options`. `replicas` lists
     /// the key's replicas, and `hints` is the number of hints that counted towards W.
     pub fn asked(
-        nodes: &[Config],
+        nodes: &[&Config],
         asked: usize,
         options: &Options,
         replicas: &[NodeId],
@@ -79,7 +80,7 @@ impl Places {
             // only DW determines which disks must have the write.
             Durability::Replicas(level) => (Vec::from([level]), 0),
         };
-        let hosts = replicas.iter().filter_map(|id| (id.0 as usize).checked_sub(1));
+        let hosts = replicas.iter().filter_map(|&id| host_of(id));
         let hosts: Vec<usize> = hosts.filter(|&host| host < nodes.len()).collect();
         let of_zone = |zone: &Zone| {
             let hosts: Vec<usize> =
@@ -114,7 +115,10 @@ impl Promise {
         // Client options have no effect on registers.
         let places = match operation.is_strong {
             true => Places::default(),
-            false => Places::asked(&scenario.nodes, asked, options, replicas, hints),
+            false => {
+                let nodes: Vec<&Config> = world.hosts().iter().map(Host::config).collect();
+                Places::asked(&nodes, asked, options, replicas, hints)
+            }
         };
         let hinted = if hints > 0 { replicas } else { &[] }.to_vec();
         let founding = world.hosts()[asked].node.as_ref().map_or(0, |node| node.sender().layout.founding);
@@ -198,7 +202,7 @@ mod tests {
         let text = format!("{cluster}[run]\nduration = \"9s\"\n[clients]\n{clients}");
         let scenario = Scenario::read(&text, "places").expect("a valid scenario");
         let replicas = [NodeId(1), NodeId(2), NodeId(3)];
-        Places::asked(&scenario.nodes, asked, &scenario.clients[0].options, &replicas, hints)
+        Places::asked(&Vec::from_iter(&scenario.nodes), asked, &scenario.clients[0].options, &replicas, hints)
     }
 
     fn quorum(hosts: &[usize], enough: u8) -> Quorum {

@@ -19,6 +19,7 @@ use crate::causal::dot::Dot;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, DurableLog, Logged, Remains};
 use crate::sim::world::host::Host;
+pub use crate::sim::world::host::host_of;
 use crate::storage::Position;
 
 /// For each host, the clocks of the keys and hints on its disk.
@@ -51,11 +52,6 @@ pub struct DeletedHint {
     pub target: NodeId,
     pub key: Bytes,
     pub clock: Clock,
-}
-
-/// Returns the index of a node's host. Hosts are numbered from 0, and simulated nodes from 1.
-pub fn host_of(node: NodeId) -> Option<usize> {
-    (node.0 as usize).checked_sub(1)
 }
 
 /// Returns the host that holds a node's disk. A fault may have swapped the disks of nodes that are down.

@@ -8,10 +8,10 @@ use std::vec::Vec;
 
 use crate::base::id::Slot;
 use crate::base::time::Instant;
-use crate::ring::layout::LayoutId;
+use crate::ring::layout::{LayoutId, Member};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
-use crate::sim::world::fault::Action;
+use crate::sim::world::host::host_of;
 use crate::sim::world::operation::Operation;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -41,16 +41,21 @@ impl SteadyPeriods {
     /// Updates the periods. Must be called whenever a node starts, stops or adopts a layout. Records nothing if the
     /// scenario has no layout changes, or if it forces a layout and thus voids the guarantees.
     pub fn follow(&mut self, world: &World) {
-        let is_forced = world.faults().iter().any(|fault| matches!(fault.action, Action::Force { .. }));
-        if is_forced || !world.scenario().changes_layout() {
+        if world.scenario().may_force() || !world.scenario().changes_layout() {
             return;
         }
-        let placements = world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
-        let mut layouts = placements.map(|placement| {
+        let placements = || world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
+        let mut layouts = placements().map(|placement| {
             let n = placement.replicas(Slot(0)).len() as u8;
             (!placement.history().is_changing()).then_some((placement.id(), n))
         });
         let common = layouts.next().flatten().filter(|first| layouts.all(|other| other == Some(*first)));
+        // A member that has restarted in another zone keeps its old zone until the next layout.
+        let has_moved = |member: &Member| {
+            host_of(member.node).is_some_and(|host| *world.hosts()[host].site() != member.site)
+        };
+        let common =
+            common.filter(|_| !placements().take(1).flat_map(|it| it.layout().members()).any(has_moved));
         if common != self.current {
             if let Some(last) = self.periods.last_mut() {
                 last.to.get_or_insert(world.now());

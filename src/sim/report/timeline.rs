@@ -101,7 +101,11 @@ fn told(action: &Action, effect: &Effect) -> String {
 fn unit(action: &Action) -> &'static str {
     match action {
         Action::Partition { .. } | Action::Link { .. } => "frames",
-        Action::Crash { .. } | Action::Stop { .. } | Action::Wipe { .. } | Action::Restore { .. } => "bytes",
+        Action::Crash { .. }
+        | Action::Stop { .. }
+        | Action::Wipe { .. }
+        | Action::Replace { .. }
+        | Action::Restore { .. } => "bytes",
         Action::Damage { .. } => "bits",
         Action::Clock { .. } => "steps",
         Action::Swap { .. } => "starts refused",
@@ -111,6 +115,8 @@ fn unit(action: &Action) -> &'static str {
         | Action::Leave { .. }
         | Action::Abort { .. }
         | Action::Force { .. }
+        | Action::Configure { .. }
+        | Action::Commit { .. }
         | Action::Replicas { .. } => "hits",
     }
 }

@@ -182,9 +182,14 @@ fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) 
         }
         FaultKind::Clock => Some(draw_clock(node, stream)),
         FaultKind::Stop => Some(Action::Stop { node }),
-        FaultKind::Restart | FaultKind::Leave | FaultKind::Replicas | FaultKind::Abort | FaultKind::Force => {
-            None
-        }
+        FaultKind::Restart
+        | FaultKind::Leave
+        | FaultKind::Replicas
+        | FaultKind::Abort
+        | FaultKind::Force
+        | FaultKind::Replace
+        | FaultKind::Configure
+        | FaultKind::Commit => None,
     }
 }
 

@@ -32,6 +32,9 @@ pub(super) struct File {
     throughput: Option<As<Ppm>>,
     latency: BTreeMap<Spanned<String>, Limits<As<Duration>>>,
     staleness: Staleness,
+    gossip_bytes: Option<u64>,
+    state_bytes: Option<u64>,
+    same_placement: bool,
     idle: bool,
 }
 
@@ -113,6 +116,9 @@ pub(super) fn check(file: File) -> Checked<Expect> {
             .collect::<Checked<Vec<(Kind, expectation::Limits)>>>()?,
         stale_versions: file.staleness.versions.mean(|count| count),
         stale_time: file.staleness.time.mean(nanos),
+        gossip_bytes: file.gossip_bytes,
+        state_bytes: file.state_bytes,
+        same_placement: file.same_placement,
         idle: file.idle,
     })
 }

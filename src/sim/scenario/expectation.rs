@@ -29,6 +29,12 @@ pub struct Expect {
     pub stale_versions: Limits,
     /// Limits on the time from the acknowledgement of the first missed write to the start of the read, in nanoseconds.
     pub stale_time: Limits,
+    /// The maximum number of bytes of gossip per node in any gossip round, averaged over the nodes.
+    pub gossip_bytes: Option<u64>,
+    /// The maximum size of a node's state whenever the node adopts or retires a layout.
+    pub state_bytes: Option<u64>,
+    /// Whether every slot must end up with the replicas that it had under the first layout.
+    pub same_placement: bool,
     /// Whether to allow a vacuous run, in which a fault has no effect or no operation succeeds.
     pub idle: bool,
 }

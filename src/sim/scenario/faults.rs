@@ -7,11 +7,14 @@ use std::string::String;
 use std::vec::Vec;
 use std::{format, vec};
 
-use self::typed::{Asked, Clock, Fault as Typed, Files, Lose, On, Partition, Rolling, Which};
+use self::typed::{
+    Asked, Clock, Commit, Configure, Fault as Typed, Files, Lose, On, Partition, Rolling, Which,
+};
 use super::checked::{Checked, before_end, between, refuse, value, within};
 use super::place::Spanned;
 use super::text::{As, Spans};
-use crate::base::limits::N_MAX;
+use crate::base::id::Zone;
+use crate::base::limits::{N_MAX, NAME_MAX};
 use crate::base::rng::Ppm;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
@@ -25,6 +28,7 @@ use crate::sim::world::link_sets::{ends, links_between, links_of, sides};
 use crate::sim::world::network::{Flap, LinkFault};
 
 const FACTOR_MAX: u32 = 1_000_000;
+const CAPACITY_MAX: u16 = 1000;
 const COUNT_MAX: u32 = 1_000_000;
 /// The maximum drift that a fault may cause, in parts per million. At this drift, a clock runs at twice its normal
 /// speed.
@@ -70,11 +74,9 @@ impl Stage<'_> {
             Typed::Leave(it) => self.timed(&it.at, &None, Action::Leave { node: self.node(&it.node)? }),
             Typed::Abort(it) => self.timed(&it.at, &None, Action::Abort { node: self.node(&it.node)? }),
             Typed::Force(it) => self.timed(&it.at, &None, Action::Force { node: self.node(&it.node)? }),
-            Typed::Replicas(it) => {
-                let nodes = u8::try_from(self.nodes.len()).unwrap_or(N_MAX);
-                let n = within("n", &Some(it.n), 1, 1, N_MAX.min(nodes))?;
-                self.timed(&it.at, &None, Action::Replicas { n })
-            }
+            Typed::Replicas(it) => self.timed(&it.at, &None, Action::Replicas { n: self.replicas(&it.n)? }),
+            Typed::Commit(it) => self.timed(&it.at, &None, self.commit(&it)?),
+            Typed::Configure(it) => self.timed(&it.at, &None, self.configure(&it)?),
             Typed::Pause(it) => self.on_host(&it.at, &it.lasts, &it.node, Impairment::Pause),
             Typed::Stall(it) => self.on_host(&it.at, &it.lasts, &it.node, Impairment::Stall),
             Typed::Slow(it) => {
@@ -92,6 +94,51 @@ impl Stage<'_> {
             Typed::Clock(it) => self.clock(&it),
             fault => self.of_disk(fault),
         }
+    }
+
+    fn replicas(&self, n: &Spanned<u8>) -> Checked<u8> {
+        let nodes = u8::try_from(self.nodes.len()).unwrap_or(N_MAX);
+        within("n", &Some(n.clone()), 1, 1, N_MAX.min(nodes))
+    }
+
+    fn commit(&self, it: &Commit) -> Checked<Action> {
+        if let Some(both) =
+            it.leave.iter().find(|leaver| it.join.iter().any(|joiner| joiner.get_ref() == leaver.get_ref()))
+        {
+            let message = format!("{} cannot both join and leave", both.get_ref());
+            return refuse(both.span(), message, "each node in only one of the two lists");
+        }
+        let nodes = |names: &Names| names.iter().map(|name| self.node(name)).collect::<Checked<Vec<_>>>();
+        let n = it.n.as_ref().map(|n| self.replicas(n)).transpose()?;
+        Ok(Action::Commit { node: self.node(&it.node)?, join: nodes(&it.join)?, leave: nodes(&it.leave)?, n })
+    }
+
+    fn configure(&self, it: &Configure) -> Checked<Action> {
+        let node = self.node(&it.node)?;
+        let zone = it.zone.as_ref().map(|zone| Zone(zone.get_ref().as_str().into()));
+        match &it.zone {
+            None if it.capacity.is_none() => {
+                return refuse(
+                    it.node.span(),
+                    "this fault changes nothing".into(),
+                    "a zone, a capacity or both",
+                );
+            }
+            Some(name) if self.nodes[node].site.host.is_some() => {
+                let message = "a node cannot leave the zone of its host".into();
+                return refuse(name.span(), message, "zone changes only without cluster.hosts");
+            }
+            Some(name) if zone.as_ref().is_some_and(|zone| !zone.0.is_valid()) => {
+                return refuse(
+                    name.span(),
+                    "this is not a valid zone".into(),
+                    format!("1 to {NAME_MAX} bytes"),
+                );
+            }
+            _ => {}
+        }
+        let capacity = it.capacity.is_some().then(|| within("capacity", &it.capacity, 1, 1, CAPACITY_MAX));
+        Ok(Action::Configure { node, zone, capacity: capacity.transpose()? })
     }
 
     fn of_links(&self, fault: Typed) -> Checked<Fault> {
@@ -158,6 +205,9 @@ impl Stage<'_> {
                 (it.at, it.lasts, Action::Swap { nodes })
             }
             Typed::Wipe(it) => (it.at, it.lasts, Action::Wipe { node: self.node(&it.node)? }),
+            Typed::Replace(it) => {
+                (it.at, it.lasts, Action::Replace { node: self.node(&it.node)?, force: it.force })
+            }
             Typed::Restore(it) => {
                 let age = value(&it.age);
                 if age == Duration::ZERO || age > value(&it.at) {

@@ -59,6 +59,8 @@ pub(super) struct Cluster {
     pub founders: Option<Spanned<u16>>,
     pub step: Option<Spanned<As<Duration>>>,
     pub spares: Option<Spanned<u16>>,
+    #[schemars(extend("enum" = ["auto", "manual"]))]
+    pub join: Option<Spanned<String>>,
     pub n: Option<Spanned<u8>>,
     #[schemars(extend("enum" = ["available", "quorum"]))]
     pub consistency: Option<Spanned<String>>,

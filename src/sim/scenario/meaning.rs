@@ -27,12 +27,10 @@ use crate::sim::scenario::heal::HealPlan;
 use crate::sim::scenario::verdict::Verdict;
 use crate::sim::world::clock::{ClockPlan, DRIFT_MAX};
 use crate::sim::world::fault::{Action, Fault};
-use crate::sim::world::host::DiskPlan;
+use crate::sim::world::host::{DiskPlan, HOSTS_MAX};
 use crate::sim::world::link_sets::links_of;
 use crate::sim::world::network::{LinkFault, NetworkPlan, Shape};
 
-/// The maximum number of nodes in a scenario. A single process simulates all nodes.
-const NODES_MAX: u16 = 1000;
 const HEAL_EVERY: Duration = Duration::from_secs(20);
 const OFFSET_MAX: Duration = Duration::from_secs(365 * 86_400);
 
@@ -88,7 +86,7 @@ pub(super) fn check(file: File, name: &str) -> Checked<Scenario> {
 
 fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     let cluster = &file.cluster;
-    let count = within("nodes", &Some(cluster.nodes.clone()), 0, 1, NODES_MAX)?;
+    let count = within("nodes", &Some(cluster.nodes.clone()), 0, 1, HOSTS_MAX)?;
     let regular = count - within("spares", &cluster.spares, 0, 0, count - 1)?;
     let founders = within("founders", &cluster.founders, regular, 1, regular)?;
     let n_max = N_MAX.min(u8::try_from(count).unwrap_or(N_MAX));
@@ -96,6 +94,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     let zones = list("zones", &cluster.zones, count)?.unwrap_or_else(|| vec!["zone".into(); count.into()]);
     let hosts = list("hosts", &cluster.hosts, count)?;
     let capacities = list("capacities", &cluster.capacities, count)?.unwrap_or_else(|| vec![1; count.into()]);
+    let join = join(&cluster.join, regular < count)?;
     let address = |number: u16| Address(format!("n{number}").into());
     let config = |number: u16| -> Checked<Config> {
         let index = usize::from(number) - 1;
@@ -105,7 +104,7 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
         config.site.host = hosts.as_ref().map(|hosts| hosts[index].as_str().into());
         config.capacity = capacities[index];
         config.seeds = (1..=count.min(3)).map(address).collect();
-        config.join = if number > regular { Join::Spare } else { Join::Auto };
+        config.join = if number > regular { Join::Spare } else { join };
         config.n = n;
         let strong = cluster.strong.iter().flat_map(Spanned::get_ref);
         config.strong = StrongPrefixes::new(strong.map(|prefix| Name::from(prefix.as_str())));
@@ -135,6 +134,17 @@ fn nodes(file: &File) -> Checked<(Vec<Config>, usize)> {
     let machines = Site::count_hosts(nodes.iter().take(founders.into()).map(|node| &node.site));
     nodes.iter_mut().for_each(|node| node.founders = machines as u16);
     Ok((nodes, founders.into()))
+}
+
+/// Returns the join mode of the nodes that are not spares.
+fn join(join: &Option<Spanned<String>>, has_spares: bool) -> Checked<Join> {
+    let Some(spanned) = join else { return Ok(Join::Auto) };
+    match spanned.get_ref().as_str() {
+        "auto" => Ok(Join::Auto),
+        "manual" if has_spares => refuse(spanned.span(), "spares rely on automatic joins".into(), "auto"),
+        "manual" => Ok(Join::Manual),
+        other => refuse(spanned.span(), format!("unknown join mode {other}"), "auto, manual"),
+    }
 }
 
 /// Returns the error for a setting that the core rejects. The error points to the setting's position in the file.

@@ -13,6 +13,7 @@
 //! the other values that a seed produces. Storms are an exception: one stream supplies all their client settings, and
 //! another supplies all their faults.
 
+mod changes;
 mod clients;
 mod cluster;
 mod draft;
@@ -58,8 +59,12 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
     }
     // Storms rarely include spares, because spares come with a load spike, which is many times more expensive to
     // simulate than a storm.
-    spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
+    let may_have_spares =
+        spares::draw(&mut draft, duration, &size, has_clients, if is_storm { 2 } else { 30 });
     faults::draw(&mut draft, duration);
+    if !has_faults {
+        changes::draw(&mut draft, duration, &size, may_have_spares);
+    }
     Ok(draft.text())
 }
 
@@ -132,6 +137,15 @@ mod tests {
             assert_eq!(free, fixed, "seed {seed}");
         }
         assert!(with_spares > 0);
+    }
+
+    #[test]
+    fn the_first_seeds_include_every_kind_of_membership_change() {
+        let texts: String = (0..200).map(|seed| drawn("draw = true", seed)).collect();
+        for part in ["fault.replace", "force = true", "zone = ", "capacity = ", "fault.commit", "\"manual\""]
+        {
+            assert!(texts.contains(part), "{part}");
+        }
     }
 
     #[test]

@@ -28,7 +28,8 @@ impl Failure {
     /// Returns whether the run violated a limit in `[expect]`. Such a limit applies only to the scenario's own cluster,
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
-        ["availability", "throughput", "latency", "staleness", "never"].contains(&self.check.as_str())
+        ["availability", "throughput", "latency", "staleness", "never", "footprint"]
+            .contains(&self.check.as_str())
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a

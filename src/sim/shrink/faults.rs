@@ -31,6 +31,8 @@ pub fn entry(fault: &Fault, at: Instant, duration: Duration, nodes: usize) -> Op
                 | Action::Abort { .. }
                 | Action::Force { .. }
                 | Action::Replicas { .. }
+                | Action::Configure { .. }
+                | Action::Commit { .. }
                 | Action::Damage { .. }
         );
         !jumps && !is_brief
@@ -47,7 +49,6 @@ fn named((key, value): Entry) -> (String, Value) {
 }
 
 fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
-    let name = |node: usize| Value::from(format!("n{}", node + 1));
     let on = |node: &usize| ("node", name(*node));
     match action {
         Action::Partition { sides, flap, .. } => {
@@ -65,14 +66,7 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
                 Unsynced::Torn => "torn",
                 Unsynced::Kept => "nothing",
             };
-            let moment = match moment {
-                Moment::Sync => "sync",
-                Moment::Event => "event",
-                Moment::Disk => "disk",
-                Moment::Job => "job",
-                Moment::Now => "now",
-            };
-            [on(node), ("lose", lose.into()), ("on", moment.into())].into()
+            [on(node), ("lose", lose.into()), ("on", trigger(*moment).into())].into()
         }
         Action::Host { node, what } => {
             let factor = match *what {
@@ -107,6 +101,38 @@ fn entries(action: &Action, at: Instant, nodes: usize) -> Vec<Entry> {
         | Action::Abort { node }
         | Action::Force { node } => [on(node)].into(),
         Action::Replicas { n } => [("n", number((*n).into()))].into(),
+        Action::Replace { node, force } => {
+            [on(node)].into_iter().chain(force.then(|| ("force", true.into()))).collect()
+        }
+        Action::Configure { node, zone, capacity } => {
+            let zone = zone.as_ref().map(|zone| ("zone", zone.to_string().into()));
+            [on(node)]
+                .into_iter()
+                .chain(zone)
+                .chain(capacity.map(|it| ("capacity", number(it.into()))))
+                .collect()
+        }
+        Action::Commit { node, join, leave, n } => [[on(node)].into(), edits(join, leave, *n)].concat(),
+    }
+}
+
+fn name(node: usize) -> Value {
+    Value::from(format!("n{}", node + 1))
+}
+
+fn edits(join: &[usize], leave: &[usize], n: Option<u8>) -> Vec<Entry> {
+    let lists = [("join", join), ("leave", leave)].into_iter().filter(|(_, nodes)| !nodes.is_empty());
+    let lists = lists.map(|(key, nodes)| (key, Value::Array(nodes.iter().copied().map(name).collect())));
+    lists.chain(n.map(|n| ("n", number(n.into())))).collect()
+}
+
+fn trigger(moment: Moment) -> &'static str {
+    match moment {
+        Moment::Sync => "sync",
+        Moment::Event => "event",
+        Moment::Disk => "disk",
+        Moment::Job => "job",
+        Moment::Now => "now",
     }
 }
 
@@ -176,6 +202,20 @@ fn clock(what: &ClockFault) -> Entry {
 mod tests {
     use super::*;
     use crate::sim::scenario::{Scenario, draw};
+
+    #[test]
+    fn membership_changes_survive_a_round_trip() {
+        let head = "[cluster]\nnodes = 4\n[run]\nduration = \"9s\"\n[[fault]]\n";
+        for line in [
+            "commit = { at = '1s', node = 'n1', join = ['n3', 'n4'], leave = ['n2'], n = 2 }",
+            "configure = { at = '1s', node = 'n2', zone = 'b', capacity = 4 }",
+            "replace = { at = '1s', for = '2s', node = 'n2', force = true }",
+        ] {
+            let scenario = Scenario::read(&format!("{head}{line}"), "written").expect("a scenario");
+            let written = entry(&scenario.faults[0], scenario.faults[0].at, scenario.duration, 4);
+            assert_eq!(written, Some(Value::Table(line.parse().expect("a table"))));
+        }
+    }
 
     /// Generates faults of every kind for many seeds, writes them out as a scenario file, and parses them back.
     #[test]

@@ -29,7 +29,17 @@ use crate::sim::world::timing::Timing;
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 6] = ["failures", "throughput", "latency", "staleness", "never", "at_most"];
+const LIMITS: [&str; 9] = [
+    "failures",
+    "throughput",
+    "latency",
+    "staleness",
+    "never",
+    "at_most",
+    "gossip_bytes",
+    "state_bytes",
+    "same_placement",
+];
 
 /// Returns a copy of the scenario that records the timing of each run. Recording does not affect a run.
 pub fn recording(scenario: &Scenario) -> Arc<Scenario> {

@@ -106,7 +106,7 @@ pub fn with_nodes(plan: &Plan, nodes: usize) -> Plan {
     let is_left = |name: &Value| number(name).is_none_or(|number| number <= nodes);
     plan.faults_mut().retain_mut(|fault| {
         let Some(body) = body(fault) else { return false };
-        for key in ["from", "to", "nodes"] {
+        for key in ["from", "to", "nodes", "join", "leave"] {
             if let Some(names) = body.get_mut(key).and_then(Value::as_array_mut) {
                 names.retain(is_left);
             }

@@ -13,7 +13,7 @@ use crate::sim::world::fault::{Effect, Fault, FaultKind};
 const AFTERMATH: Duration = Duration::from_secs(1);
 
 /// A set of fault kinds, with one bit per kind.
-type Kinds = u32;
+type Kinds = u64;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Coverage {

@@ -11,6 +11,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::base::id::Zone;
 use crate::base::time::{Duration, Instant};
 pub use aim::Aim;
 pub use kind::FaultKind;
@@ -20,6 +21,9 @@ use crate::sim::world::disk::{Damage, DiskFault, Files, Unsynced};
 use crate::sim::world::impair::Impairment;
 use crate::sim::world::link_sets::{links_between, sides};
 use crate::sim::world::network::{Flap, LinkFault};
+
+/// The maximum number of joining or leaving nodes that a report lists by name.
+const NAMED_MAX: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Fault {
@@ -86,6 +90,13 @@ pub enum Action {
     Abort { node: usize },
     /// An operator tells a node to continue without the missing members, even though they form a majority.
     Force { node: usize },
+    /// A node crashes, and a node with an empty disk and a new identity starts at its address. With `force`, the
+    /// operator forces a layout if the members then lack a majority.
+    Replace { node: usize, force: bool },
+    /// An operator edits a node's configuration. The edit takes effect when the node next starts.
+    Configure { node: usize, zone: Option<Zone>, capacity: Option<u16> },
+    /// An operator tells a member to make several edits in one layout change.
+    Commit { node: usize, join: Vec<usize>, leave: Vec<usize>, n: Option<u8> },
 }
 
 impl Action {
@@ -107,6 +118,32 @@ impl Action {
             Action::Replicas { .. } => FaultKind::Replicas,
             Action::Abort { .. } => FaultKind::Abort,
             Action::Force { .. } => FaultKind::Force,
+            Action::Replace { .. } => FaultKind::Replace,
+            Action::Configure { .. } => FaultKind::Configure,
+            Action::Commit { .. } => FaultKind::Commit,
+        }
+    }
+
+    /// Returns the nodes that this action orders to join the cluster.
+    pub fn joiners(&self) -> &[usize] {
+        if let Action::Commit { join, .. } = self { join } else { &[] }
+    }
+
+    /// Returns the nodes that this action orders to leave the cluster.
+    pub fn leavers(&self) -> &[usize] {
+        match self {
+            Action::Leave { node } => core::slice::from_ref(node),
+            Action::Commit { leave, .. } => leave,
+            _ => &[],
+        }
+    }
+
+    /// Returns the replication factor that this action orders.
+    pub fn replicas(&self) -> Option<u8> {
+        match *self {
+            Action::Replicas { n } => Some(n),
+            Action::Commit { n, .. } => n,
+            _ => None,
         }
     }
 
@@ -126,6 +163,9 @@ impl Action {
             | Action::Stop { node }
             | Action::Abort { node }
             | Action::Force { node }
+            | Action::Replace { node, .. }
+            | Action::Configure { node, .. }
+            | Action::Commit { node, .. }
             | Action::Leave { node } => [Some(*node), None],
         }
     }
@@ -153,6 +193,9 @@ impl Action {
             | Action::Stop { node }
             | Action::Abort { node }
             | Action::Force { node }
+            | Action::Replace { node, .. }
+            | Action::Configure { node, .. }
+            | Action::Commit { node, .. }
             | Action::Leave { node } => *node = target,
             Action::Link { .. } | Action::Swap { .. } | Action::Replicas { .. } => {}
         }
@@ -163,6 +206,19 @@ impl Action {
         match (self, self.hosts()) {
             (Action::Partition { sides: ends, .. } | Action::Link { ends, .. }, _) => ends.clone(),
             (Action::Replicas { n }, _) => format!("N={n}"),
+            (Action::Configure { node, zone, capacity }, _) => {
+                let zone = zone.as_ref().map(|zone| format!(" zone={zone}")).unwrap_or_default();
+                let capacity = capacity.map(|capacity| format!(" capacity={capacity}")).unwrap_or_default();
+                format!("n{}{zone}{capacity}", node + 1)
+            }
+            (Action::Commit { node, join, leave, n }, _) => {
+                let signed = |sign: char, nodes: &[usize]| match nodes.len() {
+                    ..=NAMED_MAX => nodes.iter().map(|node| format!(" {sign}n{}", node + 1)).collect(),
+                    count => format!(" {sign}{count} nodes"),
+                };
+                let n = n.map(|n| format!(" N={n}")).unwrap_or_default();
+                format!("at n{}{}{}{n}", node + 1, signed('+', join), signed('-', leave))
+            }
             (_, [Some(one), Some(other)]) => format!("n{} and n{}", one + 1, other + 1),
             (_, [one, _]) => one.map(|node| format!("n{}", node + 1)).unwrap_or_default(),
         }
@@ -187,6 +243,8 @@ impl Action {
                 | Action::Leave { .. }
                 | Action::Abort { .. }
                 | Action::Force { .. }
+                | Action::Configure { .. }
+                | Action::Commit { .. }
                 | Action::Replicas { .. }
         )
     }
@@ -202,6 +260,8 @@ impl Action {
             | Action::Leave { .. }
             | Action::Abort { .. }
             | Action::Force { .. }
+            | Action::Configure { .. }
+            | Action::Commit { .. }
             | Action::Replicas { .. } => false,
             Action::Clock { what, .. } => !matches!(what, ClockFault::Jump(_)),
             _ => true,

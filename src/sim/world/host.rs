@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::vec::Vec;
 
+use crate::base::id::{NodeId, Zone};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::site::Site;
 use crate::base::time::{Duration, Instant};
@@ -38,6 +39,14 @@ const DISK_BYTE: u64 = 1;
 const SLOW_SYNC_FACTOR: u64 = 20;
 /// The approximate number of bytes that a job reads and writes in one time slice.
 const SLICE: u32 = 64 << 10;
+
+/// The maximum number of hosts. A replacement's ID exceeds that of its predecessor by this number: n1002 replaces n2.
+pub const HOSTS_MAX: u16 = 1000;
+
+/// Returns the index of the host on which a node runs or used to run. Hosts are numbered from 0, and nodes from 1.
+pub fn host_of(node: NodeId) -> Option<usize> {
+    Some((node.0.checked_sub(1)? % u64::from(HOSTS_MAX)) as usize)
+}
 
 /// The sync latency of the disks in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -147,6 +156,22 @@ impl Host {
 
     pub fn site(&self) -> &Site {
         &self.config.site
+    }
+
+    /// Returns the ID of the node that runs on this host, or that will run on it next.
+    pub fn id(&self) -> NodeId {
+        self.config.node.expect("every simulated node has a configured ID")
+    }
+
+    /// Gives the next node on this host a new identity. A real node would draw a random ID on finding an empty disk.
+    pub fn renew_identity(&mut self) {
+        self.config.node = Some(NodeId(self.id().0 + u64::from(HOSTS_MAX)));
+    }
+
+    /// Changes the configuration with which the node starts.
+    pub fn configure(&mut self, zone: Option<&Zone>, capacity: Option<u16>) {
+        self.config.site.zone = zone.unwrap_or(&self.config.site.zone).clone();
+        self.config.capacity = capacity.unwrap_or(self.config.capacity);
     }
 
     pub fn new(

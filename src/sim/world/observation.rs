@@ -46,6 +46,8 @@ pub enum Observation {
     RegisterAsked { proposer: usize, op: OpId, key: Bytes, ask: RegisterAsk },
     /// A replica replied to a proposer's request. `op` identifies the request.
     RegisterAnswered { replica: usize, proposer: usize, op: OpId, answer: RegisterAnswer },
+    /// A node sent a gossip frame of this size.
+    Gossiped { bytes: usize },
     /// The network dropped a frame.
     Lost { from: usize, to: usize, frame: Arc<[u8]> },
     /// A disk was replaced with an empty one because corruption prevented its node from starting.

@@ -106,7 +106,8 @@ impl Sample {
         let held = REPLICAS.map(|node| (node, Ok(self.held.clone()))).to_vec();
         let key = Key { replicas: [REPLICAS.to_vec()].into(), held, hinted: vec![], floor: 0 };
         Probe {
-            gone: [].into(),
+            members: [].into(),
+            layout: None,
             n: None,
             hinted: [].into(),
             hints: REPLICAS.map(|node| (node, 0)).into(),

@@ -36,6 +36,8 @@ pub(in crate::sim::scenario) enum Fault {
     Abort(Restart),
     Force(Restart),
     Replicas(Replicas),
+    Commit(Commit),
+    Configure(Configure),
     Rolling(Rolling),
     Pause(OfNode),
     Slow(Factor),
@@ -50,6 +52,7 @@ pub(in crate::sim::scenario) enum Fault {
     Misdirect(Misdirect),
     Swap(Swap),
     Wipe(OfNode),
+    Replace(Replace),
     Restore(Restore),
     Clock(Box<Clock>),
 }
@@ -81,6 +84,40 @@ pub(in crate::sim::scenario) struct Flap {
 pub(in crate::sim::scenario) struct Replicas {
     pub at: Time,
     pub n: Spanned<u8>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::sim::scenario) struct Commit {
+    pub at: Time,
+    /// The member that receives the commit.
+    pub node: Spanned<String>,
+    #[serde(default)]
+    pub join: Names,
+    #[serde(default)]
+    pub leave: Names,
+    pub n: Option<Spanned<u8>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::sim::scenario) struct Configure {
+    pub at: Time,
+    pub node: Spanned<String>,
+    pub zone: Option<Spanned<String>>,
+    pub capacity: Option<Spanned<u16>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::sim::scenario) struct Replace {
+    pub at: Time,
+    #[serde(rename = "for")]
+    pub lasts: Option<Time>,
+    pub node: Spanned<String>,
+    /// Whether the operator forces a layout if the replacement leaves the members without a majority.
+    #[serde(default)]
+    pub force: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]

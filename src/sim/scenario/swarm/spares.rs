@@ -10,15 +10,15 @@ use crate::base::time::Duration;
 
 /// For `share` percent of seeds, turns the last few nodes into spares. Founders never become spares. A world with
 /// spares has slow CPUs, so a few requests are enough to overload the nodes. `has_clients` is true if the file
-/// configures its own clients.
-pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool, share: u32) {
+/// configures its own clients. Returns whether the seed or the file asks for spares.
+pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: bool, share: u32) -> bool {
     let founders = draft.get("cluster", "founders").and_then(Value::as_integer).unwrap_or(1).max(1);
     let room = size.nodes.saturating_sub(founders as u64);
     draft.set("cluster", "spares", |draws| {
         (percent(draws, share) && room > 0).then(|| number(1 + draws.below(room)))
     });
     if draft.get("cluster", "spares").and_then(Value::as_integer).unwrap_or(0) == 0 {
-        return;
+        return percent(&mut draft.stream("cluster", "spares", 0), share);
     }
     // Steps must be fast enough that gossip alone leaves a node mostly idle.
     let slowest = Duration::from_millis(2).min(size.gossip.divided(100));
@@ -32,4 +32,5 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, has_clients: boo
             groups.push(wave.into());
         }
     }
+    true
 }

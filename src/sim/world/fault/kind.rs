@@ -34,11 +34,14 @@ pub enum FaultKind {
     Replicas,
     Abort,
     Force,
+    Replace,
+    Configure,
+    Commit,
 }
 
 impl FaultKind {
-    /// The fault kinds that can be generated from the seed: all except restarts and operator orders, which a scenario
-    /// must declare explicitly.
+    /// The fault kinds that can be generated from the seed: all except restarts, replacements and the actions of an
+    /// operator, which a scenario must declare explicitly.
     pub const DRAWN: [FaultKind; 25] = [
         FaultKind::Partition,
         FaultKind::Delay,
@@ -99,6 +102,9 @@ impl FaultKind {
             FaultKind::Replicas => "replicas",
             FaultKind::Abort => "abort",
             FaultKind::Force => "force",
+            FaultKind::Replace => "replace",
+            FaultKind::Configure => "configure",
+            FaultKind::Commit => "commit",
         }
     }
 

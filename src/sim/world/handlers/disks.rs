@@ -56,10 +56,12 @@ impl World {
                 (node, amount, files == Files::Any, disk)
             }
             // The host currently has another node's disk, which this fault must not affect.
-            Action::Wipe { node } | Action::Restore { node, .. } if self.swap_of(node).is_some() => {
+            Action::Wipe { node } | Action::Replace { node, .. } | Action::Restore { node, .. }
+                if self.swap_of(node).is_some() =>
+            {
                 return None;
             }
-            Action::Wipe { node } => {
+            Action::Wipe { node } | Action::Replace { node, .. } => {
                 let mut disk = self.hosts[node].disk.clone();
                 disk.wipe();
                 return Some(Destruction {
@@ -109,6 +111,18 @@ impl World {
         // Restoring an old copy has an effect even if the copy replaces an empty disk.
         self.effects[index].effective = amount > 0 || self.hosts[node].disk.used() > 0;
         self.effects[index].amount = amount;
+    }
+
+    /// Crashes a node for good. Its successor on the host has an empty disk and a new identity.
+    pub(super) fn replace_node(&mut self, index: usize, node: usize) {
+        self.replace_disk(index, node);
+        if self.effects[index].refused {
+            return;
+        }
+        self.hosts[node].renew_identity();
+        // The successor would refuse to start from a copy of its predecessor's disk.
+        self.copies.retain(|&fault, _| self.faults[fault].action.hosts()[0] != Some(node));
+        self.order(index);
     }
 
     /// Saves a copy of a disk so that a fault can restore it later.

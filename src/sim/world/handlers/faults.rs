@@ -1,6 +1,7 @@
 //! Handlers that start and end faults and begin the calm phase.
 
 use std::sync::Arc;
+use std::vec::Vec;
 
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
@@ -9,7 +10,7 @@ use crate::node::input::Input;
 use crate::sim::world::World;
 use crate::sim::world::disk;
 use crate::sim::world::event::Event;
-use crate::sim::world::fault::{Action, FaultKind};
+use crate::sim::world::fault::Action;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::workload::Client;
 
@@ -34,9 +35,12 @@ impl World {
                 self.give(*node, Input::Stopping);
                 self.close(index, *node);
             }
-            Action::Abort { .. } | Action::Force { .. } | Action::Leave { .. } | Action::Replicas { .. } => {
-                self.order(index);
-            }
+            Action::Abort { .. }
+            | Action::Force { .. }
+            | Action::Leave { .. }
+            | Action::Replicas { .. }
+            | Action::Commit { .. } => self.order(index),
+            Action::Configure { .. } => {}
             Action::Restart { node } => {
                 self.strike(*node);
                 self.effects[index].effective = !self.hosts[*node].is_up() && self.start(*node);
@@ -58,6 +62,7 @@ impl World {
             Action::Damage { node, .. } => self.damage(index, *node),
             Action::Swap { nodes } => self.swap(index, *nodes),
             Action::Wipe { node } | Action::Restore { node, .. } => self.replace_disk(index, *node),
+            Action::Replace { node, .. } => self.replace_node(index, *node),
         }
         if let Some(lasts) = fault.lasts.filter(|_| fault.action.ends()) {
             self.queue.schedule(now + lasts, Event::Heal { index });
@@ -78,7 +83,30 @@ impl World {
     /// Carries out the fault at `index` by delivering `orders` to a node.
     pub fn deliver_order(&mut self, index: usize, node: usize, orders: Orders) {
         self.effects[index].effective = true;
+        self.give_order(node, orders);
+    }
+
+    /// Delivers `orders` to a node without crediting a fault.
+    pub fn give_order(&mut self, node: usize, orders: Orders) {
         self.give(node, Input::Order(orders));
+    }
+
+    /// Applies the edits made to a node's configuration since the node last started, in the order in which they were
+    /// made.
+    pub(super) fn apply_configuration(&mut self, node: usize) {
+        let faults = self.faults.iter().zip(&self.effects).enumerate();
+        let edits = faults.filter_map(|(index, (fault, effect))| match &fault.action {
+            Action::Configure { node: edited, zone, capacity } if *edited == node && !effect.effective => {
+                Some((effect.began?, index, zone, *capacity))
+            }
+            _ => None,
+        });
+        let mut edits: Vec<_> = edits.collect();
+        edits.sort_unstable();
+        for (_, index, zone, capacity) in edits {
+            self.hosts[node].configure(zone.as_ref(), capacity);
+            (self.effects[index].effective, self.effects[index].amount) = (true, 1);
+        }
     }
 
     /// Returns whether the clients have stopped and all faults have ended.
@@ -88,8 +116,28 @@ impl World {
 
     /// Returns the index of the operator's latest order to change N. That order supersedes all earlier ones.
     pub fn last_order_of_n(&self) -> Option<usize> {
-        let orders =
-            (0..self.faults.len()).filter(|&index| self.faults[index].action.kind() == FaultKind::Replicas);
+        self.last_order(|index| self.faults[index].action.replicas().is_some())
+    }
+
+    /// Returns the index of the operator's latest order for `node` to join or leave. A `leave` counts only if the node
+    /// was a member at the time.
+    pub fn last_order_for(&self, node: usize) -> Option<usize> {
+        self.last_order(|index| match &self.faults[index].action {
+            Action::Leave { node: leaver } => *leaver == node && self.effects[index].effective,
+            action => action.joiners().contains(&node) || action.leavers().contains(&node),
+        })
+    }
+
+    /// Returns whether the operator wants `node` to be a member, or `None` if the node is no founder and no order names
+    /// it.
+    pub fn is_wanted(&self, node: usize) -> Option<bool> {
+        let ordered =
+            self.last_order_for(node).map(|index| self.faults[index].action.joiners().contains(&node));
+        ordered.or((node < self.scenario.founders).then_some(true))
+    }
+
+    fn last_order(&self, counts: impl Fn(usize) -> bool) -> Option<usize> {
+        let orders = (0..self.faults.len()).filter(|&index| counts(index));
         orders.filter_map(|index| Some((self.effects[index].began?, index))).max().map(|(_, index)| index)
     }
 
@@ -146,6 +194,7 @@ impl World {
             Action::Crash { node, .. }
             | Action::Stop { node }
             | Action::Wipe { node }
+            | Action::Replace { node, .. }
             | Action::Restore { node, .. } => {
                 if !refused && !self.hosts[*node].is_up() {
                     self.start(*node);
@@ -156,6 +205,8 @@ impl World {
             | Action::Leave { .. }
             | Action::Abort { .. }
             | Action::Force { .. }
+            | Action::Configure { .. }
+            | Action::Commit { .. }
             | Action::Replicas { .. } => {}
         }
     }
@@ -191,7 +242,8 @@ impl World {
         // An order is lost if its recipient stops. The operator notices and reissues the order.
         let last_n = self.last_order_of_n();
         for index in 0..self.faults.len() {
-            let is_order = matches!(self.faults[index].action, Action::Leave { .. }) || Some(index) == last_n;
+            let is_order = matches!(self.faults[index].action, Action::Leave { .. } | Action::Commit { .. })
+                || Some(index) == last_n;
             if is_order && self.effects[index].effective {
                 self.order(index);
             }

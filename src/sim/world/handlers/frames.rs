@@ -3,13 +3,15 @@
 use std::format;
 use std::sync::Arc;
 
-use crate::base::id::{ClusterId, NodeId};
+use crate::base::id::ClusterId;
 use crate::base::time::Instant;
 use crate::node::input::Input;
+use crate::node::message::Message;
 use crate::node::outbox::{Outbox, Target};
 use crate::node::wire;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
+use crate::sim::world::host::host_of;
 use crate::sim::world::network::Fate;
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::{Course, Subject, kind_of};
@@ -19,10 +21,13 @@ impl World {
         let Some(sender) = self.hosts[from].sender else { return };
         for send in out.sends.drain(..) {
             let to = match &send.to {
-                Target::Node(id) => (id.0 as usize).checked_sub(1),
+                // As with TCP, a frame for a node that has been replaced reaches the successor at its address.
+                Target::Node(id) => {
+                    host_of(*id).filter(|&to| self.hosts.get(to).is_some_and(|to| *id <= to.id()))
+                }
                 Target::Address(address) => self.scenario.number(address),
             };
-            let Some(to) = to.filter(|to| *to < self.hosts.len()) else {
+            let Some(to) = to else {
                 let what = format!("n{} sent a message to {:?}, which does not exist", from + 1, send.to);
                 self.unexplained(from, "no-receiver", what);
                 continue;
@@ -30,6 +35,9 @@ impl World {
             self.note_message(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
+            if matches!(send.message, Message::Gossip(_)) {
+                self.observations.push(Observation::Gossiped { bytes: self.scratch.frame.len() });
+            }
             let fate =
                 self.fate(Subject { from, to, kind: kind_of(&send.message) }, self.scratch.frame.len());
             let frame: Arc<[u8]> = self.scratch.frame.as_slice().into();
@@ -93,7 +101,7 @@ impl World {
     pub(super) fn closed(&mut self, from: usize, to: usize) {
         // If the node has restarted in the meantime, its peers are not notified.
         if !self.network.is_cut(from, to, self.now) && !self.hosts[from].is_up() {
-            self.give(to, Input::PeerClosed { node: NodeId(from as u64 + 1) });
+            self.give(to, Input::PeerClosed { node: self.hosts[from].id() });
         }
     }
 

@@ -20,6 +20,7 @@ use crate::storage::JobId;
 impl World {
     /// Starts a node that is not running. Returns whether it started successfully.
     pub(super) fn start(&mut self, node: usize) -> bool {
+        self.apply_configuration(node);
         let mut out = mem::take(&mut self.scratch.outbox);
         let opened = self.hosts[node].open(self.now, &mut out);
         self.scratch.outbox = out;

@@ -17,14 +17,14 @@ use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::outbox::Outbox;
 use crate::sim::world::World;
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 
 impl World {
     /// Returns a clone of the receiver if `input` is a stale frame, and `None` otherwise.
     pub(super) fn before_stale(&self, node: usize, input: &Input) -> Option<Box<Host>> {
         let Input::Peer { from, .. } = input else { return None };
-        let sender = self.hosts.get((from.node.0 as usize).checked_sub(1)?)?.sender?;
-        let is_stale = sender.generation.outdates(from.generation);
+        let sender = self.hosts.get(host_of(from.node)?)?.sender?;
+        let is_stale = sender.node == from.node && sender.generation.outdates(from.generation);
         is_stale.then(|| Box::new(self.hosts[node].clone()))
     }
 

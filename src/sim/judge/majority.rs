@@ -1,0 +1,43 @@
+//! Whether the members can still agree on a layout after a fault.
+//!
+//! A replaced node never votes again, and a node whose disk was damaged may have lost its vote. If half of the members
+//! are in one of these states while a replaced node is still listed, only an operator's `force` can admit the successor.
+
+use crate::base::id::NodeId;
+use crate::member::gossip::Join;
+use crate::sim::judge::ghost::Ghost;
+use crate::sim::world::World;
+use crate::sim::world::host::host_of;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Majority {
+    Kept,
+    /// The majority may be lost, but a member remains that could force a layout.
+    Forcible,
+    Lost,
+}
+
+/// Returns the worst that can happen to the majority if a fault damages the disk in host `harmed`. `is_replaced` is true
+/// if the host's node also loses its identity. The result allows for any departure or abort that may follow.
+pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> Majority {
+    let layouts = world.hosts()[harmed].placement.as_ref().map_or(&[][..], |it| it.history().layouts());
+    let listed = || layouts.iter().flat_map(|layout| layout.nodes());
+    if !is_replaced && !listed().any(|node| world.is_replaced(node)) {
+        return Majority::Kept;
+    }
+    // The members may be about to admit a node that is not yet listed, whatever that does to their majority.
+    if is_replaced && !listed().any(|node| host_of(node) == Some(harmed)) {
+        return Majority::Lost;
+    }
+    let votes = |node: &NodeId| {
+        let stays =
+            |host: usize| !world.scenario().removes(host) && world.hosts()[host].config().join != Join::Spare;
+        layouts.iter().all(|layout| layout.member(*node).is_some())
+            && host_of(*node).is_some_and(|host| host != harmed && !ghost.was_harmed(host) && stays(host))
+    };
+    match layouts.iter().take(1).flat_map(|layout| layout.nodes()).filter(votes).count() {
+        0 => Majority::Lost,
+        voters if layouts.iter().all(|layout| 2 * voters > layout.members().len()) => Majority::Kept,
+        _ => Majority::Forcible,
+    }
+}
