@@ -496,6 +496,20 @@ fn per_member_gossip_cost_does_not_grow_with_cluster_size() {
     }
 }
 
+/// A new member must learn the address of a member that is down, or it could not recognise that member's replacement.
+#[test]
+fn a_member_that_is_down_is_described_on_request_but_without_its_heartbeat() {
+    let mut party = Party::new(3);
+    party.run(20, |_, _| true, |node| node != 2);
+    assert!(party.down(0, 2));
+    let mut heartbeat = |wanted: &[NodeId]| {
+        let gossip =
+            party.views[0].tell(&mut party.rng, Audience::Asker(NodeId(1), wanted), LayoutId::default());
+        gossip.others.iter().find(|news| news.card.node == NodeId(2)).map(|news| news.heartbeat)
+    };
+    assert_eq!([heartbeat(&[]), heartbeat(&[NodeId(2)])], [None, Some(0)]);
+}
+
 /// A node keeps requesting the descriptions of unknown layout members rather than waiting for random gossip to supply
 /// them. Asking about a nonexistent member costs only the bytes of its ID.
 #[test]

@@ -133,6 +133,11 @@ pub struct ClusterView {
     limits: GossipLimits,
 }
 
+/// Returns news that describes a member but includes no sign of life.
+fn lifeless(card: Card) -> News {
+    News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }
+}
+
 impl ClusterView {
     /// Creates the view of a node that has not yet discovered any other members. The node calls [`ClusterView::beat`]
     /// at intervals of `every` and suspects a watched member whose heartbeat has not advanced for `suspect_after`. This
@@ -257,7 +262,7 @@ impl ClusterView {
 
     /// Adds a member remembered from a previous run. The member is assumed to be up until its heartbeats time out.
     pub fn restore(&mut self, card: Card, now: Instant) -> Vec<Change> {
-        self.hear(&News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }, now)
+        self.hear(&lifeless(card), now)
     }
 
     /// Sets the layout status that this node publishes. Changing the status increments the heartbeat, because nodes
@@ -455,7 +460,13 @@ impl ClusterView {
         };
         gossip.others.extend(asker.map(|index| self.members[index].news()));
         for index in told.into_iter().filter(|&index| asker != Some(index)) {
-            self.tell_of(&self.members[index], &mut gossip);
+            let member = &self.members[index];
+            // The asker needs the address of a member that is down in order to recognise that member's replacement.
+            let is_asked = self.is_down(member.card.node) && wanted.contains(&member.card.node);
+            if is_asked && gossip.others.len() < self.limits.gossip_news {
+                gossip.others.push(lifeless(member.card.clone()));
+            }
+            self.tell_of(member, &mut gossip);
         }
         gossip
     }

@@ -158,11 +158,11 @@ pub fn next(
     let mut members = current.members().to_vec();
     members.retain(|member| !leaves(member.node));
     let known = view.members();
+    let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
     for (card, _) in &known {
         let standing = view.standing(card.node);
-        let is_ready = usable(card.node) && standing.whole == current.id();
         let is_outdated = standing.has_old_data && placement.member(card.node).is_none();
-        if !is_ready || is_outdated || leaves(card.node) {
+        if !is_ready(card.node) || is_outdated || leaves(card.node) {
             continue;
         }
         let is_ordered = orders.contains_key(&card.node);
@@ -183,6 +183,8 @@ pub fn next(
         }
     }
     members.sort_by_key(|member| member.node);
+    let may_join = |node| is_ready(node) && (is_automatic || orders.contains_key(&node));
+    lost.extend(succeeded(&members, placement, &known, may_join));
     if members == current.members() && n == current.n && lost.is_empty() {
         return None;
     }
@@ -211,6 +213,26 @@ fn inherit_seats(members: &mut [Member], placement: &Placement) {
             }
         }
     }
+}
+
+/// Returns the departing nodes at whose addresses a new node is running. They have lost their disks, so a change that
+/// waited for their data would never end. `members` lists the nodes that stay.
+fn succeeded<'a>(
+    members: &'a [Member],
+    placement: &'a Placement,
+    known: &'a [(&Card, bool)],
+    is_successor: impl Fn(NodeId) -> bool + 'a,
+) -> impl Iterator<Item = NodeId> + 'a {
+    let cards = || known.iter().map(|(card, _)| *card);
+    let departs = move |old: &&Card| {
+        members.binary_search_by_key(&old.node, |member| member.node).is_err()
+            && placement.member(old.node).is_some()
+            && !placement.layout().is_lost(old.node)
+    };
+    let succeeds = move |new: &Card, old: &Card| {
+        new.address == old.address && placement.member(new.node).is_none() && is_successor(new.node)
+    };
+    cards().filter(departs).filter(move |old| cards().any(|new| succeeds(new, old))).map(|old| old.node)
 }
 
 /// Returns whether the `known` cards list `member` at the address in `card`.
@@ -324,6 +346,20 @@ mod tests {
         assert_eq!(
             seats(&[(1, "a", 1), (2, "a", 2), (3, "b", 1), (5, "d", 2), (6, "d", 2)]),
             [1, 2, 3, 4, 6]
+        );
+    }
+
+    #[test]
+    fn a_change_waits_only_for_newcomers_fetchers_and_changed_members() {
+        let members = |count| (1..=count).map(|node| described(&card(node))).collect();
+        let first = Layout::new(1, 3, members(3)).expect("a valid layout");
+        let second = first.next(3, members(4), Vec::new()).expect("a valid layout");
+        let history = History::from(first).followed_by(second).expect("there is room");
+        let placement = Placement::during(&history, None).expect("a placement");
+        let waits = |card: Card| waits_for(&card, placement.id(), &placement);
+        assert_eq!([1, 4, 5].map(card).map(waits), [false, true, true]);
+        assert!(
+            waits(Card { capacity: 7, ..card(1) }) && waits_for(&card(1), placement.id().next(), &placement)
         );
     }
 

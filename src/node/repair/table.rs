@@ -35,7 +35,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -55,6 +55,8 @@ struct TableRepairTask {
     suspect: Suspect,
     /// The number of the layout that determines the replicas.
     layout: u64,
+    /// The version of the oldest layout in force. Its replicas stop being sources when it is retired.
+    oldest: u32,
     /// The damaged ranges that have yet to be scanned for readable local versions.
     unread: Vec<Part>,
     refetch: Refetch,
@@ -75,7 +77,7 @@ impl TableRepair {
         let under_way = suspects.iter().find(|suspect| Some(suspect.table) == current);
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
         match &self.0 {
-            Some(job) if job.suspect == suspect && job.layout == placement.id().number() => {
+            Some(job) if job.suspect == suspect && job.is_under(placement) => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
                 if job.refetch.found().is_some() && !job.is_answered(ctx.me(), placement) {
@@ -171,6 +173,15 @@ impl TableRepair {
     }
 }
 
+/// Returns the other replicas of `slot`, except those that have been declared lost and will never respond.
+fn sources(slot: Slot, me: NodeId, placement: &Placement) -> impl Iterator<Item = NodeId> {
+    placement
+        .replicas(slot)
+        .iter()
+        .copied()
+        .filter(move |&node| node != me && !placement.layout().is_lost(node))
+}
+
 impl TableRepairTask {
     /// Starts repairing a table. Returns `None` if this node is the only replica of an affected slot, because no other
     /// node has the lost data.
@@ -180,21 +191,23 @@ impl TableRepairTask {
         let parts: Vec<Part> = ranges.filter_map(|range| keyspace::part(&range.first, &range.last)).collect();
         let mut replicas = BTreeSet::new();
         for slot in parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot)) {
-            let others = replicas.len();
-            let all = placement.replicas(slot);
-            replicas.extend(all.iter().copied().filter(|&node| node != me));
-            if replicas.len() == others && all.len() == 1 {
-                return None;
-            }
+            sources(slot, me, placement).next()?;
+            replicas.extend(sources(slot, me, placement));
         }
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
         Some(TableRepairTask {
             suspect,
             layout: placement.id().number(),
+            oldest: placement.history().versions().1,
             unread: parts,
             refetch,
             fenced: None,
         })
+    }
+
+    /// Returns whether the layouts in force are those under which the repair began.
+    fn is_under(&self, placement: &Placement) -> bool {
+        (self.layout, self.oldest) == (placement.id().number(), placement.history().versions().1)
     }
 
     fn ask(&self, node: NodeId, ctx: &mut Context) {
@@ -207,10 +220,7 @@ impl TableRepairTask {
     /// replica has sent its data for that position or reported the data as permanently lost.
     fn is_answered(&self, me: NodeId, placement: &Placement) -> bool {
         let mut slots = self.refetch.unknown_slots().filter(|&slot| placement.owns(me, slot));
-        slots.all(|slot| {
-            let others = placement.replicas(slot).iter().copied().filter(|&node| node != me);
-            self.refetch.is_known(slot, &others.collect::<Vec<_>>())
-        })
+        slots.all(|slot| self.refetch.is_known(slot, &sources(slot, me, placement).collect::<Vec<_>>()))
     }
 
     /// Adds one page of older versions of the damaged keys to the refetched data. These versions come from this node's

@@ -3,7 +3,7 @@
 use std::vec::Vec;
 
 use crate::base::id::NodeId;
-use crate::node::cluster::plan::{Order, Orders};
+use crate::node::cluster::plan::{Order, Orders, is_awaited};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::world::World;
 use crate::sim::world::face::Core;
@@ -78,7 +78,14 @@ fn complete_commits(world: &mut World, index: usize) {
     });
     let n = world.last_order_of_n().and_then(|last| world.faults()[last].action.replicas());
     if let Some(by) = members(world).min_by_key(|by| leave.contains(by)) {
-        let orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
+        let mut orders = Orders { updates: true, ..edits(world, by, &join, &leave, n) };
+        // A replaced node cannot hand over its data. In a manual cluster, only the operator can say so.
+        if let Some(placement) = world.hosts()[by].node.as_ref().and_then(Core::placement) {
+            let leaves = |node: &NodeId| orders.nodes.contains_key(node) || is_awaited(*node, placement);
+            let mut gone = placement.history().nodes();
+            gone.retain(|node| world.is_replaced(*node) && leaves(node));
+            orders.nodes.extend(gone.into_iter().map(|node| (node, Order::ForceLeave)));
+        }
         world.give_order(by, orders);
     }
 }

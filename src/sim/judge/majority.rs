@@ -1,7 +1,8 @@
 //! Whether the members can still agree on a layout after a fault.
 //!
 //! A replaced node never votes again, and a node whose disk was damaged may have lost its vote. If half of the members
-//! are in one of these states while a replaced node is still listed, only an operator's `force` can admit the successor.
+//! are in one of these states while a replaced node is still listed, only an operator's `force` can admit the
+//! successor.
 
 use crate::base::id::NodeId;
 use crate::member::gossip::Join;
@@ -17,16 +18,26 @@ pub enum Majority {
     Lost,
 }
 
-/// Returns the worst that can happen to the majority if a fault damages the disk in host `harmed`. `is_replaced` is true
-/// if the host's node also loses its identity. The result allows for any departure or abort that may follow.
+/// Returns the worst that can happen to the majority if a fault damages the disk in host `harmed`. `is_replaced` is
+/// true if the host's node also loses its identity. The result allows for any departure or abort that may follow.
 pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> Majority {
-    let layouts = world.hosts()[harmed].placement.as_ref().map_or(&[][..], |it| it.history().layouts());
+    let Some(placement) = &world.hosts()[harmed].placement else {
+        return if is_replaced { Majority::Lost } else { Majority::Kept };
+    };
+    let layouts = placement.history().layouts();
     let listed = || layouts.iter().flat_map(|layout| layout.nodes());
     if !is_replaced && !listed().any(|node| world.is_replaced(node)) {
         return Majority::Kept;
     }
     // The members may be about to admit a node that is not yet listed, whatever that does to their majority.
     if is_replaced && !listed().any(|node| host_of(node) == Some(harmed)) {
+        return Majority::Lost;
+    }
+    // Each takeover needs room for one more layout, and so does a change that the members may be deciding on right now.
+    let is_pending = |node: &NodeId| world.is_replaced(*node) && !placement.layout().is_lost(*node);
+    if is_replaced
+        && placement.history().nodes().into_iter().filter(is_pending).count() + 2 > placement.history().room()
+    {
         return Majority::Lost;
     }
     let votes = |node: &NodeId| {

@@ -1,5 +1,5 @@
-//! Layout: at the end of a run with layout changes, the layout lists exactly the nodes that should be members, each with
-//! its configured site and capacity.
+//! Layout: at the end of a run with layout changes, the layout lists exactly the nodes that should be members, each
+//! with its configured site and capacity.
 
 use std::format;
 
