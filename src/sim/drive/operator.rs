@@ -25,7 +25,7 @@ pub fn act(world: &mut World, index: usize) {
         Action::Commit { node, .. } => commit(world, index, node),
         Action::Replace { .. } if world.scenario().forces_takeovers() => force_takeover(world, index),
         Action::Replicas { n } if world.last_order_of_n() == Some(index) => {
-            change(world, index, None, Some(n))
+            change(world, index, None, Some(n));
         }
         _ => {}
     }
