@@ -341,10 +341,7 @@ impl Recorder {
                     [Some(node), None] => Some(Lane::Node(node as u32 + 1)),
                     _ => None,
                 };
-                let has_details = matches!(action, Action::Configure { .. } | Action::Commit { .. });
-                let whom =
-                    if to.is_none() || has_details { format!(" {}", action.whom()) } else { String::new() };
-                let what = format!("{}{whom}{ends}", action.kind());
+                let what = format!("{}{}{ends}", action.kind(), details(action));
                 let row = Row { to, faults: [*index].into(), ..row(Kind::Fault, what) };
                 if matches!(event, Event::Strike { .. }) {
                     self.replace_attempt(*index, row.event);
@@ -414,6 +411,15 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
         _ => false,
     };
     (timer.map_or("a timer expires", words::timer), is_chance)
+}
+
+/// Describes the nodes and settings of a fault, unless the lane of its node says it all.
+fn details(action: &Action) -> String {
+    let is_plain = !matches!(action, Action::Configure { .. } | Action::Commit { .. });
+    match action.hosts() {
+        [Some(_), None] if is_plain => String::new(),
+        _ => format!(" {}", action.whom()),
+    }
 }
 
 /// Returns whether a fault can still strike. A crash can strike only while it is pending.

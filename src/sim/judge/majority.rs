@@ -6,6 +6,7 @@
 
 use crate::base::id::NodeId;
 use crate::member::gossip::Join;
+use crate::ring::layout::Layout;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::world::World;
 use crate::sim::world::host::host_of;
@@ -25,7 +26,7 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
         return if is_replaced { Majority::Lost } else { Majority::Kept };
     };
     let layouts = placement.history().layouts();
-    let listed = || layouts.iter().flat_map(|layout| layout.nodes());
+    let listed = || layouts.iter().flat_map(Layout::nodes);
     if !is_replaced && !listed().any(|node| world.is_replaced(node)) {
         return Majority::Kept;
     }
@@ -46,7 +47,7 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
         layouts.iter().all(|layout| layout.member(*node).is_some())
             && host_of(*node).is_some_and(|host| host != harmed && !ghost.was_harmed(host) && stays(host))
     };
-    match layouts.iter().take(1).flat_map(|layout| layout.nodes()).filter(votes).count() {
+    match layouts.iter().take(1).flat_map(Layout::nodes).filter(votes).count() {
         0 => Majority::Lost,
         voters if layouts.iter().all(|layout| 2 * voters > layout.members().len()) => Majority::Kept,
         _ => Majority::Forcible,
