@@ -58,6 +58,8 @@ pub enum Change {
     Cleared(NodeId),
     /// An accusation against the member has expired because it was not renewed in time.
     Lapsed(NodeId),
+    /// The member now has all its data under another layout.
+    Progressed(Card),
     /// Another member has accused this node.
     Accused,
     /// This node was paused, so it has reset its timeouts for the other members.
@@ -129,6 +131,11 @@ pub struct ClusterView {
     /// The number of times this node has raised its own generation.
     raises: u32,
     limits: GossipLimits,
+}
+
+/// Returns news that describes a member but includes no sign of life.
+fn lifeless(card: Card) -> News {
+    News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }
 }
 
 impl ClusterView {
@@ -260,7 +267,7 @@ impl ClusterView {
 
     /// Adds a member remembered from a previous run. The member is assumed to be up until its heartbeats time out.
     pub fn restore(&mut self, card: Card, now: Instant) -> Vec<Change> {
-        self.hear(&News { card, heartbeat: 0, keeps_for: Vec::new(), standing: Standing::default() }, now)
+        self.hear(&lifeless(card), now)
     }
 
     /// Sets the layout status that this node publishes. Changing the status increments the heartbeat, because nodes
@@ -458,7 +465,13 @@ impl ClusterView {
         };
         gossip.others.extend(asker.map(|index| self.members[index].news()));
         for index in told.into_iter().filter(|&index| asker != Some(index)) {
-            self.tell_of(&self.members[index], &mut gossip);
+            let member = &self.members[index];
+            // The asker needs the address of a member that is down in order to recognise that member's replacement.
+            let is_asked = self.is_down(member.card.node) && wanted.contains(&member.card.node);
+            if is_asked && gossip.others.len() < self.limits.gossip_news {
+                gossip.others.push(lifeless(member.card.clone()));
+            }
+            self.tell_of(member, &mut gossip);
         }
         gossip
     }
@@ -576,18 +589,22 @@ impl ClusterView {
             return Vec::new();
         }
         (member.heartbeat, member.advanced, member.suspected) = (news.heartbeat, now, false);
-        // While a cluster is forming, every node's standing changes at the same time and no node is waiting for the
-        // news, so these changes are not spread as rumours.
-        let is_awaited = member.standing.whole != news.standing.whole && news.standing.whole.version > 1;
+        let progress =
+            (member.standing.whole != news.standing.whole).then(|| Change::Progressed(news.card.clone()));
         member.standing = news.standing;
         if member.keeps_for != news.keeps_for {
             self.keepers.change(node, &member.keeps_for, &news.keeps_for);
             member.keeps_for.clone_from(&news.keeps_for);
             self.rumours.start(index);
-        } else if is_awaited {
+        }
+        self.refute(index).into_iter().chain(progress).collect()
+    }
+
+    /// Starts a rumour about `node`.
+    pub fn spread(&mut self, node: NodeId) {
+        if let Some(index) = self.members.index_of(node) {
             self.rumours.start(index);
         }
-        self.refute(index).into_iter().collect()
     }
 
     fn join(&mut self, news: &News, now: Instant) -> Vec<Change> {

@@ -3,7 +3,7 @@
 //!
 //! - The judge reads running nodes through [`inspect`] and their disks through [`remains`].
 //! - The [`ghost`] determines which acknowledged versions a fault would destroy; the [`budget`] decides whether the
-//!   fault may happen.
+//!   fault may happen. A fault must also leave the members a [`majority`].
 //! - The [`adversary`] uses the judge's global view of the cluster to choose fault targets.
 //! - The judge tracks the contents of [`stable`] storage. The [`audit`] checks them against the [`promise`] made by
 //!   each acknowledgement. The [`hint_ledger`] checks that no hint is lost.
@@ -15,7 +15,7 @@
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
 //! - After the run, the [`history`] holds the client requests and their responses, while a [`probe`] holds the data
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
-//!   scenario's expectations.
+//!   scenario's expectations, and so does the [`cost`] of its layout changes.
 
 pub mod adoptions;
 pub mod adversary;
@@ -24,12 +24,14 @@ pub mod budget;
 pub mod chain;
 pub mod changes;
 pub mod check;
+pub mod cost;
 pub mod expect;
 pub mod footprint;
 pub mod ghost;
 pub mod hint_ledger;
 pub mod history;
 pub mod inspect;
+pub mod majority;
 pub mod membership;
 pub mod probe;
 pub mod promise;
@@ -54,10 +56,12 @@ use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
 use crate::sim::judge::changes::Changes;
 use crate::sim::judge::check::finding::Finding;
+use crate::sim::judge::cost::ChangeCost;
 use crate::sim::judge::footprint::Footprint;
 use crate::sim::judge::ghost::{Ghost, Harm};
 use crate::sim::judge::hint_ledger::{Drops, HintLedger};
 use crate::sim::judge::inspect::Inspect;
+use crate::sim::judge::majority::Majority;
 use crate::sim::judge::membership::Membership;
 use crate::sim::judge::promise::Promise;
 use crate::sim::judge::stable::{StableStorage, host_of};
@@ -93,6 +97,7 @@ pub struct Judge {
     /// The end of each node's log after its latest step.
     appended: Vec<Position>,
     membership: Membership,
+    cost: ChangeCost,
     /// Failures that no simulated fault explains.
     violations: Vec<Finding>,
 }
@@ -114,6 +119,7 @@ impl Judge {
             syncing: None,
             appended: std::vec![Position::default(); hosts],
             membership: Membership::new(hosts),
+            cost: ChangeCost::default(),
             violations: Vec::new(),
         }
     }
@@ -140,14 +146,18 @@ impl Judge {
         if changes_disks || (self.syncing.is_some() && self.audit.is_due(at)) {
             self.audit.audit(world.hosts(), at);
         }
-        !matches!(event, Event::Fault { .. })
-            || world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction))
+        let Event::Fault { index } = event else { return true };
+        let is_replaced = matches!(world.faults()[*index].action, Action::Replace { .. });
+        world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction, is_replaced))
     }
 
-    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction) -> bool {
+    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction, is_replaced: bool) -> bool {
         let Destruction { host, disk, forgets, .. } = destruction;
         let lost = self.ghost.lost(world, Some((*host, disk)));
-        let harm = Harm { at, node: *host, forgets: *forgets || !lost.versions.is_empty() };
+        let majority = majority::after(world, &self.ghost, *host, is_replaced);
+        // A forced layout voids the guarantees of quorums, just as an unnoticed loss of data does.
+        let is_forcible = majority == Majority::Forcible && world.scenario().forces_takeovers();
+        let harm = Harm { at, node: *host, forgets: *forgets || is_forcible || !lost.versions.is_empty() };
         let scenario = world.scenario();
         let within = scenario.nodes[0].consistency.timeout;
         // A node cannot repair damage without another replica.
@@ -156,11 +166,13 @@ impl Judge {
                 .is_some_and(|placement| placement.layout().members().len() == 1);
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
             && (scenario.unrestricted || !is_alone)
+            && (majority == Majority::Kept || is_forcible)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {
             // Once the last copy of a vote is gone, no repair can restore it, even on replicas that were damaged
             // earlier.
-            let is_excused = |other: &usize| !lost.versions.is_empty() || *forgets && other == host;
+            let is_excused =
+                |other: &usize| !lost.versions.is_empty() || (*forgets || is_replaced) && other == host;
             (0..world.hosts().len()).filter(is_excused).for_each(|host| self.vote_ledger.excuse(host));
             self.vote_ledger.excuse_keys(&lost.forgotten);
             self.excuse_last_votes(world, *host, disk);
@@ -241,6 +253,7 @@ impl Judge {
                     self.violations.extend(adoptions::check_vote(world, host, next, ballot));
                 }
                 &Observation::Copied { to, bytes } => self.changes.note_sent(world, to, bytes),
+                Observation::Gossiped { bytes } => self.cost.gossiped(world, *bytes),
                 Observation::Lost { .. } | Observation::OrderDue { .. } | Observation::Relays { .. } => {}
                 Observation::Replaced { host } => {
                     let lost = self.ghost.lost(world, None);
@@ -301,11 +314,13 @@ impl Judge {
     fn adopted(&mut self, world: &World, host: usize) {
         self.ghost.steady.follow(world);
         let Some(node) = &world.hosts()[host].node else { return };
+        self.cost.adopted(world, node);
         let (placement, now) = (node.placement(), world.now());
         let forces =
             world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. })).count();
         // A forced layout skips versions and abandons data.
-        let is_orderly = forces == 0 && !self.ghost.has_second_cluster();
+        let is_orderly =
+            forces == 0 && !world.scenario().forces_takeovers() && !self.ghost.has_second_cluster();
         let is_intact = |host| !self.ghost.was_harmed(host) && self.ghost.lives(host) == Some(1);
         if is_orderly && is_intact(host) {
             self.violations.extend(self.adoptions.check_order(host, placement, now));
@@ -342,7 +357,11 @@ impl Judge {
 
     fn believes(&mut self, world: &World, host: usize) {
         let Some(node) = &world.hosts()[host].node else { return };
-        let down = node.down().filter_map(host_of).filter(|&other| other < world.hosts().len());
+        let down = node
+            .down()
+            .filter(|&other| !world.is_replaced(other))
+            .filter_map(host_of)
+            .filter(|&other| other < world.hosts().len());
         self.membership.heard(host, &down.collect(), world);
     }
 
@@ -462,6 +481,10 @@ impl Judge {
     /// callers that need one at a specific moment.
     pub fn audit_now(&mut self, world: &World) {
         self.audit.audit(world.hosts(), world.now());
+    }
+
+    pub fn cost(&self) -> &ChangeCost {
+        &self.cost
     }
 
     pub fn membership(&self) -> &Membership {

@@ -235,7 +235,9 @@ impl Cluster {
         if gossip.wants_reply || self.witness.unchecked(from, &self.view).is_some() {
             self.gossip_to(from, Audience::Asker(from, &gossip.wanted), rng, env.out);
         }
-        if gossip.wants_reply && let Some(message) = self.scaling.tell(Some(sender.version)) {
+        if gossip.wants_reply
+            && let Some(message) = self.scaling.tell(Some(sender.version))
+        {
             env.out.sends.push(Send { to: Target::Node(from), message });
         }
     }
@@ -287,6 +289,18 @@ impl Cluster {
                     self.met.push(card.clone());
                     self.seeds.iter_mut().for_each(|seed| seed.hear_of(card));
                     out.addresses.push((card.node, card.address.clone()));
+                }
+                // Every node reports progress after a layout change. As rumours, all these reports would crowd out the
+                // few that matter.
+                Change::Progressed(card) => {
+                    let whole = self.view.standing(card.node).whole;
+                    if self
+                        .placement
+                        .as_ref()
+                        .is_some_and(|placement| plan::waits_for(card, whole, placement))
+                    {
+                        self.view.spread(card.node);
+                    }
                 }
                 Change::Withheld(_) => out.facts.push(Fact::AccusationWithheld),
                 Change::Up(_) => out.facts.push(Fact::MemberUp),

@@ -4,6 +4,7 @@ use std::fmt::{Display, Write};
 use std::string::String;
 
 use crate::base::limits::SLOTS;
+use crate::base::time::Instant;
 use crate::node::fact::Fact;
 use crate::node::status::{Reachability, Status};
 use crate::real::admin::request::Response;
@@ -198,6 +199,12 @@ fn work(out: &mut Metrics, now: &Snapshot) {
     }
     out.describe("sync_seconds", "histogram", "The duration of each disk sync.");
     out.histogram("sync_seconds", "", &counters.sync_times);
+    let stall = counters.stall.length(Instant::ZERO + now.report.uptime).as_millis() as f64 / 1000.0;
+    out.gauge(
+        "sync_wait_seconds",
+        "How long the node has been waiting for the disk to complete a sync.",
+        stall,
+    );
     let requests = [
         ("ok", counters.ops_ok),
         ("rejected", counters.ops_rejected),

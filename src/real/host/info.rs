@@ -11,6 +11,7 @@ use crate::node::fact::Fact;
 use crate::node::request::Outcome;
 use crate::node::status::{Reachability, Status};
 use crate::real::host::histogram::Histogram;
+use crate::real::host::stall::Stall;
 
 /// The kinds of request whose latency is tracked separately. Failed requests count as a kind of their own.
 pub const KINDS: [&str; 4] = ["read", "write", "list", "failed"];
@@ -28,6 +29,7 @@ pub struct Counters {
     pub requests: [Histogram; KINDS.len()],
     /// Sync latencies.
     pub sync_times: Histogram,
+    pub stall: Stall,
     /// The number of reads that found a value.
     pub hits: u64,
     /// The number of reads that found no value.

@@ -24,6 +24,7 @@ pub mod seat;
 pub mod serve;
 pub mod signal;
 pub mod socket;
+pub mod stall;
 pub mod strangers;
 pub mod sync;
 pub mod topology;

@@ -211,6 +211,7 @@ impl Owner {
             Event::List { from, max, ticket } => self.list(from, max, ticket),
             Event::Synced { ticket, result, took } => {
                 self.counters.sync_times.add(took);
+                self.counters.stall.sync_ended(self.clock.mono());
                 self.syncs.note_duration(took);
                 self.step(Input::Synced { ticket, result })
             }
@@ -272,6 +273,7 @@ impl Owner {
     fn step_as(&mut self, input: Input, is_followed: bool) -> Option<Ended> {
         let mut env = Env { is_followed, ..Env::new(self.clock.now(), &mut self.disk, &mut self.out) };
         env.usage = self.gauges.read(env.now.mono, self.outlet.refused());
+        self.counters.stall.watch(env.now.mono);
         self.node.step(input, &mut env);
         self.drain()
     }
@@ -325,6 +327,7 @@ impl Owner {
         }
         for request in self.out.syncs.drain(..) {
             self.counters.syncs += 1;
+            self.counters.stall.sync_began(self.clock.mono());
             self.syncs.start(request);
         }
         for job in self.out.jobs.drain(..) {

@@ -2,7 +2,6 @@
 //!
 //! All three rise and fall with flushes, compactions and sweeps, so the judge takes many samples and compares averages.
 
-use core::fmt::{self, Write};
 use std::collections::BTreeSet;
 use std::format;
 use std::vec::Vec;
@@ -10,8 +9,8 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::rng::Ppm;
 use crate::base::time::Instant;
-use crate::causal::clock::Clock;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::cost::state_bytes;
 use crate::sim::judge::expect::{NOT_MEASURED, exceeds};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::probe::Probe;
@@ -42,8 +41,8 @@ impl Footprint {
             let node = host.node.as_ref()?;
             let mut reader = node.reader(&host.disk);
             let held = keys.iter().filter_map(|key| reader.read(key).ok());
-            let entries: usize = held.map(|held| entries(held.clock())).sum();
-            Some([host.disk.used(), printed_size(node), (100 * entries / keys.len()) as u64])
+            let entries: usize = held.map(|held| held.clock().len()).sum();
+            Some([host.disk.used(), state_bytes(node), (100 * entries / keys.len()) as u64])
         });
         self.samples.extend(average(&running.collect::<Vec<_>>()));
     }
@@ -74,11 +73,11 @@ pub fn clocks(most: usize, probe: &Probe) -> Check {
     let (mut findings, mut longest) = (Findings::default(), 0);
     for (name, key) in &probe.keys {
         let stored = key.held.iter().filter_map(|(_, held)| held.as_ref().ok());
-        let Some(clock) = stored.map(|held| held.clock()).max_by_key(|clock| entries(clock)) else {
+        let Some(clock) = stored.map(|held| held.clock()).max_by_key(|clock| clock.len()) else {
             continue;
         };
-        longest = longest.max(entries(clock));
-        if entries(clock) > most {
+        longest = longest.max(clock.len());
+        if clock.len() > most {
             let text = || format!("the clock of {name:?} has more than {most} entries: {clock}");
             findings.add(|| Finding::new("too-long", text()).key(name));
         }
@@ -86,28 +85,9 @@ pub fn clocks(most: usize, probe: &Probe) -> Check {
     findings.conclude("clocks", format!("at most {longest} entries in any clock"))
 }
 
-fn entries(clock: &Clock) -> usize {
-    clock.entries().len() + clock.cloud().len()
-}
-
 fn average(samples: &[[u64; 3]]) -> Option<[u64; 3]> {
     let mean = |at: usize| samples.iter().map(|sample| sample[at]).sum::<u64>() / samples.len() as u64;
     (!samples.is_empty()).then(|| [0, 1, 2].map(mean))
-}
-
-/// Returns the length of a value's debug output. All nodes share the simulator's heap, so the allocator cannot tell how
-/// much memory one of them uses. A node is a plain value, though, and its debug output includes every collection.
-fn printed_size(value: &dyn fmt::Debug) -> u64 {
-    struct Counter(u64);
-    impl Write for Counter {
-        fn write_str(&mut self, text: &str) -> fmt::Result {
-            self.0 += text.len() as u64;
-            Ok(())
-        }
-    }
-    let mut counter = Counter(0);
-    write!(counter, "{value:?}").expect("counting cannot fail");
-    counter.0
 }
 
 #[cfg(test)]

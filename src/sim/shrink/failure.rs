@@ -29,7 +29,10 @@ impl Failure {
     /// settings and schedule.
     pub fn is_over_limit(&self) -> bool {
         let of_clients = ["availability", "throughput", "latency", "staleness", "slowdown"];
-        of_clients.iter().chain(&["never", "overhead", "growth", "clocks"]).any(|name| *name == self.check)
+        of_clients
+            .iter()
+            .chain(&["never", "overhead", "growth", "clocks", "cost"])
+            .any(|name| *name == self.check)
     }
 
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a

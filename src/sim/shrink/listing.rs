@@ -29,7 +29,7 @@ use crate::sim::world::timing::Timing;
 /// The client group settings that apply to listed operations. The consistency knobs apply as well.
 const KEPT: [&str; 3] = ["consistency", "sessions", "retry"];
 /// The expectations that apply only to the scenario's own cluster, settings and schedule.
-const LIMITS: [&str; 10] = [
+const LIMITS: [&str; 13] = [
     "failures",
     "throughput",
     "latency",
@@ -40,6 +40,9 @@ const LIMITS: [&str; 10] = [
     "slowdown",
     "growth",
     "clock_entries",
+    "gossip_bytes",
+    "state_bytes",
+    "same_placement",
 ];
 /// The expectations that only keep a run from being vacuous.
 const DEMONSTRATIONS: [&str; 5] = ["facts", "breaks", "at_least", "layouts", "during_change"];
