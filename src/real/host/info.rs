@@ -59,6 +59,7 @@ impl Default for Counters {
             facts: vec![0; Fact::ALL.len()],
             requests: Default::default(),
             sync_times: Histogram::default(),
+            stall: Stall::default(),
             hits: 0,
             misses: 0,
             ops_ok: 0,

@@ -22,8 +22,8 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::remains;
-use crate::sim::judge::stable::host_of;
 use crate::sim::world::World;
+use crate::sim::world::host::host_of;
 use crate::sim::world::operation::Operation;
 
 #[derive(Clone, Debug, Hash)]

@@ -41,9 +41,9 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::promise::Promise;
 use crate::sim::judge::remains::{self, Remains};
-use crate::sim::judge::stable::{StableStorage, disk_of, host_of};
+use crate::sim::judge::stable::{StableStorage, disk_of};
 use crate::sim::world::face::Core;
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 use crate::storage::Position;
 
 /// The minimum and maximum delay before the next full disk audit falls due. Once due, the audit runs just before the

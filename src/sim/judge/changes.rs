@@ -22,8 +22,9 @@ use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::Finding;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, Remains};
-use crate::sim::judge::stable::{disk_of, host_of};
+use crate::sim::judge::stable::disk_of;
 use crate::sim::world::World;
+use crate::sim::world::host::host_of;
 use crate::sim::world::operation::{End, Operation};
 
 #[derive(Clone, Debug, Default, Hash)]

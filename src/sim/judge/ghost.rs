@@ -28,10 +28,10 @@ use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, Remains};
-use crate::sim::judge::stable::host_of;
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
+use crate::sim::world::host::host_of;
 use crate::sim::world::operation::{End, Operation};
 
 pub type Version = (Bytes, Dot);

@@ -27,9 +27,9 @@ use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::probe::Probe;
-use crate::sim::judge::stable::{DeletedHint, StableStorage, host_of};
+use crate::sim::judge::stable::{DeletedHint, StableStorage};
 use crate::sim::world::face::Core;
-use crate::sim::world::host::Host;
+use crate::sim::world::host::{Host, host_of};
 use crate::storage::Position;
 
 /// The ledger of all hints.

@@ -19,7 +19,7 @@ use crate::causal::dot::Dot;
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, DurableLog, Logged, Remains};
 use crate::sim::world::host::Host;
-pub use crate::sim::world::host::host_of;
+use crate::sim::world::host::host_of;
 use crate::storage::Position;
 
 /// For each host, the clocks of the keys and hints on its disk.

@@ -10,7 +10,7 @@ use crate::base::id::NodeId;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::judge::probe::Probe;
-use crate::sim::judge::stable::host_of;
+use crate::sim::world::host::host_of;
 
 /// The maximum number of actors in a clock for each life of a node.
 const ACTORS_MAX: usize = 2;
