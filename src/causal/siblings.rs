@@ -297,10 +297,7 @@ impl<V: Value> SiblingsOf<V> {
     ) -> (Siblings, Dot) {
         // Without a context, the write replaces everything stored here.
         let covers = |dot: Dot| context.is_none_or(|seen| seen.covers(dot));
-        let mut gone: BTreeMap<Option<Bytes>, Vec<TypedPart>> = BTreeMap::new();
-        for part in self.parts.iter().filter(|part| covers(part.dot)) {
-            gone.entry(part.field.clone()).or_default().push(part.clone());
-        }
+        let gone = by_field(self.parts.iter().filter(|part| covers(part.dot)).cloned());
         let stay = self.versions.iter().filter(|version| !covers(version.dot));
         let mut next = Siblings {
             clock: self.clock.clone(),
@@ -315,6 +312,7 @@ impl<V: Value> SiblingsOf<V> {
         for (field, parts) in &gone {
             next.leave_cleared(write, field, parts);
         }
+        next.renew_cleared(write);
         let dot = next.number(write);
         let at = next.versions.partition_point(|version| version.dot < dot);
         next.versions.insert(at, Version { dot, stamp: write.stamp, until: None, value });
@@ -449,6 +447,23 @@ impl Siblings {
         (!cleared.is_empty()).then(|| self.leave(write, field, PartContent::Cleared(cleared)))
     }
 
+    /// Gives a new dot to each record of a deleted counter that lists the write's actor and belongs to an earlier
+    /// series. The actor's later increments continue from the recorded total, so the record must survive even if
+    /// another replica sweeps the delete before this write arrives there.
+    pub(in crate::causal) fn renew_cleared(&mut self, write: Write) {
+        if self.parts.is_empty() {
+            return;
+        }
+        let series = self.clock.next_dot(write.actor, write.above).series();
+        let is_at_risk = |part: &TypedPart| {
+            let PartContent::Cleared(all) = &part.content else { return false };
+            part.dot.series() < series && all.iter().any(|cleared| cleared.actor == write.actor)
+        };
+        for (field, parts) in by_field(self.extract(is_at_risk).into_iter()) {
+            self.leave_cleared(write, &field, &parts);
+        }
+    }
+
     pub(in crate::causal) fn drop_tombstones(&mut self) {
         self.versions.retain(|version| version.value.is_some());
     }
@@ -489,6 +504,12 @@ impl Siblings {
         self.clock.join(&other.clock);
         self.drop_replaced();
     }
+}
+
+fn by_field(parts: impl Iterator<Item = TypedPart>) -> BTreeMap<Option<Bytes>, Vec<TypedPart>> {
+    let mut fields: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    parts.for_each(|part| fields.entry(part.field.clone()).or_default().push(part));
+    fields
 }
 
 fn by_dot<T: Dotted>(all: impl Iterator<Item = T>) -> impl Iterator<Item = T> {

@@ -208,7 +208,7 @@ fn the_manifest_of_an_open_store_does_not_keep_growing() {
     for n in 0..2_000 {
         assert!(history.put(&mut store, &format!("key-{:02}", n % 30), Some(format!("value-{n}"))));
         store.pump().expect("the disk works");
-        history.observe(&mut store);
+        history.observe(&store);
         lengths.push(store.disk.len(manifest).expect("the manifest keeps its name"));
     }
     let longest = |lengths: &[u64]| lengths.iter().copied().max().unwrap_or(0);

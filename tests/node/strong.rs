@@ -7,6 +7,7 @@ use kvsim::causal::types::edit::Update;
 use kvsim::node::message::Message;
 use kvsim::node::pace::PATIENCE_MAX;
 use kvsim::node::request::{Alteration, Command, Expiry, Outcome, Rejection, Request};
+use kvsim::node::wire::{OLDEST, VERSION};
 use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, edit, get, put, put_with};

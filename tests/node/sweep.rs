@@ -2,12 +2,13 @@
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
+use kvsim::causal::types::edit::Update;
 use kvsim::disk::{Disk, FileKind};
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, get, put_with};
+use crate::table::{Table, at, edit, get, put_with};
 
 const EVERY: Duration = Duration::from_secs(5);
 
@@ -49,6 +50,20 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
     for node in 1..=3 {
         assert_eq!(table.get(node, "key").0, ["again"]);
     }
+}
+
+#[test]
+fn a_counter_that_rests_between_sweeps_keeps_one_part_per_replica() {
+    let mut table = table();
+    for turn in 0..9 {
+        let outcome = table.request(1 + turn % 3, edit("counter", None, Update::Count(1)));
+        assert!(matches!(outcome, Some(Outcome::Written { result, .. }) if result == turn as i64 + 1));
+        table.put(1, "key", "value");
+        delete(&mut table, 1, "key");
+        table.advance(Duration::from_secs(30));
+    }
+    let counter = table.peek(1, "counter");
+    assert!(counter.clock().floor() > 8 && counter.parts().len() <= 3, "{counter:?}");
 }
 
 /// A node must preserve its floor, because it cannot restore the floor from another replica.

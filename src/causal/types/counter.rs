@@ -94,11 +94,6 @@ impl<'a> Counter<'a> {
         (-TOTAL_MAX..=TOTAL_MAX).contains(&next.total).then_some(next)
     }
 
-    /// Returns whether the next increment by `actor` starts from a total that a delete has recorded.
-    pub fn is_resumed_by(&self, actor: Actor) -> bool {
-        self.cleared.contains_key(&actor) && !self.counted.contains_key(&actor)
-    }
-
     /// Returns the totals that must be recorded when this counter is deleted, sorted by actor.
     pub fn cleared(&self) -> Vec<Cleared> {
         let mut all = Counter { counted: BTreeMap::new(), cleared: self.cleared.clone() };

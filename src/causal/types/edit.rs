@@ -160,7 +160,7 @@ impl Siblings {
             // carry over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
-        next.renew_cleared(write, edits);
+        next.renew_cleared(write);
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
         let mut result = -next.clear_counters(write, edits);
@@ -183,17 +183,6 @@ impl Siblings {
         next.remember(write, dot, edits.len() as u64, replaced);
         *self = next;
         Ok(Edited { dot, result })
-    }
-
-    /// Gives a new dot to the record of each deleted counter whose total the write's actor is about to resume. Another
-    /// replica may sweep the old record before the increment arrives, and the deleted count would then reappear.
-    fn renew_cleared(&mut self, write: Write, edits: &[Edit]) {
-        for Edit { field, .. } in edits.iter().filter(|edit| edit.counts()) {
-            if Counter::of(self.field(field.as_ref())).is_resumed_by(write.actor) {
-                let old = self.take_parts(field, |part| matches!(part.content, PartContent::Cleared(_)));
-                self.leave_cleared(write, field, &old);
-            }
-        }
     }
 
     /// Deletes any counters that assignments in `edits` will overwrite. Returns the number of fields that held only a

@@ -283,15 +283,17 @@ impl Numbering {
             return self.spare_actor(known, &[], certainty);
         }
         let is_confirmed = self.is_confirmed(replicas);
-        // An old copy of the disk may lack an actor's later writes, and the clock would not reveal the gap.
-        let counting = if is_confirmed { counting } else { &[] };
-        let own = last_used(self.life, known, counting);
+        // An old copy of the disk may lack the later writes of an actor that is no longer in the clock, so the node
+        // returns to such an actor only if the other replicas have confirmed this run.
+        let confirmed = if is_confirmed { counting } else { &[] };
+        let own = last_used(self.life, known, confirmed);
         match (own, certainty) {
+            (None, Certainty::Stored) if last_used(self.life, known, counting).is_some() => None,
             (None, _) if !self.lacks_keys => Some(self.life.for_key(self.epochs.next())),
             (None, Certainty::Asked) => Some(self.life.for_key(self.epochs.next())),
             (Some(actor), Certainty::Asked) if is_confirmed => Some(actor),
             (Some(actor), _) if self.is_sure(known, actor, is_confirmed) => Some(actor),
-            _ => self.spare_actor(known, counting, certainty),
+            _ => self.spare_actor(known, confirmed, certainty),
         }
     }
 
@@ -441,6 +443,21 @@ mod tests {
         assert_eq!(second.actor(&clock, &[], Certainty::Stored, &REPLICAS), Some(actor));
         write(&second, &mut clock, actor);
         assert_eq!((clock.entries().len(), clock.cloud().len()), (1, 0), "{clock}");
+    }
+
+    #[test]
+    fn a_counter_continues_under_a_swept_actor_once_all_other_replicas_confirm_the_restart() {
+        let identity = Bench::new(3).shared.identity;
+        let (mut numbering, swept) = (start(&identity, 5), Clock::of_floor(4));
+        let old = identity.actor().for_key(7);
+        assert_eq!(numbering.actor(&swept, &[old], Certainty::Stored, &REPLICAS), None);
+        let other = numbering.actor(&swept, &[old], Certainty::Alone, &REPLICAS);
+        assert!(other.is_some_and(|other| other != old), "an unconfirmed node needs a new actor");
+        REPLICAS.into_iter().for_each(|node| numbering.confirm(node));
+        assert_eq!(numbering.actor(&swept, &[old], Certainty::Stored, &REPLICAS), Some(old));
+        numbering.crashed();
+        assert_eq!(numbering.actor(&swept, &[old], Certainty::Stored, &REPLICAS), None);
+        assert_eq!(numbering.actor(&swept, &[old], Certainty::Asked, &REPLICAS), Some(old));
     }
 
     /// The second run writes once before its disk is copied and once afterwards. The third run starts from the copy.

@@ -73,16 +73,13 @@ impl SavedTrees {
 
     /// Records the new value of a leaf. Must directly follow the write that changed the leaf.
     pub fn note(&mut self, slot: Slot, (leaf, value): (usize, u64), forest: &Forest, engine: &mut Engine) {
-        let Some(weight) = engine.journal().map(|journal| journal.weight) else { return };
-        add(slot, 1 << leaf, [value], engine);
-        if self.next.is_none() && weight >= self.full {
-            (self.current, self.next) = (1 - self.current, Some(Slot(0)));
-            engine.begin_journal(TREES[self.current]);
+        if engine.journal().is_some() {
+            add(slot, 1 << leaf, [value], engine);
+            self.copy(1, forest, engine);
         }
-        self.copy(1, forest, engine);
     }
 
-    /// Saves the next part of a forest that is not yet on disk. `forest` is `None` if the trees may not match the data.
+    /// Saves the next part of the forest if a copy is due. `forest` is `None` if the trees may not match the data.
     pub fn keep(&mut self, forest: Option<&Forest>, engine: &mut Engine) {
         let Some(forest) = forest else {
             let abandoned = self.abandoned.unwrap_or_else(|| engine.abandon_journal(TREES[0]));
@@ -92,7 +89,8 @@ impl SavedTrees {
             *self = SavedTrees { next: Some(Slot(0)), ..SavedTrees::default() };
             engine.begin_journal(TREES[self.current]);
         }
-        if !self.is_complete && !engine.is_full() && !engine.is_page_pending() {
+        // Every log frame adds a page, so the journal also fills up while no keys are written.
+        if !engine.is_full() && !engine.is_page_pending() {
             self.copy(COPIED_AT_ONCE, forest, engine);
         }
     }
@@ -107,8 +105,12 @@ impl SavedTrees {
         self.abandoned.unwrap_or_default()
     }
 
-    /// Continues the copy in progress, if any, with up to `trees` trees.
+    /// Switches journals if the current one is full. Continues the copy in progress, if any, with up to `trees` trees.
     fn copy(&mut self, trees: usize, forest: &Forest, engine: &mut Engine) {
+        if self.next.is_none() && engine.journal().is_some_and(|journal| journal.weight >= self.full) {
+            (self.current, self.next) = (1 - self.current, Some(Slot(0)));
+            engine.begin_journal(TREES[self.current]);
+        }
         let Some(first) = self.next else { return };
         let mut slots = forest.slots_from(first);
         for slot in slots.by_ref().take(trees) {
@@ -154,4 +156,22 @@ fn apply(mut bytes: &[u8], forest: &mut Forest) -> Option<bool> {
 fn full(forest: &Forest) -> u64 {
     let size = |leaves: [u64; LEAVES]| 4 + 8 * leaves.iter().filter(|&&value| value != 0).count() as u64;
     FULL_MIN.max(GROWTH * forest.trees().map(|(_, leaves)| size(leaves)).sum::<u64>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn the_journal_stays_short_while_no_keys_are_written() {
+        let Bench { mut replica, mut disk, .. } = Bench::new(1);
+        for _ in 0..1_000 {
+            replica.store.keep_trees();
+            let engine = &mut replica.store.engine;
+            engine.put(b"\x02note", Some(b"value"), &mut disk).expect("the disk has space");
+            engine.sync_now(&mut disk).expect("the disk works");
+            assert!(engine.journal().is_some_and(|journal| journal.weight < 2 * FULL_MIN));
+        }
+    }
 }

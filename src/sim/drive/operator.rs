@@ -15,7 +15,7 @@ use crate::sim::world::host::host_of;
 pub fn act(world: &mut World, index: usize) {
     match world.faults()[index].action {
         Action::Abort { node, percent } if progress(world) >= percent => {
-            intervene(world, index, node, Core::abort)
+            intervene(world, index, node, Core::abort);
         }
         Action::Abort { .. } if !world.is_calm() => world.postpone_order(index),
         Action::Force { node } => intervene(world, index, node, Core::force),

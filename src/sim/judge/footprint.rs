@@ -9,6 +9,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::rng::Ppm;
 use crate::base::time::Instant;
+use crate::causal::siblings::Siblings;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::cost::state_bytes;
 use crate::sim::judge::expect::{NOT_MEASURED, exceeds};
@@ -73,7 +74,7 @@ pub fn clocks(most: usize, probe: &Probe) -> Check {
     let (mut findings, mut longest) = (Findings::default(), 0);
     for (name, key) in &probe.keys {
         let stored = key.held.iter().filter_map(|(_, held)| held.as_ref().ok());
-        let Some(clock) = stored.map(|held| held.clock()).max_by_key(|clock| clock.len()) else {
+        let Some(clock) = stored.map(Siblings::clock).max_by_key(|clock| clock.len()) else {
             continue;
         };
         longest = longest.max(clock.len());

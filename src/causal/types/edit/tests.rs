@@ -4,7 +4,7 @@ use super::*;
 use crate::base::id::NodeId;
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
-use crate::causal::dot::Actor;
+use crate::causal::dot::{Actor, last_before};
 use crate::causal::types::part::{Cleared, Counted, RECENT_MAX, Step};
 use crate::causal::types::view::{Leaf, View};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -57,9 +57,23 @@ fn a_deleted_count_stays_deleted_if_a_replica_sweeps_the_delete_before_the_next_
     let mut own = Siblings::default();
     edit(&mut own, by(1), &top(Update::Count(5)));
     own.put(by(2), None, None);
-    let next_series = Write { above: crate::causal::dot::last_before(1), ..by(1) };
+    let next_series = Write { above: last_before(1), ..by(1) };
     assert_eq!(edit(&mut own, next_series, &top(Update::Count(1))), 1);
     assert_eq!(shown(&merged(&own, &Siblings::missing(1))), counter(1));
+}
+
+#[test]
+fn a_deleted_count_is_not_subtracted_from_a_count_that_began_after_a_sweep() {
+    let later = |node| Write { above: last_before(1), ..by(node) };
+    let mut own = Siblings::default();
+    edit(&mut own, by(1), &at("count", Update::Count(5)));
+    own.put(by(2), None, None);
+    let mut unswept = own.clone();
+    edit(&mut own, later(1), &at("other", Update::Assign(Bytes::from("x"))));
+    own.merge(&Siblings::missing(1));
+    edit(&mut own, later(1), &at("count", Update::Count(1)));
+    unswept.put(later(2), None, None);
+    assert_eq!(merged(&own, &unswept).counted(&at("count", Update::Count(0))[0]), 1);
 }
 
 #[test]
