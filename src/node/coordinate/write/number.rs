@@ -260,9 +260,10 @@ fn with_write<V: Value>(mut seen: Clock, before: &SiblingsOf<V>, dot: Dot) -> Cl
     seen
 }
 
-/// Returns whether a sweep has dropped `actor` from the key's clock, although some of the actor's writes still stand.
+/// Returns whether a sweep has dropped `actor` from the key's clock, although the key still has a write or a total of
+/// that actor.
 fn is_retired<V: Value>(held: &SiblingsOf<V>, actor: Actor) -> bool {
-    !held.clock().names(actor) && held.has_actor(actor)
+    !held.clock().names(actor) && (held.has_actor(actor) || held.counting_actors().contains(&actor))
 }
 
 /// Returns the result of a retry whose first attempt already has `dot`.
