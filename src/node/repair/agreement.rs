@@ -23,8 +23,15 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Records this node's `reply` to a peer's group hashes. There is no reply if all groups match.
-    pub fn note(&mut self, peer: NodeId, reply: Option<&Exchange>, placement: &Placement, now: Instant) {
+    /// Records this node's `reply` to a peer's group hashes. There is no reply if all groups match. Returns whether
+    /// the comparison has completed a pass.
+    pub fn note(
+        &mut self,
+        peer: NodeId,
+        reply: Option<&Exchange>,
+        placement: &Placement,
+        now: Instant,
+    ) -> bool {
         if self.layout != placement.id() {
             *self = Agreement { layout: placement.id(), ..Agreement::default() };
         }
@@ -39,6 +46,7 @@ impl Agreement {
             0 => drop(self.ended.insert(peer, began)),
             left => drop(self.open.insert(peer, (began, left))),
         }
+        left & differing == 0
     }
 
     /// Returns a time such that node `me` has every write that any other replica held at that time. Returns `None` if

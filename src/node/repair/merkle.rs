@@ -28,35 +28,20 @@ pub struct MerkleRepair {
     /// than with one random replica per round. In the meantime, the node keeps serving reads. If it had to wait for all
     /// replicas first, one replica that stayed down after a power cut would keep the others out of service.
     tail_compared: Option<BTreeSet<NodeId>>,
-    /// The replicas with which this node started a comparison in earlier rounds; `None` once it has done so with every
-    /// usable replica.
-    compared: Option<BTreeSet<NodeId>>,
 }
 
 impl MerkleRepair {
     pub fn new(is_tail_uncertain: bool) -> MerkleRepair {
-        let compared = Some(BTreeSet::new());
-        MerkleRepair { tail_compared: is_tail_uncertain.then(BTreeSet::new), compared }
+        MerkleRepair { tail_compared: is_tail_uncertain.then(BTreeSet::new) }
     }
 
     /// Starts a comparison with a randomly chosen replica.
-    pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
+    pub fn round(&mut self, replica: &Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         let peers: Vec<NodeId> = placement.partners(ctx.me()).filter(|&node| ctx.usable(node)).collect();
         let Some(&peer) = ctx.rng.pick(&peers) else { return };
-        self.note_compared(peer, &peers, replica);
         open(peer, placement, replica, ctx);
         self.compare_tail(peer, &peers, placement, replica, ctx);
-    }
-
-    fn note_compared(&mut self, next: NodeId, peers: &[NodeId], replica: &mut Replica) {
-        let Some(compared) = &mut self.compared else { return };
-        if peers.iter().all(|peer| compared.contains(peer)) {
-            replica.numbering.has_keys();
-            self.compared = None;
-        } else {
-            compared.insert(next);
-        }
     }
 
     fn compare_tail(

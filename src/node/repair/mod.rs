@@ -139,8 +139,8 @@ impl Repair {
             exchange::respond(&replica.store.forest, layout, &shared, slots_max, ctx.rng, exchange);
         // A peer with a different layout gets no reply: gossip must first bring both nodes to the newer layout.
         let Ok(Response { messages, actions }) = response else { return ctx.fact(Fact::LayoutDiffered) };
-        if is_opening {
-            self.agreement.note(from, messages.first(), placement, ctx.now.mono);
+        if is_opening && self.agreement.note(from, messages.first(), placement, ctx.now.mono) {
+            replica.numbering.has_keys_of(from, placement.partners(me));
         }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));

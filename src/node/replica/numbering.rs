@@ -54,10 +54,10 @@ pub struct Numbering {
     /// Whether this node has dropped the data of any reassigned slot during this run. If the node regains such a slot,
     /// it may not know of all its own earlier writes to the slot.
     has_dropped: bool,
-    /// Whether the node's first writes to some keys may have been lost in a crash. Unless the node queries the other
-    /// replicas before its next write to such a key, the key gets a second actor, which is safe but lengthens the key's
-    /// clock.
-    lacks_keys: bool,
+    /// `None` unless the node's first writes to some keys may have been lost in a crash; otherwise, the replicas whose
+    /// keys the node has since received in full. Unless the node queries the other replicas before its next write to
+    /// such a key, the key gets a second actor, which is safe but lengthens the key's clock.
+    restored_by: Option<BTreeSet<NodeId>>,
     loss: Option<OwnLoss>,
     /// The last stamp that this node assigned to a write.
     last_stamp: WallTime,
@@ -107,7 +107,7 @@ impl Numbering {
             is_current: false,
             interim_base,
             has_dropped: false,
-            lacks_keys: identity.sure_since > 1,
+            restored_by: (identity.sure_since > 1).then(BTreeSet::new),
             loss: None,
             last_stamp: WallTime::default(),
             as_stand_in: BTreeMap::new(),
@@ -194,7 +194,7 @@ impl Numbering {
     /// Records that the last run ended in a crash, so the disk may be missing some of the node's own earlier writes.
     pub fn crashed(&mut self) {
         (self.sure_above, self.sure_since) = (self.base, self.series());
-        self.lacks_keys = true;
+        self.restored_by = Some(BTreeSet::new());
         self.loss = self.loss.max(Some(OwnLoss::Possible));
     }
 
@@ -254,7 +254,7 @@ impl Numbering {
         self.confirmed_by.clear();
         self.heard_from.clear();
         self.is_current = false;
-        self.lacks_keys = false;
+        self.restored_by = None;
         self.loss = None;
     }
 
@@ -289,7 +289,7 @@ impl Numbering {
         let own = last_used(self.life, known, confirmed);
         match (own, certainty) {
             (None, Certainty::Stored) if last_used(self.life, known, counting).is_some() => None,
-            (None, _) if !self.lacks_keys => Some(self.life.for_key(self.epochs.next())),
+            (None, _) if !self.may_lack_keys(replicas) => Some(self.life.for_key(self.epochs.next())),
             (None, Certainty::Asked) => Some(self.life.for_key(self.epochs.next())),
             (Some(actor), Certainty::Asked) if is_confirmed => Some(actor),
             (Some(actor), _) if self.is_sure(known, actor, is_confirmed) => Some(actor),
@@ -315,9 +315,19 @@ impl Numbering {
         (!must_ask).then(|| held.unwrap_or_else(|| spare.for_key(self.epochs.next())))
     }
 
-    /// Records that the other replicas have restored the keys that this node had lost.
-    pub fn has_keys(&mut self) {
-        self.lacks_keys = false;
+    /// Records that this node has every key that `node` had at some point in this run. `partners` are all the nodes with
+    /// which this node shares a slot.
+    pub fn has_keys_of(&mut self, node: NodeId, mut partners: impl Iterator<Item = NodeId>) {
+        self.restored_by.take_if(|nodes| {
+            nodes.insert(node);
+            partners.all(|partner| nodes.contains(&partner))
+        });
+    }
+
+    /// Returns whether one of `replicas` may have a key whose first write by this node is missing here.
+    fn may_lack_keys(&self, replicas: &[NodeId]) -> bool {
+        let Some(nodes) = &self.restored_by else { return false };
+        replicas.iter().any(|node| *node != self.life.node && !nodes.contains(node))
     }
 
     /// Returns whether this node is guaranteed to have every write that `actor` made to a key. `known` is the key's
@@ -458,6 +468,17 @@ mod tests {
         numbering.crashed();
         assert_eq!(numbering.actor(&swept, &[old], Certainty::Stored, &REPLICAS), None);
         assert_eq!(numbering.actor(&swept, &[old], Certainty::Asked, &REPLICAS), Some(old));
+    }
+
+    #[test]
+    fn after_a_crash_a_new_key_needs_a_query_until_each_of_its_replicas_has_restored_its_keys() {
+        let mut numbering = start(&Bench::new(3).shared.identity, 2);
+        numbering.crashed();
+        let needs_query = [2, 3].map(|node| {
+            numbering.has_keys_of(NodeId(node), (2..=4).map(NodeId));
+            numbering.actor(&Clock::EMPTY, &[], Certainty::Stored, &REPLICAS).is_none()
+        });
+        assert_eq!(needs_query, [true, false]);
     }
 
     /// The second run writes once before its disk is copied and once afterwards. The third run starts from the copy.

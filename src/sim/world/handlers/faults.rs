@@ -5,6 +5,7 @@ use std::vec::Vec;
 
 use crate::base::rng::Stream;
 use crate::base::time::{Duration, Instant};
+use crate::member::gossip::Join;
 use crate::node::cluster::plan::Orders;
 use crate::node::input::Input;
 use crate::sim::world::World;
@@ -248,10 +249,13 @@ impl World {
         }
         // An order is lost if its recipient stops. The operator notices and reissues the order.
         let last_n = self.last_order_of_n();
+        let is_manual = self.scenario.nodes.iter().any(|node| node.join == Join::Manual);
         for index in 0..self.faults.len() {
             let is_order = matches!(self.faults[index].action, Action::Leave { .. } | Action::Commit { .. })
                 || Some(index) == last_n;
-            if is_order && self.effects[index].effective {
+            // In a manual cluster, new settings and new disks take effect only through a commit.
+            let is_needed = is_manual && matches!(self.faults[index].action, Action::Commit { .. });
+            if is_order && self.effects[index].effective || is_needed {
                 self.order(index);
             }
         }
