@@ -113,8 +113,8 @@ impl Repair {
         self.catch_up.ask(replica, ctx);
     }
 
-    /// Returns whether this node is currently taking part in Merkle comparisons. During a bulk copy, nearly all leaves
-    /// differ, and listing their keys would only delay clients.
+    /// Returns whether this node is currently taking part in Merkle comparisons. During a copy, nearly all leaves
+    /// differ, and a comparison would only send the same data a second time.
     fn compares_trees(&self, replica: &Replica) -> bool {
         !replica.store.is_counting() && !self.rebuild.is_copying()
     }

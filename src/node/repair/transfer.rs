@@ -141,9 +141,9 @@ impl Transfer {
         &self.comparison.refetch
     }
 
-    /// Returns whether the copy pass is transferring large amounts of data.
+    /// Returns whether the copy pass is in progress and has found data to transfer.
     pub fn is_copying(&self) -> bool {
-        self.copy.is_some() && self.bytes >= LARGE
+        self.copy.is_some() && self.bytes > 0
     }
 
     /// Stops waiting for a source.
