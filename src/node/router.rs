@@ -165,7 +165,6 @@ impl Node {
                 self.follow(env, layouts::propose);
             }
             Timer::Gossip => {
-                self.cluster.witness.round(&mut self.at.replica.store, env.disk);
                 self.cluster.remember(&mut self.at.replica.store, env.disk);
                 self.cluster.gossip_round(&mut self.shared.rng, env.out);
             }

@@ -221,15 +221,7 @@ impl Judge {
             match observation {
                 Observation::Started { host } => self.started(world, *host),
                 &Observation::Stepped { host, dropped_hints } => self.stepped(world, host, dropped_hints),
-                Observation::Stopped { host } => {
-                    self.ghost.steady.follow(world);
-                    self.ghost.note_stopped(*host, now);
-                    self.membership.stopped(*host, hosts, now);
-                    // Unsynced writes may have survived a crash, so the disk is reread.
-                    if !self.stable.is_stopped() {
-                        self.stable.read_again(*host, hosts);
-                    }
-                }
+                Observation::Stopped { host } => self.stopped(world, *host),
                 Observation::Closed { host } => self.closed(world, *host),
                 Observation::Believes { host } => self.believes(world, *host),
                 &Observation::Answered { operation, replicas } => {
@@ -280,6 +272,17 @@ impl Judge {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
             }
+        }
+    }
+
+    fn stopped(&mut self, world: &World, host: usize) {
+        let (now, hosts) = (world.now(), world.hosts());
+        self.ghost.steady.follow(world);
+        self.ghost.note_stopped(host, now);
+        self.membership.stopped(host, hosts, now);
+        // Unsynced writes may have survived a crash, so the disk is reread.
+        if !self.stable.is_stopped() {
+            self.stable.read_again(host, hosts);
         }
     }
 

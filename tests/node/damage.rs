@@ -195,6 +195,8 @@ fn an_intact_older_copy_survives_the_repair_of_a_damaged_newer_table() {
         for number in 0..KEYS {
             table.put(1, &key(number), "newer");
         }
+        // After its crash, n1 first waits for n3's copies of the keys.
+        table.advance(Duration::from_secs(1));
         for node in [1, 2] {
             restart(&mut table, node);
             let disk = table.disks.get_mut(&node).expect("a disk");

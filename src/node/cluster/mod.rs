@@ -158,8 +158,9 @@ impl Cluster {
         self.layout_heard
     }
 
-    /// Persists the descriptions of members discovered since the last call.
+    /// Persists what this node has learned about other members. Called in every gossip round.
     pub fn remember(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.witness.round(store, disk);
         let Some(placement) = &self.placement else { return };
         for card in self.met.drain(..).filter(|card| placement.member(card.node).is_some()) {
             acquaintances::save(&card, store, disk);

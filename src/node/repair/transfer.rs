@@ -40,6 +40,8 @@ const COPY_PERCENT: u64 = 95;
 /// The number of consecutive slots that the copy pass tries to fetch from the same source. A source can skip a long
 /// stretch of unwanted slots but has to read through a short one.
 const STRETCH: u16 = 256;
+/// The difference in load, in percentage points, up to which two sources count as equally busy.
+const SIMILAR_LOAD: u8 = 25;
 /// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
 /// When the engine asks writers to wait, each page counts as this many writes. At the longest delay, all sources
@@ -87,6 +89,15 @@ pub fn everything() -> Part {
     Part { from: (Slot(0), Bytes::default()), to: (Slot(SLOTS), Bytes::default()) }
 }
 
+/// Returns the source from which to copy the run of slots that begins at `first`. `able` lists the candidates and how
+/// busy they are. The least busy ones take turns.
+fn choose(mut able: PerReplica<(NodeId, u8)>, first: Slot) -> Option<NodeId> {
+    let least = able.iter().map(|&(_, busy)| busy).min()?;
+    able.retain(|&mut (_, busy)| busy - least <= SIMILAR_LOAD);
+    able.sort_unstable();
+    able.get(usize::from(first.0 / STRETCH) % able.len()).map(|&(node, _)| node)
+}
+
 impl Pass {
     fn new(sources: BTreeMap<NodeId, TransferSource>, ctx: &mut Context) -> Pass {
         // Pages go straight to the store, so the refetch holds no data.
@@ -114,12 +125,10 @@ impl Transfer {
                 .iter()
                 .copied()
                 .filter(|&node| node != me && !placement.history().disowns(node));
-            let mut able: PerReplica<NodeId> =
-                others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first)).collect();
-            able.sort_unstable();
-            let chosen = able.get(usize::from(first.0 / STRETCH) % able.len().max(1));
+            let able = others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first));
+            let chosen = choose(able.map(|node| (node, ctx.view.standing(node).load.busy)).collect(), first);
             for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
-                chosen.into_iter().for_each(|&node| one.entry(node).or_default().slots.insert(slot));
+                chosen.into_iter().for_each(|node| one.entry(node).or_default().slots.insert(slot));
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
             }
         }
@@ -216,5 +225,18 @@ impl Transfer {
         (self.bytes * 1000)
             .checked_div(self.advanced.since(self.began).as_millis())
             .filter(|_| self.bytes >= LARGE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_least_busy_sources_take_turns() {
+        let able = [(3, 30), (1, 90), (2, 10)].map(|(node, busy)| (NodeId(node), busy));
+        let chosen = [0, 1, 2].map(|turn| choose(able.into_iter().collect(), Slot(turn * STRETCH)));
+        assert_eq!(chosen, [2, 3, 2].map(|node| Some(NodeId(node))));
+        assert_eq!(choose(PerReplica::new(), Slot(0)), None);
     }
 }

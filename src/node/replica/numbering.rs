@@ -51,8 +51,8 @@ pub struct Numbering {
     is_current: bool,
     /// The lower bound on the counters of new writes while `is_current` is false.
     interim_base: u64,
-    /// Whether this node has dropped the data of any reassigned slot during this run. If the node regains such a slot,
-    /// it may not know of all its own earlier writes to the slot.
+    /// Whether this node may have dropped the data of a reassigned slot, in this run or an earlier one. If the node
+    /// regains such a slot, it may not know of all its own earlier writes to the slot.
     has_dropped: bool,
     /// `None` unless the node's first writes to some keys may have been lost in a crash; otherwise, the replicas whose
     /// keys the node has since received in full. Unless the node queries the other replicas before its next write to
@@ -106,7 +106,7 @@ impl Numbering {
             heard_from: BTreeSet::new(),
             is_current: false,
             interim_base,
-            has_dropped: false,
+            has_dropped: identity.generation.count > 1,
             restored_by: (identity.sure_since > 1).then(BTreeSet::new),
             loss: None,
             last_stamp: WallTime::default(),
@@ -315,8 +315,8 @@ impl Numbering {
         (!must_ask).then(|| held.unwrap_or_else(|| spare.for_key(self.epochs.next())))
     }
 
-    /// Records that this node has every key that `node` had at some point in this run. `partners` are all the nodes with
-    /// which this node shares a slot.
+    /// Records that this node has every key that `node` had at some point in this run. `partners` are all the nodes
+    /// with which this node shares a slot.
     pub fn has_keys_of(&mut self, node: NodeId, mut partners: impl Iterator<Item = NodeId>) {
         self.restored_by.take_if(|nodes| {
             nodes.insert(node);
@@ -558,6 +558,10 @@ mod tests {
         numbering.has_dropped();
         numbering.gain();
         assert_eq!(numbering.loss(), Some(OwnLoss::Possible));
+        let mut restarted =
+            start(&Identity { generation: Generation::nth(2), ..Bench::new(3).shared.identity }, 2);
+        restarted.gain();
+        assert_eq!(restarted.loss(), Some(OwnLoss::Possible), "an earlier run may have dropped the slot");
     }
 
     #[test]

@@ -14,8 +14,8 @@ use crate::storage::table::pages::Pages;
 use crate::storage::table::reader::Run;
 use crate::storage::table::suspect::Suspect;
 
-/// What a scan does when it reaches a damaged block. A scan that skips damage fails only if a block is malformed despite
-/// having a valid checksum.
+/// What a scan does when it reaches a damaged block. A scan that skips damage fails only if a block is malformed
+/// despite having a valid checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
     Fail,

@@ -8,7 +8,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-use toml::{Table, Value};
+use toml::Value;
 
 use super::cluster::Size;
 use super::draft::Draft;
@@ -60,12 +60,10 @@ pub fn draw(draft: &mut Draft, duration: Duration, size: &Size, may_have_spares:
         let mut draws = draft.stream("changes", kind, 0);
         if percent(&mut draws, share) {
             let text = change(&Setting::of(draft, duration, size.nodes, founders), &mut draws);
-            let parse =
-                |line: &str| Value::Table(line.parse::<Table>().expect("a drawn fault is valid TOML"));
-            if let Value::Array(faults) =
-                draft.made.entry("fault").or_insert_with(|| Value::Array(Vec::new()))
-            {
-                faults.extend(text.lines().map(parse));
+            for line in text.lines() {
+                let fault = Value::Table(line.parse().expect("a drawn fault is valid TOML"));
+                let faults = draft.made.entry("fault").or_insert_with(|| Value::Array(Vec::new()));
+                faults.as_array_mut().into_iter().for_each(|faults| faults.push(fault.clone()));
             }
         }
     }
