@@ -134,6 +134,7 @@ pub fn next(
 ) -> Option<Result<Layout, LayoutError>> {
     let (history, current) = (placement.history(), placement.layout());
     let usable = |node| node == me || view.usable(node);
+    let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
     let has_room = history.room() > 0;
     let (mut n, mut updates) = (orders.n.unwrap_or(current.n), orders.updates);
     let mut orders = orders.nodes.clone();
@@ -143,7 +144,10 @@ pub fn next(
     // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
     // forever for a node that will never come back.
     if !has_room || lost.is_empty() && history.room() == 1 {
-        (n, updates, orders, lost) = (current.n, false, BTreeMap::new(), Vec::new());
+        (n, updates, lost) = (current.n, false, Vec::new());
+        orders.retain(|&node, order| {
+            has_room && !order.leaves() && is_ready(node) && takes_over(node, current, view)
+        });
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
     // The first live member in the layout proposes automatic changes. A new change waits for any ongoing change to
@@ -158,7 +162,6 @@ pub fn next(
     let mut members = current.members().to_vec();
     members.retain(|member| !leaves(member.node));
     let known = view.members();
-    let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
     for (card, _) in &known {
         let standing = view.standing(card.node);
         let is_outdated = standing.has_old_data && placement.member(card.node).is_none();
@@ -192,6 +195,13 @@ pub fn next(
     inherit_seats(&mut members, placement);
     let lost = all_lost(lost, &members, placement);
     Some(current.next(n, members, lost))
+}
+
+/// Returns whether `node` is running at the address of a member that is down.
+fn takes_over(node: NodeId, layout: &Layout, view: &ClusterView) -> bool {
+    let known = view.members();
+    let Some((card, _)) = known.iter().find(|(card, _)| card.node == node) else { return false };
+    layout.members().iter().any(|member| view.is_down(member.node) && has_address(member, card, &known))
 }
 
 /// Gives the seats that this change vacates to the nodes that it admits. A node with its predecessor's zone and
