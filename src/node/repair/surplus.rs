@@ -23,6 +23,9 @@ pub type HandOver<'a> = dyn FnMut(NodeId, &Bytes, &Siblings, &mut Replica, &mut 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SurplusRemoval {
     next: Slot,
+    /// The key that has become a hint but could not be removed. A large hint can itself fill the memtable, so storing
+    /// it again before each attempt could block the removal for ever.
+    hinted: Option<Bytes>,
 }
 
 impl SurplusRemoval {
@@ -53,7 +56,7 @@ impl SurplusRemoval {
                 self.next = Slot(0);
                 return true;
             };
-            match handle(slot, (surplus, left), placement, hand_over, replica, ctx) {
+            match self.handle(slot, (surplus, left), placement, hand_over, replica, ctx) {
                 Ok(handled) if handled < left => (self.next, left) = (Slot(slot.0 + 1), left - handled),
                 // The slot may have more entries, so the next round resumes here.
                 Ok(_) if !placement.owns(ctx.me(), slot) => (self.next, left) = (slot, 0),
@@ -64,40 +67,44 @@ impl SurplusRemoval {
         }
         false
     }
-}
 
-/// Processes up to `max` entries of a slot: converts them to hints, removes them, or both. Returns the number of
-/// entries processed. If this node is a replica of the slot, a single call processes all entries.
-fn handle(
-    slot: Slot,
-    (surplus, max): (Surplus, usize),
-    placement: &Placement,
-    hand_over: &mut HandOver,
-    replica: &mut Replica,
-    ctx: &mut Context,
-) -> Result<usize, StoreError> {
-    let is_own = placement.owns(ctx.me(), slot);
-    let max = if is_own { usize::MAX } else { max };
-    let keys = pages::keys(&mut replica.store, slot, max, ctx.disk).map_err(|_| StoreError::Damaged)?;
-    let others = placement.replicas(slot).iter().copied();
-    let target: Option<NodeId> = others.into_iter().find(|&node| node != ctx.me());
-    for key in &keys {
-        if let Some(target) = target.filter(|_| surplus == Surplus::Unknown) {
-            let siblings = replica.store.load(key, ctx.disk)?;
-            hand_over(target, key, &siblings, replica, ctx).then_some(()).ok_or(StoreError::Full)?;
-        }
-        if !is_own {
-            if ctx.is_strong(key) {
-                promises::forget(key, &mut replica.store, ctx.disk)?;
+    /// Processes up to `max` entries of a slot: converts them to hints, removes them, or both. Returns the number of
+    /// entries processed. If this node is a replica of the slot, a single call processes all entries.
+    fn handle(
+        &mut self,
+        slot: Slot,
+        (surplus, max): (Surplus, usize),
+        placement: &Placement,
+        hand_over: &mut HandOver,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Result<usize, StoreError> {
+        let is_own = placement.owns(ctx.me(), slot);
+        let max = if is_own { usize::MAX } else { max };
+        let keys = pages::keys(&mut replica.store, slot, max, ctx.disk).map_err(|_| StoreError::Damaged)?;
+        let others = placement.replicas(slot).iter().copied();
+        let target: Option<NodeId> = others.into_iter().find(|&node| node != ctx.me());
+        for key in &keys {
+            let is_hinted = self.hinted.as_ref() == Some(key);
+            if let Some(target) = target.filter(|_| surplus == Surplus::Unknown && !is_hinted) {
+                let siblings = replica.store.load(key, ctx.disk)?;
+                hand_over(target, key, &siblings, replica, ctx).then_some(()).ok_or(StoreError::Full)?;
             }
-            replica.store.remove(key, ctx.disk)?;
+            if !is_own {
+                self.hinted = Some(key.clone());
+                if ctx.is_strong(key) {
+                    promises::forget(key, &mut replica.store, ctx.disk)?;
+                }
+                replica.store.remove(key, ctx.disk)?;
+                self.hinted = None;
+            }
         }
+        if !is_own && !keys.is_empty() {
+            replica.numbering.has_dropped();
+            ctx.fact(Fact::SurplusRemoved);
+        }
+        Ok(keys.len())
     }
-    if !is_own && !keys.is_empty() {
-        replica.numbering.has_dropped();
-        ctx.fact(Fact::SurplusRemoved);
-    }
-    Ok(keys.len())
 }
 
 #[cfg(test)]
