@@ -32,7 +32,7 @@ impl Load {
         usize::from(self.busy) > BUSY
     }
 
-    /// Returns by how much the node is busier than the policy aims for.
+    /// Returns how far the node's load exceeds the policy's target.
     pub fn excess(self) -> usize {
         usize::from(self.busy).saturating_sub(TARGET)
     }

@@ -104,7 +104,8 @@ pub fn is_awaited(node: NodeId, placement: &Placement) -> bool {
 }
 
 /// Returns whether a change may be waiting for the news that a node has all its data under the layout `whole`: the node
-/// is not a member, needs a new description, or has slots to fetch. The last is unknown if that layout is too new.
+/// is not a member, needs a new description, or has slots to fetch. The last condition cannot be checked if that layout
+/// is too new.
 pub fn waits_for(card: &Card, whole: LayoutId, placement: &Placement) -> bool {
     placement.layout().member(card.node).is_none_or(|member| *member != in_seat_of(member, card))
         || placement.slots_to_fetch(card.node) > 0

@@ -20,7 +20,7 @@ use crate::node::message::Message;
 use crate::ring::layout::{LayoutId, Member};
 use crate::ring::placement::Placement;
 
-/// The number of gossip rounds for which a member leaves a resize to each live member that comes before it.
+/// The number of gossip rounds that a member waits, per live member ahead of it, before proposing a resize.
 const TURN: usize = 3;
 /// The number of gossip rounds for which a slot counts as hot: enough for the notice to reach a thousand nodes.
 const HOT_ROUNDS: u64 = 20;

@@ -116,7 +116,7 @@ impl Witness {
         testimony.earlier.is_some_and(|mark| self.runs.lack(mark))
     }
 
-    /// Takes note of the testimony of the given generation of `from`, after [`Witness::is_old_copy`] has been heeded.
+    /// Records testimony from the given generation of `from`. The caller must act on [`Witness::is_old_copy`] first.
     pub fn hear(&mut self, from: NodeId, generation: Generation, testimony: &Testimony) {
         self.checked.extend(testimony.earlier.map(|_| from));
         if self.marks.get(&from).is_some_and(|kept| kept.generation != generation) {
@@ -139,7 +139,7 @@ impl Witness {
         self.marks.get(&node).copied().filter(|mark| is_due(mark) && view.version(node) >= Some(SINCE))
     }
 
-    /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to tell.
+    /// Returns the testimony for the next gossip message to `node`, or `None` if there is nothing to report.
     pub fn tell(&mut self, node: NodeId, view: &ClusterView) -> Option<Testimony> {
         let reached = self.reached.filter(|_| view.watches(node));
         let (earlier, has_checked) = (self.unchecked(node, view), self.checked.remove(&node));

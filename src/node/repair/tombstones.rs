@@ -179,7 +179,7 @@ impl Sweep {
         if self.removes >= ctx.identity.series || ctx.placement.is_none() {
             self.waits_since = ctx.now.mono;
         }
-        // Even a healthy node may take `sweep_every` to follow into a new series.
+        // Even a healthy node may take `sweep_every` to join a new series.
         let patience = PATIENCE.max(ctx.config.sweep_every.saturating_mul(2));
         let span = ctx.now.mono.since(self.waits_since);
         let wait = SweepWait { span, warnings: span.0 / patience.0 };

@@ -413,7 +413,7 @@ fn wake(host: &Host, at: Instant) -> (&'static str, bool) {
     (timer.map_or("a timer expires", words::timer), is_chance)
 }
 
-/// Describes the nodes and settings of a fault, unless the lane of its node says it all.
+/// Describes the nodes and settings of a fault, unless they are clear from the node's lane.
 fn details(action: &Action) -> String {
     let is_plain = !matches!(action, Action::Configure { .. } | Action::Commit { .. });
     match action.hosts() {

@@ -276,7 +276,7 @@ fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock
 }
 
 /// Calls `choose` to pick the actor for a new write to a key, and calls it again if the actor is [retired](is_retired).
-/// An actor that was drawn by chance is thus replaced, because the node may not know all its writes. An actor that
+/// A randomly drawn actor is thus replaced, because the node may not know all its writes. An actor that
 /// continues a counter is chosen again.
 fn unused<V: Value>(held: &SiblingsOf<V>, mut choose: impl FnMut() -> Option<Actor>) -> Option<Actor> {
     let chosen = choose();

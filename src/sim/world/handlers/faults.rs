@@ -83,7 +83,7 @@ impl World {
         self.queue.schedule(self.now + ORDER_AGAIN, Event::Order { index });
     }
 
-    /// Lets the operator, who is watching a transfer, look at its progress again shortly.
+    /// Schedules the operator's next check of a transfer's progress.
     pub fn postpone_order(&mut self, index: usize) {
         self.queue.schedule(self.now + LOOK_AGAIN, Event::Order { index });
     }
@@ -136,8 +136,8 @@ impl World {
         })
     }
 
-    /// Returns whether the operator wants `node` to be a member, or `None` if the node is no founder and no order names
-    /// it.
+    /// Returns whether the operator wants `node` to be a member, or `None` if the node is not a founder and no order
+    /// names it.
     pub fn is_wanted(&self, node: usize) -> Option<bool> {
         let ordered =
             self.last_order_for(node).map(|index| self.faults[index].action.joiners().contains(&node));
