@@ -133,10 +133,10 @@ pub fn next(
     view: &ClusterView,
     is_silent: IsSilent,
 ) -> Option<Result<Layout, LayoutError>> {
-    let (history, current) = (placement.history(), placement.layout());
+    let history = Some(placement.history()).filter(|history| history.room() > 0)?;
+    let current = placement.layout();
     let usable = |node| node == me || view.usable(node);
     let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
-    let has_room = history.room() > 0;
     let (mut n, mut updates) = (orders.n.unwrap_or(current.n), orders.updates);
     let mut orders = orders.nodes.clone();
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
@@ -144,11 +144,9 @@ pub fn next(
     let mut lost = given_up(me, &orders, placement, view, is_silent);
     // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
     // forever for a node that will never come back.
-    if !has_room || lost.is_empty() && history.room() == 1 {
-        (n, updates, lost) = (current.n, false, Vec::new());
-        orders.retain(|&node, order| {
-            has_room && !order.leaves() && is_ready(node) && takes_over(node, current, view)
-        });
+    if lost.is_empty() && history.room() == 1 {
+        (n, updates) = (current.n, false);
+        orders.retain(|&node, order| !order.leaves() && is_ready(node) && takes_over(node, current, view));
     }
     let leaves = |node| orders.get(&node).is_some_and(|order| order.leaves());
     // The first live member in the layout proposes automatic changes. A new change waits for any ongoing change to
@@ -157,7 +155,7 @@ pub fn next(
     let is_first = is_automatic && current.nodes().find(|&node| usable(node)) == Some(me);
     let is_ordered = !orders.is_empty() || n != current.n || updates;
     let only_replaces = history.is_changing() && !is_ordered;
-    if !is_ordered && !is_first || only_replaces && !has_room {
+    if !is_ordered && !is_first {
         return None;
     }
     let mut members = current.members().to_vec();
