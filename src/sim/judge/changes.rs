@@ -63,8 +63,8 @@ impl Changes {
 
     /// Records that a transfer or a repair has sent data to the node on host `to`.
     pub fn note_sent(&mut self, world: &World, to: usize, bytes: u64) {
-        let newest = world.hosts()[to].placement.as_ref();
-        if newest.is_some_and(|placement| placement.slots_to_fetch(NodeId(to as u64 + 1)) > 0) {
+        let host = &world.hosts()[to];
+        if host.placement.as_ref().is_some_and(|placement| placement.slots_to_fetch(host.id()) > 0) {
             self.sent_bytes += bytes;
         }
     }

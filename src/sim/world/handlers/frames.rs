@@ -35,7 +35,7 @@ impl World {
             self.note_message(from, to, &send.message);
             self.scratch.frame.clear();
             let sum = wire::encode(self.cluster(), sender, &send.message, &mut self.scratch.frame);
-            if matches!(send.message, Message::Gossip(_)) {
+            if matches!(send.message, Message::Gossip(_) | Message::Attested(..) | Message::Notices(_)) {
                 self.observations.push(Observation::Gossiped { bytes: self.scratch.frame.len() });
             }
             let fate =
