@@ -331,12 +331,16 @@ facts! {
     ReadRetried = "read_retried",
     /// A table's filter was damaged, so every read had to search the table itself.
     FilterLost = "filter_lost",
-    /// A node started with the Merkle trees that it had saved on disk.
+    /// After a restart, a node loaded the Merkle trees that it had saved on disk.
     TreesLoaded = "trees_loaded",
     /// A node finished computing its Merkle trees after it had started serving requests.
     TreesCounted = "trees_counted",
     /// A transfer or large repair backed off because client requests or the disk had slowed down.
     TransferSlowed = "transfer_slowed",
+    /// A transfer wrote a batch of keys straight to tables, bypassing the log.
+    BatchIngested = "batch_ingested",
+    /// A key was written while a transfer's copy of it was waiting to be ingested.
+    IngestionOvertaken = "ingestion_overtaken",
     /// An operator forced a new layout without a majority of the members.
     LayoutForced = "layout_forced",
     /// A spare became a member.

@@ -133,6 +133,11 @@ impl Foreground {
         is_first && self.has_clients || self.is_strained()
     }
 
+    /// Returns the p99 latency of quiet periods, or `None` if this node has hardly any clients at present.
+    pub fn usual(&self) -> Option<Duration> {
+        self.quiet.p99().filter(|_| self.has_clients || self.recent.seen >= ENOUGH)
+    }
+
     fn is_strained(&self) -> bool {
         let (Some(quiet), Some(recent)) =
             (self.quiet.within_all_but(OUTLIERS), self.recent.within_all_but(OUTLIERS))

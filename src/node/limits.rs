@@ -48,12 +48,16 @@ chosen_limits! {
     /// Entries restored to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts as
     /// an additional entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;
-    /// Entries that a node without saved Merkle trees adds to its trees before it starts serving requests.
+    /// Entries that a node adds to its Merkle trees before it starts serving requests. If the node loads saved trees
+    /// instead, every 32 bytes count as one entry.
     counted_at_start: usize = 16_384, 0 to 1 << 20;
-    /// Entries processed per step while the remaining trees are computed.
+    /// Entries processed per step while the remaining trees are loaded or computed.
     counted_at_once: usize = 256, 1 to 1 << 16;
     /// Slots whose Merkle roots are compared per transfer request.
     transfer_roots: usize = ROOTS_MAX, 4 to ROOTS_MAX;
+    /// Bytes that a transfer collects before it writes them straight to tables. The first sixteenth of this amount goes
+    /// through the log, so that small transfers create no tables.
+    ingested_bytes: u64 = 16 << 20, 1 to 256 << 20;
     /// Bytes per page when a replica refetches data that it has lost. A page is cut off once it reaches this size.
     refetch_bytes: usize = 256 << 10, 1 to 256 << 10;
     /// Entries per page of refetched data.

@@ -199,6 +199,11 @@ impl Mechanisms {
     /// Prepares to join another cluster, which has the given strong prefixes. In-flight requests are aborted, because
     /// the data they hold has not been prepared for that cluster.
     pub fn dissolve(&mut self, strong: &StrongPrefixes, ctx: &mut Context) -> Result<(), StoreError> {
+        self.replica.store.ingestion.discard();
+        if self.replica.store.ingestion.is_pending() {
+            // The batch that is being written would arrive unprepared.
+            return Err(StoreError::Overloaded);
+        }
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
         dissolve::prepare(strong, &mut self.hints, &mut self.replica, ctx)
@@ -229,6 +234,7 @@ impl Mechanisms {
     /// Asks the driver to run the syncs and jobs that are due.
     pub fn request_work(&mut self, ctx: &mut Context) -> Result<(), DiskError> {
         self.replica.carry_notes(ctx.disk);
+        self.repair.rebuild.advance(&mut self.replica, ctx);
         self.replica.request_syncs(ctx)?;
         self.repair.table.advance(&mut self.replica, ctx);
         self.replica.request_jobs(ctx);

@@ -27,7 +27,6 @@ use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
 use crate::node::replica::numbering::Numbering;
-use crate::node::replica::saved_trees::SavedTrees;
 use crate::node::replica::store::Store;
 use crate::node::responses::Responses;
 use crate::node::timer::{Timer, Timers};
@@ -92,14 +91,14 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
 }
 
 fn open_store(config: &Config, env: &mut Env) -> Result<(Store, Recovery), OpenError> {
-    let (mut engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
+    let (engine, recovery) = Engine::open(config.storage.clone(), env.disk).map_err(|error| {
         let is_damage = matches!(error, storage::OpenError::Corrupt { .. });
         env.out.facts.extend(is_damage.then_some(Fact::StartRefused));
         OpenError::Storage(error)
     })?;
-    let forest = SavedTrees::load(&mut engine, env.disk);
-    env.out.facts.extend(forest.is_some().then_some(Fact::TreesLoaded));
-    Ok((Store::new(engine, forest, config.limits.counted_at_start, env.disk)?, recovery))
+    let store = Store::new(engine, config.limits.counted_at_start, env.disk)?;
+    env.out.facts.extend(store.saved.is_complete().then_some(Fact::TreesLoaded));
+    Ok((store, recovery))
 }
 
 /// Returns facts describing what recovery found on the disk.

@@ -115,6 +115,11 @@ impl Pace {
         recent.max(waiting).filter(is_long).unwrap_or(Duration::ZERO)
     }
 
+    /// Returns the fastest response time of `node`, which reflects its network distance; zero if it is unknown.
+    pub fn distance(&self, node: NodeId) -> Duration {
+        self.nodes.get(&node).and_then(|pace| pace.fastest).unwrap_or_default()
+    }
+
     /// Returns whether `node` lags by much more than its network distance would explain. The result is usually the same
     /// regardless of the caller's zone.
     pub fn is_swamped(&self, node: NodeId, now: Instant) -> bool {

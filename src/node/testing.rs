@@ -78,7 +78,7 @@ impl Bench {
         let mut disk = MemoryDisk::default();
         let (engine, _) =
             Engine::open(config.storage.clone(), &mut disk).expect("an empty disk can be opened");
-        let store = Store::new(engine, None, usize::MAX, &mut disk).expect("an empty store is readable");
+        let store = Store::new(engine, usize::MAX, &mut disk).expect("an empty store is readable");
         let shared = Shared {
             rng: Stream::new(1, "test", 0),
             timers: Timers::default(),

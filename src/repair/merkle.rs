@@ -92,24 +92,37 @@ fn root_of(leaves: &[u64; LEAVES]) -> u64 {
 
 impl Forest {
     /// Updates the tree for `slot` when the digest for `key` changes from `old` to `new`. `None` means that nothing is
-    /// stored under the key. Returns the index and the new value of the key's leaf.
+    /// stored under the key. Returns the index of the key's leaf and the amount that was added to the leaf.
     pub fn update(&mut self, slot: Slot, key: &[u8], old: Option<u128>, new: Option<u128>) -> (usize, u64) {
         assert!(slot.0 < SLOTS, "no such slot");
         let hash = |digest: Option<u128>| digest.map_or(0, |digest| entry_hash(key, digest));
         let (leaf, change) = (usize::from(leaf_of(key)), hash(new).wrapping_sub(hash(old)));
-        let group = &mut Arc::make_mut(&mut self.groups)[usize::from(slot.0 / SLOTS_PER_GROUP)];
+        self.add(slot, leaf, change);
+        (leaf, change)
+    }
+
+    /// Adds `change` to a leaf. Does nothing if there is no such slot.
+    pub fn add(&mut self, slot: Slot, leaf: usize, change: u64) {
+        let groups = Arc::make_mut(&mut self.groups);
+        let Some(group) = groups.get_mut(usize::from(slot.0 / SLOTS_PER_GROUP)) else { return };
         // A tree spans several cache lines. An update touches only one of them, unless the update might create or empty
         // the tree.
         if let Ok(index) = group.find(slot)
             && let sum @ 1.. = group.trees[index][leaf].wrapping_add(change)
         {
-            group.trees[index][leaf] = sum;
-            return (leaf, sum);
+            return group.trees[index][leaf] = sum;
         }
         let mut leaves = self.leaves(slot);
         leaves[leaf] = leaves[leaf].wrapping_add(change);
         self.set(slot, leaves);
-        (leaf, leaves[leaf])
+    }
+
+    /// Applies all the updates that were made to `other`, as if they had been made to this forest.
+    pub fn absorb(&mut self, other: &Forest) {
+        for (slot, changes) in other.trees() {
+            let leaves = self.leaves(slot);
+            self.set(slot, core::array::from_fn(|leaf| leaves[leaf].wrapping_add(changes[leaf])));
+        }
     }
 
     /// Replaces the tree for `slot`. Does nothing if there is no such slot.
@@ -132,10 +145,15 @@ impl Forest {
     }
 
     /// Clears the trees for `slots` so that the caller can rebuild them.
-    pub fn forget(&mut self, slots: Range<u16>) {
-        let groups = slots.start / SLOTS_PER_GROUP..slots.end.div_ceil(SLOTS_PER_GROUP);
-        let stored = self.trees_in(groups).map(|(slot, _)| slot).filter(|slot| slots.contains(&slot.0));
-        stored.collect::<Vec<_>>().into_iter().for_each(|slot| self.set(slot, [0; LEAVES]));
+    pub fn forget(&mut self, mut slots: Range<u16>) {
+        loop {
+            let Some(slot) = self.slots_from(Slot(slots.start)).next().filter(|slot| slot.0 < slots.end)
+            else {
+                return;
+            };
+            self.set(slot, [0; LEAVES]);
+            slots.start = slot.0 + 1;
+        }
     }
 
     fn trees_in(&self, groups: Range<u16>) -> impl Iterator<Item = (Slot, &[u64; LEAVES])> {
@@ -155,8 +173,14 @@ impl Forest {
 
     /// Returns the non-empty slots from `first` onwards, in ascending order.
     pub fn slots_from(&self, first: Slot) -> impl Iterator<Item = Slot> {
-        let slots = self.trees_in(first.0 / SLOTS_PER_GROUP..GROUPS.into()).map(|(slot, _)| slot);
-        slots.skip_while(move |&slot| slot < first)
+        let next = |from: Slot| {
+            let mut mask = !(bit(from) - 1);
+            (from.0 / SLOTS_PER_GROUP..GROUPS.into()).find_map(|group| {
+                let left = self.groups[usize::from(group)].slots & core::mem::replace(&mut mask, u128::MAX);
+                (left != 0).then(|| Slot(group * SLOTS_PER_GROUP + left.trailing_zeros() as u16))
+            })
+        };
+        core::iter::successors(next(first), move |slot| next(Slot(slot.0 + 1)))
     }
 
     fn tree(&self, slot: Slot) -> Option<&[u64; LEAVES]> {

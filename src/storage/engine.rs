@@ -2,6 +2,7 @@
 
 mod background;
 mod damage;
+pub(super) mod ingest;
 mod journal;
 pub(super) mod scan;
 
@@ -74,14 +75,21 @@ struct Frozen {
     numbers: core::ops::Range<u64>,
 }
 
-/// A compaction or a repair in progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Purpose {
+    Compaction,
+    Repair,
+    Ingestion,
+}
+
+/// A job in progress that replaces tables.
 #[derive(Clone, Debug, Hash)]
 struct Compaction {
     work: Work,
     /// The job; `None` once it has been handed to the driver.
     job: Option<Job>,
     inputs: Vec<u64>,
-    is_repair: bool,
+    purpose: Purpose,
     /// The output level.
     into: u8,
     /// The file numbers reserved for the new tables.
@@ -279,25 +287,26 @@ impl Engine {
         take: impl FnMut(&[u8]) -> T,
     ) -> Result<Option<T>, ReadError> {
         let found = self.lookup(key, disk, take);
-        found.inspect_err(|error| self.note_damage([*error], disk))
+        found.map(Option::flatten).inspect_err(|error| self.note_damage([*error], disk))
     }
 
+    /// Returns the newest entry for `key`, if any. The entry is `None` if it is a delete.
     fn lookup<T>(
         &mut self,
         key: &[u8],
         disk: &mut dyn Disk,
         mut take: impl FnMut(&[u8]) -> T,
-    ) -> Result<Option<T>, ReadError> {
+    ) -> Result<Option<Option<T>>, ReadError> {
         let frozen = self.frozen.as_ref().map(|frozen| &frozen.memtable);
         let hash = filter::hash(key);
         let mut memtables = core::iter::once(&self.active).chain(frozen);
         if let Some(found) = memtables.find_map(|table| table.get(key, hash)) {
-            return Ok(found.map(take));
+            return Ok(Some(found.map(take)));
         }
         let mut pages = Pages::new(disk, Some(&mut self.cache));
         for table in self.levels.candidates(key) {
             if let Some(found) = reader::find(table, key, hash, &mut take, &mut pages)? {
-                return Ok(found);
+                return Ok(Some(found));
             }
         }
         Ok(None)

@@ -30,7 +30,7 @@ pub struct Journal {
     pub after: Position,
     /// The position of the last page.
     pub last: Position,
-    /// The size of the pages in bytes, including a fixed cost for each page.
+    /// The size in bytes of the pages written or read through this value, including a fixed cost for each page.
     pub weight: u64,
     /// The bytes that are not in a page yet.
     pub(super) pending: Vec<u8>,
@@ -46,19 +46,27 @@ impl Journal {
         self.weight += PAGE_WEIGHT + bytes as u64;
     }
 
+    /// Returns an empty journal that begins where this one does, for use with `Engine::read_journal`.
+    pub fn rewound(&self) -> Journal {
+        Journal { prefix: self.prefix.clone(), after: self.after, last: self.after, ..Journal::default() }
+    }
+
     /// Extends the journal by a stored page and returns the page's bytes, or `None` if the page is not the next one.
     pub(super) fn take_page<'a>(&mut self, key: &[u8], value: &'a [u8]) -> Option<&'a [u8]> {
-        let (position, rest) = value.split_first_chunk()?;
-        let (covered, bytes) = rest.split_first_chunk()?;
-        let position = Position(u64::from_le_bytes(*position));
-        let after = Position(position.0.checked_sub(u32::from_le_bytes(*covered).into())?);
-        if self.pages == 0 {
-            (self.after, self.last) = (after, after);
-        }
+        let ((after, position), bytes) = parse_page(value)?;
         if after != self.last || !key.ends_with(&self.pages.to_be_bytes()) {
             return None;
         }
         self.add_page(position, bytes.len());
         Some(bytes)
     }
+}
+
+/// Returns the positions of the previous page and of this page, and this page's bytes.
+pub(super) fn parse_page(value: &[u8]) -> Option<((Position, Position), &[u8])> {
+    let (position, rest) = value.split_first_chunk()?;
+    let (covered, bytes) = rest.split_first_chunk()?;
+    let position = u64::from_le_bytes(*position);
+    let after = position.checked_sub(u32::from_le_bytes(*covered).into())?;
+    Some(((Position(after), Position(position)), bytes))
 }

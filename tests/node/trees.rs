@@ -34,7 +34,8 @@ fn crash_and_delete(table: &mut Table, key: &str) -> Config {
     config
 }
 
-/// The writes fill several journals, so the crashes occur both during and between the copies of the forest.
+/// The writes fill several journals, so the crashes occur both during and between the copies of the forest. Clients
+/// write while the trees are being loaded, and some crashes interrupt the loading.
 #[test]
 fn the_trees_survive_a_crash_or_a_shutdown_at_any_time() {
     let mut table = table();
@@ -45,10 +46,14 @@ fn the_trees_survive_a_crash_or_a_shutdown_at_any_time() {
         }
         let config = table.crash(3);
         table.boot(config).expect("the node starts");
-        assert!(!table.nodes[&3].look().is_counting(), "round {round}");
-        assert_eq!(trees(&table, 3), trees(&table, 1), "round {round}");
-        table.advance(Duration::from_secs(1));
+        table.fill(7, "meanwhile");
+        assert!(table.nodes[&3].look().is_counting(), "round {round}");
+        if round % 3 != 1 {
+            table.advance(Duration::from_secs(1));
+            assert_eq!(trees(&table, 3), trees(&table, 1), "round {round}");
+        }
     }
+    assert_eq!((table.count(Fact::TreesLoaded), table.count(Fact::TreesCounted)), (11, 0));
 }
 
 #[test]
@@ -61,6 +66,7 @@ fn saved_trees_that_miss_a_write_are_replaced() {
     assert!(!table.peek(3, "k7").is_empty(), "a comparison should have found the missing key");
     let config = table.crash(3);
     table.boot(config).expect("the node starts");
+    table.advance(Duration::from_secs(1));
     assert_eq!((table.count(Fact::TreesLoaded), trees(&table, 3)), (1, trees(&table, 1)));
 }
 

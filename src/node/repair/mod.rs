@@ -29,10 +29,11 @@ pub mod transfer;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::id::{OpId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::Instant;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::limits::Limits;
 use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
@@ -116,7 +117,7 @@ impl Repair {
     /// Returns whether this node is currently taking part in Merkle comparisons. During a copy, nearly all leaves
     /// differ, and a comparison would only send the same data a second time.
     fn compares_trees(&self, replica: &Replica) -> bool {
-        !replica.store.is_counting() && !self.rebuild.is_copying()
+        !replica.store.is_counting() && !self.rebuild.is_copying() && !replica.store.ingestion.is_pending()
     }
 
     /// Handles a Merkle comparison or refetch message from a peer.
@@ -152,12 +153,14 @@ impl Repair {
                 Action::Compare(page) => merkle::compare(from, page, replica, ctx),
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
-                    if let Some(content) = self.gather(part, &shared, replica, ctx) {
+                    if let Some(content) =
+                        self.gather(part, ctx.config.limits.refetch_bytes, &shared, replica, ctx)
+                    {
                         replica.send_page(from, Exchange::Content { layout, content }, ctx);
                     }
                 }
                 Action::Supply { pass, part, wanted } => {
-                    if let Some(page) = self.supply(pass, part, wanted, &shared, replica, ctx) {
+                    if let Some(page) = self.supply((from, pass), part, wanted, &shared, replica, ctx) {
                         replica.send_page(from, Exchange::Transferred { layout, page }, ctx);
                     }
                 }
@@ -185,7 +188,7 @@ impl Repair {
     /// Returns the next page of a transfer.
     fn supply(
         &mut self,
-        pass: OpId,
+        (to, pass): (NodeId, OpId),
         part: Part,
         wanted: Wanted,
         shared: &dyn Fn(Slot) -> bool,
@@ -194,8 +197,9 @@ impl Repair {
     ) -> Option<TransferPage> {
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
-        let lacking = wanted.lacking(replica.store.exact_forest());
-        let content = self.gather(described, &|slot| lacking.contains(slot) && shared(slot), replica, ctx)?;
+        let lacking = wanted.lacking(replica.store.current_forest());
+        let is_sent = |slot| lacking.contains(slot) && shared(slot);
+        let content = self.gather(described, throttle::page_bytes(to, ctx), &is_sent, replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
         // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.
         let swept =
@@ -203,12 +207,13 @@ impl Repair {
         Some(TransferPage { pass, content, swept, is_strained: ctx.clients.note_transfer() })
     }
 
-    /// Returns a page of the data in a range. The page contains the local data for the `shared` slots and lists the
-    /// ranges that are damaged locally. While this node is rebuilding a lost disk, the page also lists the incomplete
-    /// slots.
+    /// Returns a page of about `bytes` bytes from a range. The page contains the local data for the `shared` slots and
+    /// lists the ranges that are damaged locally. While this node is rebuilding a lost disk, the page also lists the
+    /// incomplete slots.
     fn gather(
         &mut self,
         part: Part,
+        bytes: usize,
         shared: &dyn Fn(Slot) -> bool,
         replica: &mut Replica,
         ctx: &mut Context,
@@ -218,7 +223,8 @@ impl Repair {
         if replica.store.engine.is_damaged() {
             self.table.check_again(replica, ctx);
         }
-        match pages::gather(&mut replica.store, part, shared, &ctx.config.limits, ctx.disk) {
+        let limits = Limits { refetch_bytes: bytes, ..ctx.config.limits.clone() };
+        match pages::gather(&mut replica.store, part, shared, &limits, ctx.disk) {
             Ok(mut content) => {
                 ctx.out.facts.extend((!content.unknown.is_empty()).then_some(Fact::SourceDamaged));
                 let missing = missing(&content.covered(), replica, ctx);
@@ -283,7 +289,7 @@ mod tests {
         let table = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
         bench.disk.publish(table, FileName::new(FileKind::Temp, 99)).expect("the file exists");
         bench.replica.store =
-            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
+            Store::new(engine, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
         bench.shared.identity.memory = Memory::Less { since: Generation::nth(2) };
         bench.act(|replica, ctx| {
             replica.completeness.add([slot].into_iter(), &mut replica.store, ctx);

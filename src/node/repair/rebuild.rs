@@ -33,8 +33,10 @@
 
 use alloc::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
+use crate::causal::siblings::Siblings;
 use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -45,6 +47,7 @@ use crate::repair::exchange::TransferPage;
 use crate::repair::refetch::Part;
 use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
+use crate::ring::token::slot_of;
 use crate::storage::{Position, WriteError};
 
 /// The transfer of missing data to this node.
@@ -122,7 +125,34 @@ impl Rebuild {
     /// Sends the requests that are due.
     pub fn ask(&mut self, replica: &Replica, ctx: &mut Context) {
         if let Some(job) = &mut self.task {
-            job.transfer.ask(replica.store.exact_forest(), ctx);
+            job.transfer.ask(replica.store.current_forest(), &replica.store.ingestion, ctx);
+        }
+    }
+
+    /// Hands the keys that the transfer has collected to the engine, and resumes a transfer that was waiting for the
+    /// engine. Called in every step.
+    pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let store = &mut replica.store;
+        let Some(transfer) = self.task.as_mut().map(|job| &mut job.transfer) else {
+            return store.ingestion.discard();
+        };
+        let collected = store.ingestion.collected();
+        if collected > 0 && (store.engine.is_damaged() || store.engine.is_full()) {
+            // Table repair might restore the same keys, and a full disk would keep the batch waiting.
+            store.ingestion.discard();
+        } else if collected > 0 {
+            // After a crash, the saved trees would lack the ingested keys.
+            store.keep_trees();
+            let is_due = collected >= ctx.config.limits.ingested_bytes || !transfer.is_copying();
+            if is_due
+                && store.saved.abandoned() <= store.engine.durable()
+                && let Some(rewritten) = store.ingestion.seal(transfer.gaps(), &mut store.engine)
+            {
+                transfer.note_cost(collected, rewritten);
+            }
+        }
+        if transfer.is_held_back {
+            self.ask(replica, ctx);
         }
     }
 
@@ -134,9 +164,11 @@ impl Rebuild {
         let Some(entries) = job.transfer.take(from, page, delay, ctx) else {
             return ctx.fact(Fact::ContentIgnored);
         };
+        // The engine asks writers to wait when compactions are overdue, and an ingestion would postpone them further.
+        let ingests = delay == Duration::ZERO && !replica.store.engine.is_full() && job.transfer.ingests(ctx);
         let is_stored = promises::inherit_swept(swept, &mut replica.store, ctx.disk).is_ok()
             && (!job.is_fresh || adopt_floor(swept, replica, ctx).is_ok())
-            && entries.iter().all(|(key, siblings)| replica.merge(key, siblings, ctx).is_ok());
+            && entries.iter().all(|(key, siblings)| store(key, siblings, ingests, replica, ctx));
         if !is_stored {
             // The disk is full or damaged. The next round restarts the rebuild.
             self.task = None;
@@ -178,6 +210,14 @@ impl Rebuild {
     pub fn waits_for(&self) -> Vec<NodeId> {
         self.task.iter().flat_map(|job| job.transfer.compared().open()).collect()
     }
+}
+
+/// Stores a key from a page and returns whether that succeeded.
+fn store(key: &Bytes, siblings: &Siblings, ingests: bool, replica: &mut Replica, ctx: &mut Context) -> bool {
+    // In a complete slot, a key may be missing because it has been deleted. Only a merge can tell.
+    let slot = ingests.then(|| slot_of(key)).filter(|&slot| !replica.completeness.is_complete(slot, ctx));
+    slot.is_some_and(|slot| replica.store.stage(slot, key, siblings, ctx.disk))
+        || replica.merge(key, siblings, ctx).is_ok()
 }
 
 /// Adopts the sources' floor if this node is a new member or started with an empty disk. Without a floor, the node's

@@ -3,8 +3,9 @@
 //! damage is gone: when a repair or a compaction has replaced the damaged table, or when the disk has become readable
 //! again.
 //!
-//! If a node starts without usable [saved trees](crate::node::replica::saved_trees), it computes all its trees in small
-//! steps. Reads and writes do not need the trees, but comparisons, sweeps and incoming transfers must wait for them.
+//! After a restart, a node loads its [saved trees](crate::node::replica::saved_trees) in small steps or, if they are
+//! unusable, computes all its trees in small steps. Reads and writes do not need the trees, but comparisons, sweeps and
+//! incoming transfers must wait for them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -58,15 +59,14 @@ impl Recount {
         ended
     }
 
-    /// Computes the next batch of trees after the node has started without saved trees. Returns the same ranges as
-    /// [`Recount::round`].
+    /// Loads or computes the next batch of trees after a restart. Returns the same ranges as [`Recount::round`].
     pub fn count(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<KeyRange> {
         let counted = replica.store.count(ctx.config.limits.counted_at_once, ctx.disk);
         if replica.store.is_counting() {
             let pause = if counted.is_ok() { PAUSE } else { ctx.config.exchange_every };
             ctx.timers.set(ctx.now.mono + pause, Timer::Count);
         } else {
-            ctx.fact(Fact::TreesCounted);
+            ctx.fact(if replica.store.saved.is_complete() { Fact::TreesLoaded } else { Fact::TreesCounted });
         }
         self.compare(replica, ctx)
     }
@@ -121,7 +121,7 @@ mod tests {
         let elsewhere = FileName::new(FileKind::Temp, 99);
         bench.disk.publish(table, elsewhere).expect("the file exists");
         bench.replica.store =
-            Store::new(engine, None, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
+            Store::new(engine, usize::MAX, &mut bench.disk).expect("undamaged data is readable");
         let mut recount = Recount::new(bench.replica.store.engine.suspects(&mut bench.disk));
         assert_ne!(bench.replica.store.forest.leaves(slot_of(&key)), tree);
         bench.disk.publish(elsewhere, table).expect("the file exists");

@@ -44,7 +44,8 @@ impl SurplusRemoval {
         // rejoin.
         let is_former = placement.layout().member(ctx.me()).is_none() && surplus == Surplus::Known;
         let keeps_all = is_former && ctx.config.join != Join::Spare || surplus == Surplus::GivenUp;
-        if keeps_all || ctx.identity.loss().is_some() || replica.store.is_counting() {
+        let is_unsettled = replica.store.is_counting() || replica.store.ingestion.is_pending();
+        if keeps_all || ctx.identity.loss().is_some() || is_unsettled {
             return false;
         }
         let mut left = ctx.config.limits.surplus_removed;

@@ -1,5 +1,6 @@
-//! [`Throttle`]: the delays that make transfers and large repairs yield to clients.
+//! [`Throttle`]: the delays and page sizes that make transfers and large repairs yield to clients.
 
+use crate::base::id::NodeId;
 use crate::base::time::Duration;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -8,6 +9,19 @@ use crate::node::fact::Fact;
 const REST_MAX: u64 = 15;
 /// The delay after the first sign of strain, as a multiple of the page's transfer time.
 const REST_FIRST: u64 = 7;
+/// The usual latency above which clients hardly notice a full page.
+const UNNOTICED: Duration = Duration::from_millis(32);
+/// The smallest page, as a fraction of a full one.
+const SHARE_MIN: u64 = 8;
+
+/// Returns the size of a transfer page for `node`, in bytes. A page delays every frame behind it on the same link, and
+/// pauses make that happen less often but not less severely. While this node has clients, it therefore scales the page
+/// to their usual latency. A distant node gets larger pages, because each page costs a round trip.
+pub fn page_bytes(node: NodeId, ctx: &Context) -> usize {
+    let (full, usual) = (ctx.config.limits.refetch_bytes as u64, ctx.clients.usual().unwrap_or(UNNOTICED));
+    let usual = usual.max(ctx.responses.writes.distance(node)).min(UNNOTICED);
+    (full * usual.as_nanos() / UNNOTICED.as_nanos()).max(full.div_ceil(SHARE_MIN)) as usize
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Throttle {

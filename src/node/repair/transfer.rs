@@ -11,6 +11,8 @@
 //! match ([`Wanted`]). The comparison therefore usually moves almost no data, and the same is true of a transfer that
 //! restarts after a crash.
 //!
+//! A large copy [bypasses the log](Ingestion), so that each byte is written to disk only once.
+//!
 //! The node keeps one request outstanding per source. It pauses between pages if client requests slow down or its own
 //! disk cannot keep up.
 
@@ -27,10 +29,11 @@ use crate::member::gossip::TransferProgress;
 use crate::node::context::Context;
 use crate::node::message::Message;
 use crate::node::repair::throttle::Throttle;
+use crate::node::replica::ingest::Ingestion;
 use crate::node::timer::Timer;
 use crate::repair::exchange::{Exchange, TransferPage};
 use crate::repair::merkle::Forest;
-use crate::repair::refetch::{Part, Refetch};
+use crate::repair::refetch::{Part, Place, Refetch};
 use crate::repair::wanted::Wanted;
 use crate::ring::placement::Placement;
 use crate::ring::slots::SlotSet;
@@ -47,6 +50,11 @@ const LARGE: u64 = 1 << 20;
 /// When the engine asks writers to wait, each page counts as this many writes. At the longest delay, all sources
 /// together send about 8 MB per second.
 const DELAYS_PER_PAGE: u64 = 32;
+/// A transfer starts to ingest once it has received this fraction of a batch.
+const INGESTS_FROM: u64 = 16;
+/// A transfer stops ingesting once a batch has made the engine rewrite this many times the batch's size. The new slots
+/// are then so finely interleaved with the node's other data that ordinary writes are cheaper.
+const REWRITTEN_MAX: u64 = 2;
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -60,6 +68,12 @@ pub struct Transfer {
     /// Whether the node is refetching its own slots because their replica count is about to drop. If so, the node sends
     /// no roots, because merging every key exposes any damage on its disk before the other copies are deleted.
     rereads: bool,
+    /// The slots at which the copy pass switches from one source to another.
+    borders: Vec<Slot>,
+    /// Whether ingestion has proved more expensive than ordinary writes.
+    is_interleaved: bool,
+    /// Whether the next requests are waiting for an ingestion.
+    pub is_held_back: bool,
     pub throttle: Throttle,
     began: Instant,
     /// The arrival time of the last page.
@@ -117,7 +131,7 @@ impl Transfer {
     /// Prepares to transfer each of this node's slots for which `is_wanted` returns true.
     pub fn new(is_wanted: impl Fn(Slot) -> bool, placement: &Placement, ctx: &mut Context) -> Transfer {
         let [mut one, mut all] = [const { BTreeMap::<NodeId, TransferSource>::new() }; 2];
-        let me = ctx.me();
+        let (me, mut borders, mut previous) = (ctx.me(), Vec::new(), None);
         for run in placement.runs().filter(|run| placement.owns(me, Slot(run.start))) {
             let first = Slot(run.start);
             let others = placement
@@ -128,6 +142,7 @@ impl Transfer {
             let able = others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first));
             let chosen = choose(able.map(|node| (node, ctx.view.standing(node).load.busy)).collect(), first);
             for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
+                borders.extend((core::mem::replace(&mut previous, chosen) != chosen).then_some(slot));
                 chosen.into_iter().for_each(|node| one.entry(node).or_default().slots.insert(slot));
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
             }
@@ -138,6 +153,9 @@ impl Transfer {
             layout: placement.id().number(),
             copy: (!rereads).then(|| Pass::new(one, ctx)),
             comparison: Pass::new(all, ctx),
+            borders,
+            is_interleaved: false,
+            is_held_back: false,
             throttle: Throttle::default(),
             began: ctx.now.mono,
             advanced: ctx.now.mono,
@@ -155,16 +173,47 @@ impl Transfer {
         self.copy.is_some() && self.bytes > 0
     }
 
+    /// Returns whether the keys of the latest page should be ingested.
+    pub fn ingests(&self, ctx: &Context) -> bool {
+        self.copy.is_some()
+            && !self.is_interleaved
+            && self.bytes > ctx.config.limits.ingested_bytes / INGESTS_FROM
+    }
+
+    /// Returns the places at which the copy pass may yet deliver keys that do not adjoin the preceding ones.
+    pub fn gaps(&self) -> impl Iterator<Item = Place> {
+        let asked = self
+            .copy
+            .iter()
+            .flat_map(|copy| copy.refetch.open().filter_map(|node| copy.refetch.question(node)));
+        let borders = self.borders.iter().map(|&slot| (slot, Bytes::default()));
+        asked.map(|part| part.from).chain(borders)
+    }
+
+    /// Records that ingesting a batch of `bytes` bytes makes the engine rewrite `rewritten` bytes of other data.
+    pub fn note_cost(&mut self, bytes: u64, rewritten: u64) {
+        self.is_interleaved |= rewritten > bytes.saturating_mul(REWRITTEN_MAX);
+    }
+
     /// Stops waiting for a source.
     pub fn give_up(&mut self, node: NodeId) {
         self.comparison.refetch.give_up(node);
     }
 
     /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
-    pub fn ask(&mut self, held: Option<&Forest>, ctx: &mut Context) {
+    pub fn ask(&mut self, held: Option<&Forest>, ingestion: &Ingestion, ctx: &mut Context) {
         let (now, held) = (ctx.now.mono, held.filter(|_| !self.rereads));
+        if self.is_held_back {
+            self.advanced = now;
+        }
         let is_stalled = now.since(self.advanced) > ctx.config.suspect_after;
         self.copy.take_if(|copy| is_stalled || !copy.refetch.open().any(|node| ctx.usable(node)));
+        // The comparison would fetch any keys again that are not in the trees yet.
+        self.is_held_back = ingestion.collected() >= ctx.config.limits.ingested_bytes
+            || self.copy.is_none() && ingestion.is_pending();
+        if self.is_held_back {
+            return;
+        }
         let Pass { id, sources, refetch } = self.copy.as_mut().unwrap_or(&mut self.comparison);
         for (&node, source) in sources.iter_mut().filter(|(_, source)| source.due <= now) {
             let Some(part) = refetch.question(node).filter(|_| ctx.usable(node)) else { continue };

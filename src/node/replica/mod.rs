@@ -9,6 +9,7 @@ pub mod fence;
 pub mod fingerprint;
 pub mod floor;
 pub mod hint_store;
+pub mod ingest;
 pub mod jobs;
 pub mod keyspace;
 pub mod names;
@@ -267,6 +268,11 @@ impl Replica {
     ) -> Result<(), DiskError> {
         let before = self.store.engine.durable();
         self.store.engine.synced(ticket, result, ctx.disk).map_err(|poisoned| poisoned.why)?;
+        let Store { ingestion, engine, forest, .. } = &mut self.store;
+        if let Some(overtaken) = ingestion.note_sync(engine, forest) {
+            ctx.fact(Fact::BatchIngested);
+            ctx.out.facts.extend((overtaken > 0).then_some(Fact::IngestionOvertaken));
+        }
         // A single write takes two positions, because the journal adds a page to it.
         if self.store.engine.durable().0 > before.0 + 2 {
             ctx.fact(Fact::GroupCommitted);
@@ -287,7 +293,9 @@ impl Replica {
         if self.jobs.note(&result, ctx) {
             self.store.engine.pause_jobs(true);
         }
-        self.store.engine.job_done(id, result, ctx.disk).map_err(|poisoned| poisoned.why)
+        let done = self.store.engine.job_done(id, result, ctx.disk);
+        self.store.ingestion.note_job(&self.store.engine);
+        done.map_err(|poisoned| poisoned.why)
     }
 
     /// Records and returns the log's durable position. [`Replica::next_durable`] then yields the replies that were

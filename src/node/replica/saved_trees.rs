@@ -1,28 +1,36 @@
 //! [`SavedTrees`]: keeps the Merkle trees on disk, so that a node need not read its data after a restart or a crash.
 //!
-//! Each write adds the new value of its leaf to the engine's [journal](crate::storage::Journal), which always describes
+//! Each write records the change to its leaf in the engine's [journal](crate::storage::Journal), which always describes
 //! exactly the writes on disk. To keep the journal short, the node alternates between two journals. When one has grown
 //! to a few times the size of the forest, the node starts the other and copies the forest into it, one tree per write.
 //! Until the copy is complete, a restart needs both journals; afterwards, it needs only the newer one.
 //!
 //! ```text
-//! slot u16 | bitmap of leaves u16 | the value of each of these leaves u64        (little-endian)
+//! slot u16 | bitmap of leaves u16 | an amount to add to each of these leaves u64        (little-endian)
 //! ```
 //!
-//! While a table is damaged, the trees may not match the data, and a repair changes data without using the log. The
-//! node therefore abandons the journal and starts a new one once its trees are exact again. If the node restarts in the
+//! An entry of the copy has the top bit of its slot set. Such an entry first clears its own tree and those that the
+//! copy has skipped since its previous entry.
+//!
+//! Changes can be recorded without knowing the trees. After a restart, the node therefore serves requests at once and
+//! reads the journals in small steps.
+//!
+//! Table repair and [ingestion](crate::node::replica::ingest) change data without using the log. The node therefore
+//! abandons the journal beforehand and starts a new one once its trees are exact again. If the node restarts in the
 //! meantime, it has to [recompute](crate::node::repair::recount) the trees.
+
+use alloc::vec::Vec;
 
 use crate::base::id::Slot;
 use crate::base::limits::SLOTS;
 use crate::disk::Disk;
 use crate::node::replica::keyspace::TREES;
 use crate::repair::merkle::{Forest, LEAVES};
-use crate::storage::{Engine, Position};
+use crate::storage::{Engine, Journal, Position};
 
-/// The entry that marks the end of the copy.
-const COPIED: [u8; 4] = [0xff, 0xff, 0, 0];
-/// The size of a full journal, as a multiple of the size of the copy. A larger value makes writes cheaper and restarts
+/// The flag that marks an entry of the copy. The copy ends with an entry for the slot after the last one.
+const COPY: u16 = 1 << 15;
+/// The size of a full journal, as a multiple of the size of the copy. A larger value makes writes cheaper and loading
 /// slower.
 const GROWTH: u64 = 4;
 /// The minimum size of a full journal, in bytes.
@@ -30,7 +38,7 @@ const FULL_MIN: u64 = 16 << 10;
 /// The number of trees per call to [`SavedTrees::keep`].
 const COPIED_AT_ONCE: usize = 256;
 
-const _: () = assert!(LEAVES == u16::BITS as usize && SLOTS < u16::MAX);
+const _: () = assert!(LEAVES == u16::BITS as usize && SLOTS < COPY);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SavedTrees {
@@ -44,37 +52,83 @@ pub struct SavedTrees {
     is_complete: bool,
     /// The log position at which the journal was abandoned; `None` once a new one has been started.
     abandoned: Option<Position>,
+    loading: Option<Loading>,
+}
+
+/// The progress of reading the journals after a restart.
+#[derive(Clone, Debug, Default, Hash)]
+struct Loading {
+    /// The journals that remain to be read, newest first: the part read so far and the extent at startup.
+    journals: Vec<(Journal, Journal)>,
+    forest: Forest,
+    /// The first slot that the copy in the journal being read has not reached.
+    reached: u16,
+    /// Whether any journal has contained a complete copy.
+    is_complete: bool,
 }
 
 impl SavedTrees {
-    /// Returns the forest of a newly opened engine and resumes its journal, provided that the journals are intact and
-    /// describe all of the engine's data.
-    pub fn load(engine: &mut Engine, disk: &mut dyn Disk) -> Option<(SavedTrees, Forest)> {
-        let [first, second] = TREES.map(|prefix| engine.read_journal(prefix, disk).unwrap_or_default());
-        let current = usize::from(second.0.last > first.0.last);
-        let ((newer, bytes), (older, older_bytes)) =
-            if current == 0 { (first, second) } else { (second, first) };
-        if newer.last != engine.appended() {
-            return None;
+    /// Resumes the journal of a newly opened engine, provided that the journal describes the latest write.
+    pub fn open(engine: &mut Engine, disk: &mut dyn Disk) -> SavedTrees {
+        let mut found = TREES.map(|prefix| engine.find_journal(prefix, disk));
+        let end = |index: usize| found[index].as_ref().map(|journal| journal.last);
+        let current = usize::from(end(1) > end(0));
+        let Some(newer) = found[current].take().filter(|newer| newer.last == engine.appended()) else {
+            return SavedTrees::default();
+        };
+        let older = found[1 - current].take().filter(|older| older.last == newer.after);
+        engine.resume_journal(newer.clone());
+        let journals = [newer].into_iter().chain(older).map(|stored| (stored.rewound(), stored)).collect();
+        SavedTrees {
+            current,
+            loading: Some(Loading { journals, ..Loading::default() }),
+            ..SavedTrees::default()
         }
-        let mut forest = Forest::default();
-        let is_copied = apply(&bytes, &mut forest)?;
-        if !is_copied {
-            forest = Forest::default();
-            if older.last != newer.after || !apply(&older_bytes, &mut forest)? {
-                return None;
-            }
-            apply(&bytes, &mut forest)?;
-        }
-        engine.resume_journal(newer);
-        let next = (!is_copied).then_some(Slot(0));
-        Some((SavedTrees { current, next, full: full(&forest), is_complete: true, abandoned: None }, forest))
     }
 
-    /// Records the new value of a leaf. Must directly follow the write that changed the leaf.
-    pub fn note(&mut self, slot: Slot, (leaf, value): (usize, u64), forest: &Forest, engine: &mut Engine) {
+    /// Returns whether further calls to [`SavedTrees::load`] are needed.
+    pub fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
+    /// Reads about `weight` more bytes of the journals. The call that finishes adds the saved trees to `forest`, which
+    /// must hold the changes since startup, and returns true. If the journals prove unusable, they are abandoned.
+    pub fn load(
+        &mut self,
+        weight: u64,
+        forest: &mut Forest,
+        engine: &mut Engine,
+        disk: &mut dyn Disk,
+    ) -> bool {
+        let Some(mut loading) = self.loading.take() else { return false };
+        while let Some((mut read, stored)) = loading.journals.pop() {
+            if !engine
+                .read_journal((&mut read, &stored), weight, disk, &mut |page| loading.apply(page).is_some())
+            {
+                break;
+            }
+            if read.last < stored.last {
+                loading.journals.push((read, stored));
+                self.loading = Some(loading);
+                return false;
+            }
+            if loading.journals.is_empty() && loading.is_complete {
+                loading.forest.absorb(forest);
+                *forest = loading.forest;
+                self.next = (loading.reached <= SLOTS).then_some(Slot(0));
+                (self.is_complete, self.full) = (true, full(forest).saturating_sub(read.weight));
+                return true;
+            }
+            loading.reached = 0;
+        }
+        self.keep(None, engine);
+        false
+    }
+
+    /// Records a change to a leaf. Must directly follow the write that changed the leaf.
+    pub fn note(&mut self, slot: Slot, (leaf, change): (usize, u64), forest: &Forest, engine: &mut Engine) {
         if engine.journal().is_some() {
-            add(slot, 1 << leaf, [value], engine);
+            add(slot.0, 1 << leaf, [change], engine);
             self.copy(1, forest, engine);
         }
     }
@@ -95,6 +149,11 @@ impl SavedTrees {
         }
     }
 
+    /// Returns whether the journals describe the whole forest.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
     /// Returns whether further calls to [`SavedTrees::keep`] are needed to save the forest.
     pub fn is_saving(&self) -> bool {
         !self.is_complete && self.next.is_some()
@@ -107,6 +166,9 @@ impl SavedTrees {
 
     /// Switches journals if the current one is full. Continues the copy in progress, if any, with up to `trees` trees.
     fn copy(&mut self, trees: usize, forest: &Forest, engine: &mut Engine) {
+        if self.is_loading() {
+            return;
+        }
         if self.next.is_none() && engine.journal().is_some_and(|journal| journal.weight >= self.full) {
             (self.current, self.next) = (1 - self.current, Some(Slot(0)));
             engine.begin_journal(TREES[self.current]);
@@ -116,40 +178,46 @@ impl SavedTrees {
         for slot in slots.by_ref().take(trees) {
             let leaves = forest.leaves(slot);
             let bitmap = (0..LEAVES).fold(0, |bitmap, leaf| bitmap | u16::from(leaves[leaf] != 0) << leaf);
-            add(slot, bitmap, leaves.into_iter().filter(|&value| value != 0), engine);
+            add(COPY | slot.0, bitmap, leaves.into_iter().filter(|&value| value != 0), engine);
+            // The slots that follow may be empty now, but a write can fill them before the copy continues.
+            self.next = Some(Slot(slot.0 + 1));
         }
-        self.next = slots.next();
-        if self.next.is_none() {
-            engine.add_to_journal(&COPIED);
-            (self.is_complete, self.full) = (true, full(forest));
+        if slots.next().is_none() {
+            add(COPY | SLOTS, 0, [], engine);
+            (self.next, self.is_complete, self.full) = (None, true, full(forest));
         }
     }
 }
 
-fn add(slot: Slot, bitmap: u16, values: impl IntoIterator<Item = u64>, engine: &mut Engine) {
-    engine.add_to_journal(&(u32::from(bitmap) << 16 | u32::from(slot.0)).to_le_bytes());
+fn add(slot: u16, bitmap: u16, values: impl IntoIterator<Item = u64>, engine: &mut Engine) {
+    engine.add_to_journal(&(u32::from(bitmap) << 16 | u32::from(slot)).to_le_bytes());
     values.into_iter().for_each(|value| engine.add_to_journal(&value.to_le_bytes()));
 }
 
-/// Applies a journal's entries to `forest`. Returns whether the journal contains a complete copy, or `None` if it is
-/// malformed.
-fn apply(mut bytes: &[u8], forest: &mut Forest) -> Option<bool> {
-    let mut is_copied = false;
-    while !bytes.is_empty() {
-        let head: &[u8; 4];
-        (head, bytes) = bytes.split_first_chunk()?;
-        is_copied |= *head == COPIED;
-        let (slot, bitmap) =
-            (Slot(u16::from_le_bytes([head[0], head[1]])), u16::from_le_bytes([head[2], head[3]]));
-        let mut leaves = forest.leaves(slot);
-        for leaf in (0..LEAVES).filter(|leaf| bitmap & 1 << leaf != 0) {
-            let value;
-            (value, bytes) = bytes.split_first_chunk()?;
-            leaves[leaf] = u64::from_le_bytes(*value);
+impl Loading {
+    /// Applies the entries of a page. Returns `None` if the page is malformed.
+    fn apply(&mut self, mut bytes: &[u8]) -> Option<()> {
+        while !bytes.is_empty() {
+            let head: &[u8; 4];
+            (head, bytes) = bytes.split_first_chunk()?;
+            let (flagged, mut bitmap) =
+                (u16::from_le_bytes([head[0], head[1]]), u16::from_le_bytes([head[2], head[3]]));
+            let slot = Some(flagged & !COPY).filter(|&slot| slot <= SLOTS)?;
+            if flagged & COPY != 0 {
+                // A restart makes the copy start over, so its slots do not always ascend.
+                self.forest.forget(self.reached.min(slot)..slot + 1);
+                self.reached = slot + 1;
+                self.is_complete |= slot == SLOTS;
+            }
+            while bitmap != 0 {
+                let value;
+                (value, bytes) = bytes.split_first_chunk()?;
+                self.forest.add(Slot(slot), bitmap.trailing_zeros() as usize, u64::from_le_bytes(*value));
+                bitmap &= bitmap - 1;
+            }
         }
-        forest.set(slot, leaves);
+        Some(())
     }
-    Some(is_copied)
 }
 
 /// Returns the size at which a journal that begins with a copy of `forest` is full.
@@ -161,7 +229,31 @@ fn full(forest: &Forest) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::Bench;
+    use crate::base::bytes::Bytes;
+    use crate::node::replica::store::Store;
+    use crate::node::testing::{Bench, written};
+
+    /// Few slots are in use, so writes often fill or empty the slots ahead of a copy in progress.
+    #[test]
+    fn the_saved_trees_match_the_data_after_any_write() {
+        let mut bench = Bench::new(1);
+        bench.replica.store.keep_trees();
+        for turn in 0..1_500u32 {
+            let mixed = turn.wrapping_mul(0x9e37_79b9) >> 20;
+            let key = Bytes::from(alloc::format!("{}", mixed % 24).as_str());
+            bench.act(|replica, ctx| match mixed / 24 % 2 {
+                0 => replica.store.remove(&key, ctx.disk).expect("the disk has space"),
+                _ => drop(replica.merge(&key, &written("value"), ctx).expect("the disk has space")),
+            });
+            bench.sync();
+            let store = &bench.replica.store;
+            if store.saved.next.is_some() || turn % 50 == 0 {
+                let reopened = Store::new(store.engine.clone(), 1 << 20, &mut bench.disk).expect("readable");
+                assert!(reopened.saved.is_complete(), "turn {turn}");
+                assert_eq!(reopened.forest, store.forest, "turn {turn}");
+            }
+        }
+    }
 
     #[test]
     fn the_journal_stays_short_while_no_keys_are_written() {

@@ -18,6 +18,7 @@ use crate::causal::siblings::{Siblings, SiblingsRef};
 use crate::disk::Disk;
 use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
+use crate::node::replica::ingest::Ingestion;
 use crate::node::replica::keyspace;
 use crate::node::replica::queue::in_log_order;
 use crate::node::replica::saved_trees::SavedTrees;
@@ -29,6 +30,8 @@ use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 /// The number of value bytes that count as one extra entry during a recount. Reading that many bytes costs about as
 /// much as reading an entry.
 const RECOUNTED_AS_ONE: usize = 4 << 10;
+/// The number of bytes of saved trees that take about as long to load as one entry takes to count.
+const LOADED_AS_ONE: u64 = 32;
 
 /// The sibling sets on this node's disk, by key.
 #[derive(Clone, Debug, Hash)]
@@ -36,6 +39,7 @@ pub struct Store {
     pub(in crate::node) engine: Engine,
     pub(in crate::node) forest: Forest,
     pub(in crate::node) saved: SavedTrees,
+    pub(in crate::node) ingestion: Ingestion,
     /// The first slot whose tree has not been computed since startup, if any.
     uncounted: Option<Slot>,
     /// Whether some trees have to be recomputed because of damage.
@@ -139,49 +143,57 @@ pub struct Merged {
 }
 
 impl Store {
-    /// Creates a store for a newly opened engine. Without a `saved` Merkle forest, the store computes the trees for its
-    /// first `max` entries, and [`Store::count`] has to compute the rest.
-    pub fn new(
-        engine: Engine,
-        saved: Option<(SavedTrees, Forest)>,
-        max: usize,
-        disk: &mut dyn Disk,
-    ) -> Result<Store, ReadError> {
+    /// Creates a store for a newly opened engine. Spends about as much time on the Merkle trees as it takes to read
+    /// `max` entries; [`Store::count`] has to do the rest.
+    pub fn new(engine: Engine, max: usize, disk: &mut dyn Disk) -> Result<Store, ReadError> {
         let mut store = Store::over(engine, disk);
         store.floor.suspend();
-        match saved {
-            Some((saved, forest)) => (store.saved, store.forest, store.uncounted) = (saved, forest, None),
-            None => store.count(max, disk)?,
-        }
+        store.saved = SavedTrees::open(&mut store.engine, disk);
+        store.count(max, disk)?;
         Ok(store)
     }
 
-    /// Computes the next batch of missing trees, covering about `max` entries. The trees omit damaged keys, so the
-    /// other replicas treat those keys as missing and send their own copies.
+    /// Loads the next part of the saved trees or, without those, computes the trees for about `max` more entries.
+    /// Computed trees omit damaged keys, so the other replicas treat those keys as missing and send their own copies.
     pub fn count(&mut self, max: usize, disk: &mut dyn Disk) -> Result<(), ReadError> {
-        if let Some(first) = self.uncounted {
+        if self.saved.load(
+            (max as u64).saturating_mul(LOADED_AS_ONE),
+            &mut self.forest,
+            &mut self.engine,
+            disk,
+        ) {
+            self.uncounted = None;
+        }
+        if let Some(first) = self.uncounted.filter(|_| !self.saved.is_loading()) {
             self.uncounted = self.recount((first, Slot(SLOTS - 1)), max, disk)?;
             self.awaits_recount |= self.engine.is_damaged();
         }
         Ok(())
     }
 
-    /// Returns whether any trees have yet to be computed. Until all trees are ready, the forest does not reflect the
-    /// data.
+    /// Returns whether any trees have yet to be loaded or computed. Until all trees are ready, the forest does not
+    /// reflect the data.
     pub fn is_counting(&self) -> bool {
         self.uncounted.is_some()
     }
 
-    /// Returns the Merkle forest if it is known to match the data.
-    pub fn exact_forest(&self) -> Option<&Forest> {
+    /// Returns the Merkle forest if it is known to match the data that can be read now.
+    pub fn current_forest(&self) -> Option<&Forest> {
         (!self.is_counting() && !self.awaits_recount && !self.engine.is_damaged()).then_some(&self.forest)
+    }
+
+    /// Returns the Merkle forest if it is known to match the data, and no more data is waiting to be ingested.
+    pub fn exact_forest(&self) -> Option<&Forest> {
+        self.current_forest().filter(|_| !self.ingestion.is_pending())
     }
 
     /// Starts or continues saving the trees if they are exact, and abandons the saved trees otherwise. Returns whether
     /// another call is needed to finish saving them.
     pub fn keep_trees(&mut self) -> bool {
-        let is_exact = self.exact_forest().is_some();
-        self.saved.keep(is_exact.then_some(&self.forest), &mut self.engine);
+        if !self.saved.is_loading() || self.engine.is_damaged() {
+            let is_exact = self.exact_forest().is_some();
+            self.saved.keep(is_exact.then_some(&self.forest), &mut self.engine);
+        }
         self.saved.is_saving()
     }
 
@@ -202,6 +214,7 @@ impl Store {
             engine,
             forest,
             saved: SavedTrees::default(),
+            ingestion: Ingestion::default(),
             uncounted: Some(Slot(0)),
             awaits_recount: false,
             floor,
@@ -331,7 +344,7 @@ impl Store {
         if let Some(until) = after.until() {
             self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
         }
-        if after.is_deleted() && !after.is_empty() || after.clock().is_long() {
+        if is_swept_later(after) {
             let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
             self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
         }
@@ -358,6 +371,7 @@ impl Store {
     fn update_tree(&mut self, slot: Slot, key: &[u8], before: Option<u128>, after: Option<u128>) {
         let leaf = self.forest.update(slot, key, before, after);
         self.saved.note(slot, leaf, &self.forest, &mut self.engine);
+        self.ingestion.note_write(slot, key);
     }
 
     /// Merges `news` into a key's stored siblings. `life` is this node's current life. If `news` covers a write from
@@ -391,6 +405,16 @@ impl Store {
         }
         let position = self.save(key, before, &merged, disk)?;
         Ok(Merged { changed: true, position, beside, swept })
+    }
+
+    /// Hands a key from a transfer to the [ingestion](Ingestion), unless the key needs an ordinary merge. Returns
+    /// whether the ingestion has taken the key.
+    pub fn stage(&mut self, slot: Slot, key: &[u8], news: &Siblings, disk: &mut dyn Disk) -> bool {
+        let is_plain = news.ballot().is_none() && news.until().is_none() && !news.is_empty();
+        is_plain
+            && !is_swept_later(news)
+            && self.current_forest().is_some()
+            && self.ingestion.add(slot, key, news, &mut self.engine, disk)
     }
 
     /// Recomputes the Merkle trees for slots `first` to `last`, skipping damaged entries. A single scan covers all the
@@ -458,6 +482,11 @@ impl Store {
     ) -> Result<(), ReadError> {
         self.engine.visit(from, to, on_damage, disk, &mut |key, value| each(&mut self.forest, key, value))
     }
+}
+
+/// Returns whether a key belongs in the index of keys that await a sweep.
+fn is_swept_later(siblings: &Siblings) -> bool {
+    siblings.is_deleted() && !siblings.is_empty() || siblings.clock().is_long()
 }
 
 fn add_to_forest(forest: &mut Forest, engine_key: &[u8], value: &[u8]) {

@@ -4,7 +4,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Compaction, Engine, EngineStatus, JobId, PendingEdit, SyncRequest, SyncTicket, Work};
+use super::{Compaction, Engine, EngineStatus, JobId, PendingEdit, Purpose, SyncRequest, SyncTicket, Work};
 use crate::disk::{Disk, DiskError, FileKind, FileName, SyncTarget};
 use crate::storage::compaction::pick::{self, Choice};
 use crate::storage::error::{Operation, Poisoned};
@@ -221,7 +221,7 @@ impl Engine {
                 work: Work::Waiting,
                 job,
                 inputs,
-                is_repair: false,
+                purpose: Purpose::Compaction,
                 into: choice.into,
                 numbers,
             });
@@ -332,7 +332,9 @@ impl Engine {
         let done = match result {
             // The damaged blocks are readable again and may contain data that no other replica has, so discard the
             // repair's output.
-            Ok(_) if compaction.is_repair && !inputs.iter().any(is_suspect) => JobFate::Needless,
+            Ok(_) if compaction.purpose == Purpose::Repair && !inputs.iter().any(is_suspect) => {
+                JobFate::Needless
+            }
             Ok(output) => {
                 compaction.work = Work::Written;
                 // A table that was only moved is still needed.

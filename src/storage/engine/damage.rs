@@ -9,7 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Compaction, Engine, EngineStatus, Scrubbing, Work};
+use super::{Compaction, Engine, EngineStatus, Purpose, Scrubbing, Work};
 use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError};
 use crate::storage::compaction::merge::{Merge, MergeSource};
@@ -66,7 +66,7 @@ impl Engine {
         self.damaged.range((table, 0)..=(table, u64::MAX)).next().is_some()
     }
 
-    /// Returns whether a compaction or a repair is in progress. If so, no other compaction or repair can start.
+    /// Returns whether a compaction, a repair or an ingestion is in progress. If so, no other can start.
     pub fn is_rewriting(&self) -> bool {
         self.compaction.is_some()
     }
@@ -108,7 +108,10 @@ impl Engine {
     pub fn look_again(&mut self, disk: &mut dyn Disk) -> usize {
         let mut pages = Pages::new(disk, None);
         let is_replaced = |table: u64| {
-            let written = self.compaction.as_ref().filter(|job| job.is_repair && job.work == Work::Written);
+            let written = self
+                .compaction
+                .as_ref()
+                .filter(|job| job.purpose == Purpose::Repair && job.work == Work::Written);
             written.is_some_and(|job| job.inputs.contains(&table))
         };
         let is_due = |table: &&Arc<TableMeta>| self.is_suspect(table.number) && !is_replaced(table.number);
@@ -192,7 +195,7 @@ impl Engine {
             work: Work::Waiting,
             job: Some(job),
             inputs,
-            is_repair: true,
+            purpose: Purpose::Repair,
             into: level,
             numbers,
         });

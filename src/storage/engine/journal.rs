@@ -6,8 +6,7 @@ use alloc::vec::Vec;
 use super::scan::OnDamage;
 use super::{Engine, EngineStatus};
 use crate::disk::Disk;
-use crate::storage::error::ReadError;
-use crate::storage::journal::{HEAD_LEN, Journal};
+use crate::storage::journal::{HEAD_LEN, Journal, parse_page};
 use crate::storage::wal::Position;
 
 impl Engine {
@@ -19,18 +18,44 @@ impl Engine {
         self.journal = Some(Journal { prefix: prefix.to_vec(), after, last: after, ..Journal::default() });
     }
 
-    /// Returns the stored journal with this prefix and its bytes, up to the first gap.
+    /// Returns the extent of the stored journal with this prefix, if there is one. Reads only a few of its pages.
+    pub fn find_journal(&mut self, prefix: &[u8], disk: &mut dyn Disk) -> Option<Journal> {
+        let named = Journal { prefix: prefix.to_vec(), ..Journal::default() };
+        let mut span = |page: u32| {
+            let found = self.get_with(&named.key(page), disk, |value| parse_page(value).map(|page| page.0));
+            found.ok().flatten().flatten()
+        };
+        let (after, mut last) = span(0)?;
+        // The search doubles its step until it overshoots, and then halves it. Pages that are left over from an earlier
+        // journal have lower positions.
+        let (mut page, mut step, mut is_bounded) = (0u32, 1u32, false);
+        while step > 0 {
+            match span(page.checked_add(step)?).filter(|&(_, position)| position > last) {
+                Some((_, position)) => (page, last) = (page + step, position),
+                None => is_bounded = true,
+            }
+            step = if is_bounded { step / 2 } else { step.checked_mul(2)? };
+        }
+        Some(Journal { pages: page.checked_add(1)?, after, last, ..named })
+    }
+
+    /// Extends `read` by the next pages of the journal `stored`, and lends their bytes to `each`. Stops once `read` has
+    /// gained `weight`. Returns false if a page is missing or unreadable, or if `each` rejects it.
     pub fn read_journal(
         &mut self,
-        prefix: &[u8],
+        (read, stored): (&mut Journal, &Journal),
+        weight: u64,
         disk: &mut dyn Disk,
-    ) -> Result<(Journal, Vec<u8>), ReadError> {
-        let (mut journal, mut all) = (Journal { prefix: prefix.to_vec(), ..Journal::default() }, Vec::new());
-        let (from, to) = (journal.key(0), journal.key(u32::MAX));
-        self.visit(&from, &to, OnDamage::Fail, disk, &mut |key, value| {
-            journal.take_page(key, value).inspect(|bytes| all.extend_from_slice(bytes)).is_some()
-        })?;
-        Ok((journal, all))
+        each: &mut dyn FnMut(&[u8]) -> bool,
+    ) -> bool {
+        let (from, to, enough) =
+            (read.key(read.pages), read.key(stored.pages), read.weight.saturating_add(weight));
+        let mut is_sound = true;
+        let visited = self.visit(&from, &to, OnDamage::Fail, disk, &mut |key, value| {
+            is_sound = read.take_page(key, value).is_some_and(&mut *each);
+            is_sound && read.weight < enough
+        });
+        visited.is_ok() && is_sound && (read.weight >= enough || read.last == stored.last)
     }
 
     /// Reopens a stored journal, which must describe every write so far.

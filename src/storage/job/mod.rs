@@ -15,12 +15,12 @@ use crate::storage::compaction::pick::Choice;
 use crate::storage::config::Config;
 use crate::storage::job::progress::{JobResult, Progress};
 use crate::storage::job::scrub::Scrub;
-use crate::storage::job::write::{RepairInput, WriteJob};
+use crate::storage::job::write::{IngestInput, RepairInput, WriteJob};
 use crate::storage::memtable::Memtable;
 use crate::storage::table::TableMeta;
 use crate::storage::wal::Position;
 
-/// A flush, a compaction, a repair or a scrub in progress.
+/// A flush, a compaction, a repair, an ingestion or a scrub in progress.
 #[derive(Clone, Debug, Hash)]
 pub struct Job(Task);
 
@@ -45,6 +45,11 @@ impl Job {
     /// Returns a job that rewrites a damaged table into new tables with the given file numbers.
     pub(super) fn repair(config: &Config, repair: RepairInput, numbers: core::ops::Range<u64>) -> Job {
         Job(Task::Write(Box::new(WriteJob::repair(config, repair, numbers))))
+    }
+
+    /// Returns a job that writes a batch to new tables in the last level, with the given file numbers.
+    pub(super) fn ingest(config: &Config, input: IngestInput, numbers: core::ops::Range<u64>) -> Job {
+        Job(Task::Write(Box::new(WriteJob::ingest(config, input, numbers))))
     }
 
     /// Returns a job that reads a table and verifies its data blocks and its filter.

@@ -1,8 +1,10 @@
-//! Jobs that write tables: flush, compaction and repair. Each merges its inputs into new files.
+//! Jobs that write tables: flush, compaction, repair and ingestion. Each merges its inputs into new files.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
+use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError, SyncTarget};
 use crate::storage::cache::BlockId;
 use crate::storage::compaction::merge::{Merge, MergeSource};
@@ -27,6 +29,22 @@ pub struct RepairInput {
     pub newest: u64,
     /// Whether the table is in level 0. That level is sorted by age, so the repair must produce a single table.
     pub is_level0: bool,
+}
+
+/// The inputs of an ingestion.
+#[derive(Clone, Debug, Hash)]
+pub struct IngestInput {
+    pub entries: Arc<Memtable>,
+    /// The tables of the last level into whose key ranges any of the entries fall, sorted by key.
+    pub tables: Vec<Arc<TableMeta>>,
+    pub cuts: Vec<Cut>,
+}
+
+/// A key before which the table being written ends, provided that the table has at least `least` bytes.
+#[derive(Clone, Debug, Hash)]
+pub struct Cut {
+    pub before: Bytes,
+    pub least: u64,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -55,70 +73,73 @@ pub struct WriteJob {
     number: u64,
     number_end: u64,
     newest: Position,
+    /// The cuts that lie ahead, in descending key order. A file number is set aside for each.
+    cuts: Vec<Cut>,
     writer: Option<Writer>,
     made: Vec<TableMeta>,
 }
 
 impl WriteJob {
-    /// Returns a job that writes a frozen memtable to a single level 0 table with file number `number`.
-    pub fn flush(config: &Config, memtable: Arc<Memtable>, newest: Position, number: u64) -> WriteJob {
+    /// Returns a job that merges `sources` into compressed tables of the usual size, keeping deletes.
+    fn new(config: &Config, sources: Vec<MergeSource>, newest: u64, numbers: Range<u64>) -> WriteJob {
         WriteJob {
             phase: Phase::Begin,
-            merge: Merge::new(alloc::vec![MergeSource::Memory(MemtableCursor::new(memtable))]),
+            merge: Merge::new(sources),
             keep_deletes: true,
-            table_bytes: u64::MAX,
+            table_bytes: config.table_bytes,
             block_bytes: config.block_bytes,
-            compress: false,
-            number,
-            number_end: number + 1,
-            newest,
+            compress: true,
+            number: numbers.start,
+            number_end: numbers.end,
+            newest: Position(newest),
+            cuts: Vec::new(),
             writer: None,
             made: Vec::new(),
         }
     }
 
+    /// Makes the job write a single uncompressed table if its output is meant for level 0.
+    fn for_level0(self, is_level0: bool) -> WriteJob {
+        if is_level0 { WriteJob { table_bytes: u64::MAX, compress: false, ..self } } else { self }
+    }
+
+    /// Returns a job that writes a frozen memtable to a single level 0 table with file number `number`.
+    pub fn flush(config: &Config, memtable: Arc<Memtable>, newest: Position, number: u64) -> WriteJob {
+        let sources = alloc::vec![MergeSource::Memory(MemtableCursor::new(memtable))];
+        WriteJob::new(config, sources, newest.0, number..number + 1).for_level0(true)
+    }
+
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
     /// merge, the job moves the tables unchanged, which requires only a manifest edit.
-    pub fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> WriteJob {
+    pub fn compact(config: &Config, choice: &Choice, numbers: Range<u64>) -> WriteJob {
         let newest = choice.tables().map(|table| table.newest).max().unwrap_or(0);
         let upper = choice.upper.iter().map(|table| Run::new(alloc::vec![table.clone()]));
         let runs = upper.chain([Run::new(choice.lower.clone())]);
         let moved = choice.is_move().then(|| choice.upper.iter().map(|table| (**table).clone()).collect());
         let done = moved.map(|added| Phase::Done(Ok(JobOutput { added, ..JobOutput::default() })));
-        WriteJob {
-            phase: done.unwrap_or(Phase::Begin),
-            merge: Merge::new(runs.map(MergeSource::tables).collect()),
-            keep_deletes: !choice.is_last,
-            table_bytes: if choice.into == 0 { u64::MAX } else { config.table_bytes },
-            block_bytes: config.block_bytes,
-            compress: choice.into > 0,
-            number: numbers.start,
-            number_end: numbers.end,
-            newest: Position(newest),
-            writer: None,
-            made: Vec::new(),
-        }
+        let job = WriteJob::new(config, runs.map(MergeSource::tables).collect(), newest, numbers);
+        WriteJob { phase: done.unwrap_or(Phase::Begin), keep_deletes: !choice.is_last, ..job }
+            .for_level0(choice.into == 0)
     }
 
     /// Returns a job that copies the readable part of a damaged table and replaces the rest with the entries in
     /// `repair`.
-    pub fn repair(config: &Config, repair: RepairInput, numbers: core::ops::Range<u64>) -> WriteJob {
+    pub fn repair(config: &Config, repair: RepairInput, numbers: Range<u64>) -> WriteJob {
         let entries = MergeSource::Memory(MemtableCursor::new(repair.entries));
         let survivor =
             repair.survivor.map(|(table, damaged)| MergeSource::tables(Run::around([table].into(), damaged)));
-        WriteJob {
-            phase: Phase::Begin,
-            merge: Merge::new([entries].into_iter().chain(survivor).collect()),
-            keep_deletes: true,
-            table_bytes: if repair.is_level0 { u64::MAX } else { config.table_bytes },
-            block_bytes: config.block_bytes,
-            compress: !repair.is_level0,
-            number: numbers.start,
-            number_end: numbers.end,
-            newest: Position(repair.newest),
-            writer: None,
-            made: Vec::new(),
-        }
+        let sources = [entries].into_iter().chain(survivor).collect();
+        WriteJob::new(config, sources, repair.newest, numbers).for_level0(repair.is_level0)
+    }
+
+    /// Returns a job that merges a batch with tables of the last level. The tables take precedence.
+    pub fn ingest(config: &Config, input: IngestInput, numbers: Range<u64>) -> WriteJob {
+        let IngestInput { entries, tables, mut cuts } = input;
+        cuts.sort_by(|one, other| other.before.cmp(&one.before));
+        let newest = tables.iter().map(|table| table.newest).max().unwrap_or(0);
+        let sources =
+            [MergeSource::tables(Run::new(tables)), MergeSource::Memory(MemtableCursor::new(entries))];
+        WriteJob { keep_deletes: false, cuts, ..WriteJob::new(config, sources.into(), newest, numbers) }
     }
 
     pub fn step(&mut self, disk: &mut dyn Disk, budget: u32) -> Progress {
@@ -182,11 +203,15 @@ impl WriteJob {
         }
         while pages.read + written < budget {
             let Some((key, value)) = self.merge.next(&mut pages)? else {
-                self.finish_table(pages.disk)?;
+                self.made.extend(finish(self.writer.take(), self.newest, pages.disk)?);
                 return Ok(true);
             };
             if value.is_none() && !self.keep_deletes {
                 continue;
+            }
+            while let Some(cut) = self.cuts.pop_if(|cut| *cut.before <= *key) {
+                let ended = self.writer.take_if(|writer| writer.len() >= cut.least);
+                self.made.extend(finish(ended, self.newest, pages.disk)?);
             }
             if self.writer.is_none() {
                 assert!(self.number < self.number_end, "the job has run out of file numbers");
@@ -199,20 +224,21 @@ impl WriteJob {
             let pushed = writer.push(key, value, pages.disk);
             pushed.map_err(|why| JobError::Write { operation: append, why })?;
             written += writer.len() - before;
-            if writer.len() >= self.table_bytes && self.number < self.number_end {
-                self.finish_table(pages.disk)?;
+            if writer.len() >= self.table_bytes && self.number + (self.cuts.len() as u64) < self.number_end {
+                self.made.extend(finish(self.writer.take(), self.newest, pages.disk)?);
             }
         }
         Ok(false)
     }
+}
 
-    fn finish_table(&mut self, disk: &mut dyn Disk) -> Result<(), JobError> {
-        if let Some(writer) = self.writer.take() {
-            let operation = Operation::Append(writer.file());
-            let table =
-                writer.finish(self.newest.0, disk).map_err(|why| JobError::Write { operation, why })?;
-            self.made.push(table);
-        }
-        Ok(())
-    }
+/// Completes the table that `writer` has begun, if any.
+fn finish(
+    writer: Option<Writer>,
+    newest: Position,
+    disk: &mut dyn Disk,
+) -> Result<Option<TableMeta>, JobError> {
+    let Some(writer) = writer else { return Ok(None) };
+    let operation = Operation::Append(writer.file());
+    writer.finish(newest.0, disk).map(Some).map_err(|why| JobError::Write { operation, why })
 }

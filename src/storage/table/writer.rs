@@ -19,6 +19,9 @@ const GROWN_BLOCK_MAX: usize = 4 << 20;
 /// every lookup has to check all their filters, and there are so few of these tables that the extra bits take little
 /// memory.
 const STRICT_FROM: u64 = 24 << 20;
+/// After a run of incompressible blocks, the writer tries to compress only one block in this many. An attempt costs
+/// more than the rest of writing the block.
+const TRIED_EVERY: u64 = 8;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Writer {
@@ -27,6 +30,8 @@ pub struct Writer {
     len: u64,
     block_bytes: u32,
     compress: bool,
+    /// The number of blocks since the last one that was compressed.
+    plain_blocks: u64,
     block: BlockBuilder,
     index: BlockBuilder,
     hashes: Vec<u64>,
@@ -39,13 +44,14 @@ pub struct Writer {
 
 impl Writer {
     /// Starts writing a table to a new file. Each block is about `block_bytes` long. If `compress` is set, blocks are
-    /// compressed whenever that saves enough space.
+    /// compressed if that saves enough space.
     pub fn new(number: u64, block_bytes: u32, compress: bool) -> Writer {
         Writer {
             file: FileName::new(FileKind::Table, number),
             len: 0,
             block_bytes,
             compress,
+            plain_blocks: 0,
             block: BlockBuilder::default(),
             index: BlockBuilder::default(),
             hashes: Vec::new(),
@@ -81,7 +87,12 @@ impl Writer {
     fn finish_block(&mut self, disk: &mut dyn Disk) -> Result<(), DiskError> {
         assert!(!self.block.is_empty(), "a finished block must not be empty");
         self.block.finish(&mut self.part);
-        let handle = self.write(self.compress, disk)?;
+        let (len, is_tried) = (
+            self.part.len(),
+            self.plain_blocks < TRIED_EVERY || self.plain_blocks.is_multiple_of(TRIED_EVERY),
+        );
+        let handle = self.write(self.compress && is_tried, disk)?;
+        self.plain_blocks = if (handle.len as usize) < len { 0 } else { self.plain_blocks + 1 };
         self.part.clear();
         codec::encode_into(&handle, &mut self.part);
         self.index.push(self.block.last_key(), Some(&self.part));

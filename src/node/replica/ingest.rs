@@ -1,0 +1,207 @@
+//! [`Ingestion`]: collects the keys of a large transfer and writes them straight to tables, bypassing the log.
+//!
+//! A collected key is invisible, and absent from the Merkle trees, until its batch is durable. If the key is written in
+//! the meantime, the write hides the collected copy. A batch may also be dropped at any time. Both are harmless,
+//! because only the copy pass of a [transfer](crate::node::repair::transfer) ingests keys, and the comparison that
+//! follows fetches whatever is still missing.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::Slot;
+use crate::causal::siblings::{Siblings, SiblingsRef};
+use crate::disk::Disk;
+use crate::node::replica::fingerprint::fingerprint;
+use crate::node::replica::keyspace;
+use crate::repair::merkle::Forest;
+use crate::repair::refetch::Place;
+use crate::storage::{Batch, Engine};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Ingestion {
+    /// The batch that is being collected.
+    open: Option<Staged>,
+    /// The batch that the engine is writing.
+    sealed: Option<Staged>,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct Staged {
+    batch: Batch,
+    /// The Merkle trees of the keys that will become visible.
+    forest: Forest,
+    /// The engine keys that have been written since they were collected.
+    overtaken: BTreeSet<Bytes>,
+}
+
+impl Ingestion {
+    /// Returns whether any collected keys are not visible yet.
+    pub fn is_pending(&self) -> bool {
+        self.open.is_some() || self.sealed.is_some()
+    }
+
+    /// Returns the size of the batch that is being collected, in bytes.
+    pub fn collected(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.batch.bytes())
+    }
+
+    /// Collects a key, unless the engine or a batch already has an entry for it. Returns whether the key was collected.
+    pub fn add(
+        &mut self,
+        slot: Slot,
+        key: &[u8],
+        news: &Siblings,
+        engine: &mut Engine,
+        disk: &mut dyn Disk,
+    ) -> bool {
+        let mut bytes = Vec::with_capacity(key.len() + news.value_bytes() + 128);
+        keyspace::data_key(slot, key, &mut bytes);
+        let mut batches = self.open.iter().chain(&self.sealed);
+        if batches.any(|staged| staged.batch.get(&bytes).is_some()) || !engine.is_unwritten(&bytes, disk) {
+            return false;
+        }
+        let key_len = bytes.len();
+        keyspace::encode_value(news, &mut bytes);
+        let open = self.open.get_or_insert_default();
+        open.batch.put(&bytes[..key_len], Some(&bytes[key_len..]));
+        open.forest.update(slot, key, None, fingerprint(news));
+        true
+    }
+
+    /// Records a write or a delete, which hides any collected copy of the key.
+    pub fn note_write(&mut self, slot: Slot, key: &[u8]) {
+        for staged in self.open.iter_mut().chain(&mut self.sealed) {
+            let mut engine_key = Vec::new();
+            keyspace::data_key(slot, key, &mut engine_key);
+            if let Some(Ok(hidden)) = staged.batch.get(&engine_key).map(keyspace::decode_value::<SiblingsRef>)
+                && staged.overtaken.insert(Bytes::new(&engine_key))
+            {
+                staged.forest.update(slot, key, fingerprint(&hidden), None);
+            }
+        }
+    }
+
+    /// Hands the collected keys to the engine, unless it is busy. `gaps` lists the places at which more keys will
+    /// arrive. Returns the number of bytes that the engine has to rewrite if it has taken the batch.
+    pub fn seal(&mut self, gaps: impl Iterator<Item = Place>, engine: &mut Engine) -> Option<u64> {
+        let open = self.open.as_mut().filter(|_| !engine.is_rewriting())?;
+        // A compaction may since have dropped the delete that was hiding such a key.
+        open.overtaken.iter().for_each(|key| open.batch.put(key, None));
+        let rewritten = engine.ingest(&open.batch, gaps.map(|gap| keyspace::place(&gap).into()))?;
+        self.sealed = self.open.take();
+        Some(rewritten)
+    }
+
+    /// Drops the batch that is being collected.
+    pub fn discard(&mut self) {
+        self.open = None;
+    }
+
+    /// Adds a batch to `forest` if the engine's latest sync has made the batch visible. Returns the number of the
+    /// batch's keys that were overtaken.
+    pub fn note_sync(&mut self, engine: &Engine, forest: &mut Forest) -> Option<usize> {
+        let sealed = self.sealed.take_if(|_| !engine.is_ingesting())?;
+        forest.absorb(&sealed.forest);
+        Some(sealed.overtaken.len())
+    }
+
+    /// Drops a batch whose job has just failed.
+    pub fn note_job(&mut self, engine: &Engine) {
+        self.sealed.take_if(|_| !engine.is_ingesting());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::limits::SLOTS;
+    use crate::disk::DiskError;
+    use crate::node::replica::store::Store;
+    use crate::node::testing::{Bench, written};
+    use crate::ring::token::slot_of;
+    use crate::storage::{JobError, Operation};
+
+    fn stage(bench: &mut Bench, key: &str) -> bool {
+        let key = key.as_bytes();
+        bench.replica.store.stage(slot_of(key), key, &written("copied"), &mut bench.disk)
+    }
+
+    fn seal(bench: &mut Bench) -> u64 {
+        let Store { ingestion, engine, .. } = &mut bench.replica.store;
+        ingestion.seal(core::iter::empty(), engine).expect("the engine is idle")
+    }
+
+    fn run_job(bench: &mut Bench) {
+        let (id, job) = bench.replica.store.engine.poll_job().expect("a batch has been sealed");
+        let result = job.run(&mut bench.disk, u32::MAX);
+        bench.act(|replica, ctx| replica.job_done(id, result, ctx)).expect("the disk works");
+    }
+
+    fn remove(bench: &mut Bench, key: &str) {
+        bench.replica.store.remove(&key.into(), &mut bench.disk).expect("the disk has space");
+    }
+
+    /// Returns the keys from "a" to "h" that can be read, after checking that the trees describe exactly those keys.
+    fn visible(bench: &mut Bench) -> alloc::string::String {
+        let (store, disk) = (&mut bench.replica.store, &mut bench.disk);
+        let trees = store.forest.clone();
+        store.recount((Slot(0), Slot(SLOTS - 1)), usize::MAX, disk).expect("the data is readable");
+        assert_eq!(store.forest, trees);
+        ('a'..='h').filter(|&key| store.load(&[key as u8], disk).is_ok_and(|held| !held.is_empty())).collect()
+    }
+
+    #[test]
+    fn keys_become_visible_once_they_are_durable_unless_they_were_overtaken() {
+        let mut bench = Bench::new(1);
+        assert!(["a", "b", "c", "d"].iter().all(|key| stage(&mut bench, key)));
+        remove(&mut bench, "a");
+        seal(&mut bench);
+        remove(&mut bench, "b");
+        remove(&mut bench, "b");
+        run_job(&mut bench);
+        bench
+            .act(|replica, ctx| replica.merge(&"c".into(), &written("newer"), ctx).map(drop))
+            .expect("stored");
+        assert_eq!(visible(&mut bench), "c");
+        bench.sync();
+        assert_eq!(visible(&mut bench), "cd");
+        assert_eq!(bench.replica.store.load(b"c", &mut bench.disk), Ok(written("newer")));
+    }
+
+    #[test]
+    fn a_key_that_the_node_has_written_deleted_or_collected_is_left_to_a_merge() {
+        let mut bench = Bench::new(1);
+        bench.act(|replica, ctx| replica.merge(&"a".into(), &written("own"), ctx).map(drop)).expect("stored");
+        remove(&mut bench, "b");
+        assert_eq!(["a", "b", "c", "c"].map(|key| stage(&mut bench, key)), [false, false, true, false]);
+    }
+
+    #[test]
+    fn a_batch_rewrites_only_the_tables_that_its_keys_fall_into() {
+        let mut bench = Bench::new(1);
+        let mut keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
+        keys.sort_by_key(|key| slot_of(key.as_bytes()));
+        // The second batch surrounds the first one, and the third batch falls into the first one.
+        for (batch, is_rewriting) in [(&[2, 5][..], false), (&[0, 1, 6, 7], false), (&[3, 4], true)] {
+            assert!(batch.iter().all(|&index| stage(&mut bench, keys[index])));
+            assert_eq!(seal(&mut bench) > 0, is_rewriting);
+            run_job(&mut bench);
+            bench.sync();
+        }
+        assert_eq!(visible(&mut bench), "abcdefgh");
+    }
+
+    #[test]
+    fn a_failed_batch_leaves_no_trace_in_the_trees() {
+        let mut bench = Bench::new(1);
+        assert!(stage(&mut bench, "a"));
+        seal(&mut bench);
+        let (id, _) = bench.replica.store.engine.poll_job().expect("a batch has been sealed");
+        let operation = Operation::Append(crate::disk::FileName::new(crate::disk::FileKind::Table, 9));
+        let failure = Err(JobError::Write { operation, why: DiskError::Full });
+        bench.act(|replica, ctx| replica.job_done(id, failure, ctx)).expect("a full disk is not fatal");
+        assert!(!bench.replica.store.ingestion.is_pending());
+        assert_eq!(visible(&mut bench), "");
+    }
+}

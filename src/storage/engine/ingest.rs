@@ -1,0 +1,96 @@
+//! Ingestion: writes a batch of entries straight to the last level. An ordinary write reaches the disk at least three
+//! times (in the log, in level 0 and in a deeper level); an ingested entry reaches it once.
+//!
+//! The batch counts as older than everything else in the store, so any write or delete of the same key hides the
+//! batch's entry, whenever that write is made. The entries become visible, all at once, when they are durable.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::{Compaction, Engine, EngineStatus, Purpose, Work};
+use crate::base::bytes::Bytes;
+use crate::disk::Disk;
+use crate::storage::job::Job;
+use crate::storage::job::write::{Cut, IngestInput};
+use crate::storage::levels::LAST_LEVEL;
+use crate::storage::memtable::{Memtable, MemtableCursor};
+use crate::storage::table::filter;
+
+/// A table ends at a gap only if it has reached this fraction of the usual size. A smaller table is cheaper to rewrite
+/// than to keep.
+const SMALLEST_SHARE: u64 = 64;
+
+/// Entries for [`Engine::ingest`]. Clones share the entries.
+#[derive(Clone, Debug, Hash)]
+pub struct Batch {
+    entries: Arc<Memtable>,
+    bytes: u64,
+}
+
+impl Default for Batch {
+    fn default() -> Batch {
+        Batch { entries: Arc::new(Memtable::new(0)), bytes: 0 }
+    }
+}
+
+impl Batch {
+    /// Adds an entry, or withdraws it if `value` is `None`.
+    pub fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
+        self.bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
+        Arc::make_mut(&mut self.entries).insert(key, value);
+    }
+
+    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
+        self.entries.get(key, filter::hash(key)).flatten()
+    }
+
+    /// Returns the total size of the keys and values that have been added.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+}
+
+impl Engine {
+    /// Returns whether the store is known to hold neither a value nor a delete for `key`, in which case nothing hides
+    /// an ingested entry.
+    pub fn is_unwritten(&mut self, key: &[u8], disk: &mut dyn Disk) -> bool {
+        let found = self.lookup(key, disk, |_| ());
+        found.inspect_err(|error| self.note_damage([*error], disk)).is_ok_and(|found| found.is_none())
+    }
+
+    /// Starts a job that merges `batch` into the last level. `gaps` lists the keys at which later batches will begin;
+    /// the new tables end there, so that those batches need not rewrite them.
+    ///
+    /// Returns the size of the existing tables that the job rewrites, or `None` if the job cannot start now.
+    pub fn ingest(&mut self, batch: &Batch, gaps: impl Iterator<Item = Bytes>) -> Option<u64> {
+        if !matches!(self.status, EngineStatus::Open) || self.is_rewriting() || self.is_damaged() {
+            return None;
+        }
+        let least = self.config.table_bytes / SMALLEST_SHARE;
+        let mut cuts: Vec<Cut> = gaps.map(|before| Cut { before, least }).collect();
+        let (mut cursor, mut tables) = (MemtableCursor::new(batch.entries.clone()), Vec::new());
+        for table in self.levels.level(LAST_LEVEL) {
+            cursor.seek(&table.first);
+            if cursor.head().is_some_and(|(key, _)| *key <= *table.last) {
+                tables.push(table.clone());
+            } else {
+                // The tables of a level must not overlap.
+                cuts.push(Cut { before: table.first.clone(), least: 0 });
+            }
+        }
+        let rewritten: u64 = tables.iter().map(|table| table.size()).sum();
+        let numbers = self.take_files(self.outputs(batch.bytes + rewritten) + cuts.len() as u64);
+        let inputs = tables.iter().map(|table| table.number).collect();
+        let input = IngestInput { entries: batch.entries.clone(), tables, cuts };
+        let job = Some(Job::ingest(&self.config, input, numbers.clone()));
+        let (work, purpose) = (Work::Waiting, Purpose::Ingestion);
+        self.compaction = Some(Compaction { work, job, inputs, purpose, into: LAST_LEVEL, numbers });
+        Some(rewritten)
+    }
+
+    /// Returns whether an ingestion is in progress. One that ends during [`Engine::synced`] has succeeded; one that
+    /// ends during [`Engine::job_done`] has failed and left the store unchanged.
+    pub fn is_ingesting(&self) -> bool {
+        self.compaction.as_ref().is_some_and(|compaction| compaction.purpose == Purpose::Ingestion)
+    }
+}
