@@ -51,6 +51,7 @@ pub struct ClusterLoad {
     pub least: usize,
     /// Whether a member is down or data is moving. Both cause transient load.
     pub is_disturbed: bool,
+    /// Whether any member keeps hints. Hints do not prevent growth, because overload itself produces them.
     pub has_hints: bool,
     /// Whether an operator has recently changed the layout.
     pub is_paused: bool,
@@ -127,6 +128,7 @@ mod tests {
             (load(5, 39, 39), 4),
             (load(3, 0, 0), 3),
             (ClusterLoad { has_hints: true, ..load(5, 0, 0) }, 5),
+            (ClusterLoad { has_hints: true, ..load(5, 100, 0) }, 9),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 0) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 100, 90) }, 5),
             (ClusterLoad { is_disturbed: true, ..load(5, 0, 91) }, 8),

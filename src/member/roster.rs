@@ -30,7 +30,7 @@ pub struct Peer {
     /// Whether this node has gone too long without a new heartbeat from the member. Only watched members can be
     /// suspected.
     pub suspected: bool,
-    /// The member's build version, or `None` until this generation of the member has gossiped with this node.
+    /// The member's build version, or `None` unless this generation has gossiped over a connection that is still open.
     pub version: Option<u8>,
 }
 

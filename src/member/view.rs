@@ -303,9 +303,9 @@ impl ClusterView {
         self.members.get(node)?.version
     }
 
-    pub fn note_version(&mut self, node: NodeId, version: u8) {
+    pub fn note_version(&mut self, node: NodeId, version: Option<u8>) {
         if let Some(member) = self.members.get_mut(node) {
-            member.version = Some(version);
+            member.version = version;
         }
     }
 
@@ -426,6 +426,11 @@ impl ClusterView {
     pub fn expect(&mut self, members: impl Iterator<Item = NodeId>) {
         let unknown = |node: &NodeId| *node != self.me.card.node && self.members.index_of(*node).is_none();
         self.unheard = members.filter(unknown).collect();
+    }
+
+    /// Returns whether the layouts list a member whose description this node has not yet received.
+    pub fn has_unheard(&self) -> bool {
+        !self.unheard.is_empty()
     }
 
     /// Returns a random sample of the unknown members.

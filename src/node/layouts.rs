@@ -11,6 +11,7 @@ use crate::node::fact::Fact;
 use crate::node::input::Env;
 use crate::node::life;
 use crate::node::mechanisms::Mechanisms;
+use crate::node::replica::surplus::Surplus;
 use crate::node::timer::Timer;
 use crate::ring::history::History;
 
@@ -61,14 +62,15 @@ pub fn adopt(
 }
 
 /// Publishes whether this node has all its data. Also founds the cluster or retires the older layouts as soon as
-/// possible. Returns whether there is news for the other nodes.
+/// possible, and continues a hand-over. Returns whether there is news for the other nodes.
 pub fn look_after(
     shared: &mut Shared,
     cluster: &mut Cluster,
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<bool, DiskError> {
-    let is_whole = at.replica.is_whole(&shared.context(cluster.view(), cluster.placement(), env));
+    let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
+    let is_whole = at.replica.is_whole(ctx) && !at.repair.last_copy.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
     let standing = Standing {
         whole: if is_whole { cluster.layout() } else { before.whole },
@@ -88,6 +90,9 @@ pub fn look_after(
     }
     if cluster.placement().is_some_and(|placement| placement.history().is_changing()) {
         look_again(shared, env);
+    } else if cluster.surplus() == Some(Surplus::Unknown) {
+        // A dissolved cluster's data is invisible until it is handed over, so it must not wait for an exchange round.
+        remove_surplus(shared, cluster, at, env)?;
     }
     Ok(is_news)
 }

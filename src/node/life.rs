@@ -1,7 +1,7 @@
 //! The node lifecycle: how a node's identity, numbering and data change when the node learns that its disk is missing
 //! writes ([`identity`]).
 
-use crate::base::id::Generation;
+use crate::base::id::{Generation, NodeId};
 use crate::disk::DiskError;
 use crate::member::gossip::Gossip;
 use crate::node::cluster::Cluster;
@@ -50,6 +50,12 @@ pub fn on_own_frame(
         _ if from.generation.count > own.count => Err(Halt::Superseded),
         _ => Ok(()),
     }
+}
+
+/// Handles the end of a connection from `node`, whose process has probably exited.
+pub fn on_closed(node: NodeId, shared: &mut Shared, cluster: &mut Cluster, env: &mut Env) {
+    cluster.on_closed(node);
+    shared.context(cluster.view(), cluster.placement(), env).note_closed(node);
 }
 
 /// Handles gossip from a peer, which may know of another incarnation of this node or of writes that its disk lacks.

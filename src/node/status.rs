@@ -70,7 +70,7 @@ pub struct MemberStatus {
     /// The number of hints that the reporting node keeps for this member.
     pub hints: u64,
     /// The [version](wire::VERSION) of the node's build; `None` if the node has not gossiped with the reporting node
-    /// yet.
+    /// since it last connected.
     pub version: Option<u8>,
 }
 
@@ -183,6 +183,11 @@ impl Look<'_> {
     pub fn missing_majority(self) -> Vec<NodeId> {
         let (me, view) = (self.shared.identity.node, self.cluster.view());
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
+    }
+
+    /// Returns whether so many layouts are in force that no change can begin until the older ones are retired.
+    pub fn has_no_room(self) -> bool {
+        self.placement().is_some_and(|placement| !plan::has_room(placement.history(), self.cluster.view()))
     }
 
     /// Returns the responsive members whose descriptions in the layout are out of date.

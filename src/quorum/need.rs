@@ -18,11 +18,9 @@ use crate::base::few::Few;
 use crate::base::id::{NodeId, Zone};
 use crate::base::limits::PerReplica;
 use crate::quorum::tally::{Impossible, Level};
+use crate::ring::history::LIVE_MAX;
 
 pub use crate::base::limits::Mask;
-
-/// The maximum number of replica sets per key.
-const SETS_MAX: usize = 4;
 
 /// A request option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -58,7 +56,7 @@ pub struct Replicas {
     zones: PerReplica<Mask>,
     local: Mask,
     /// The replica sets, newest first. Each set needs a quorum. There is only one set unless the layout is changing.
-    sets: ArrayVec<Mask, SETS_MAX>,
+    sets: ArrayVec<Mask, LIVE_MAX>,
     /// N, the configured number of replicas. A cluster with fewer than N members has fewer replicas.
     n: u8,
 }

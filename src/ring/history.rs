@@ -12,9 +12,9 @@ use crate::ring::layout::{Layout, LayoutId, Member};
 
 /// The maximum number of layouts that can be in force at the same time.
 pub const LIVE_MAX: usize = 6;
-/// The maximum number of layouts in force when none has been forced. This limit is lower than [`LIVE_MAX`] to leave
-/// room for a forced layout and for the subsequent loss of another node.
-const UNFORCED_MAX: usize = LIVE_MAX - 2;
+/// The number of layouts in force beyond which only a change that abandons a node's data may add one. The layouts in
+/// force may be waiting for that very node, so such a change cannot wait for them to be retired.
+pub const ORDINARY_MAX: usize = 3;
 /// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
 
@@ -78,7 +78,7 @@ impl History {
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
         let eras = 2 + (by.0 % u64::from(ERA)) as u32;
         next.version = (self.newest().version / ERA + eras).checked_mul(ERA)?;
-        (self.0.len() < LIVE_MAX).then(|| History(self.0.iter().cloned().chain([next]).collect()))
+        (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
     /// Returns whether data is still moving because of a forced layout.
@@ -89,7 +89,13 @@ impl History {
 
     /// Returns how many more layouts the members can agree on before older ones must be retired.
     pub fn room(&self) -> usize {
-        if self.is_forced() { LIVE_MAX } else { UNFORCED_MAX }.saturating_sub(self.0.len())
+        LIVE_MAX.saturating_sub(self.0.len())
+    }
+
+    /// Returns whether the remaining room is reserved for changes that abandon a node's data. A forced layout may have
+    /// used up the ordinary share, so less is reserved after it.
+    pub fn is_crowded(&self) -> bool {
+        self.0.len() >= if self.is_forced() { LIVE_MAX - 1 } else { ORDINARY_MAX }
     }
 
     /// Returns whether to ignore the data that `node` holds under an older layout. A node that was forcibly removed may
@@ -171,7 +177,7 @@ mod tests {
         assert!(history(3..=8).is_valid() && !history(3..=9).is_valid());
         assert!(!History(Vec::new()).is_valid());
         assert!(!History([layout(3, 3), layout(3, 3)].into()).is_valid());
-        assert_eq!(history(1..=4).followed_by(layout(5, 3)), None);
+        assert_eq!(history(1..=6).followed_by(layout(7, 3)), None);
         assert_eq!(history(2..=2).followed_by(layout(3, 3)), Some(history(2..=3)));
     }
 

@@ -10,6 +10,7 @@
 //! - The [`vote_ledger`] checks that register replicas keep the promises that proposers rely on, and the [`chain`]
 //!   check verifies that no register forks.
 //! - The record of [`adoptions`] shows whether the nodes agree on each layout and stop using outdated ones.
+//!   A layout that declares a member lost also gives up the writes that only this member holds ([`abandoned`]).
 //! - The record of [`changes`] shows whether the data is in place when a layout change ends, and what it cost to move.
 //!   The [`footprint`] shows whether the nodes need ever more space.
 //! - The [`membership`] record shows how news of failures spreads and which nodes are wrongly declared down.
@@ -17,6 +18,7 @@
 //!   stored on the nodes. Each [`check`] uses these records to verify one promise. [`expect`] compares the run with the
 //!   scenario's expectations, and so does the [`cost`] of its layout changes.
 
+pub mod abandoned;
 pub mod adoptions;
 pub mod adversary;
 pub mod audit;
@@ -50,6 +52,7 @@ use crate::base::time::Instant;
 use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::token::slot_of;
+use crate::sim::judge::abandoned::Abandoned;
 use crate::sim::judge::adoptions::Adoptions;
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
@@ -90,6 +93,7 @@ pub struct Judge {
     vote_ledger: VoteLedger,
     chains: Chains,
     adoptions: Adoptions,
+    abandoned: Abandoned,
     changes: Changes,
     footprint: Footprint,
     /// The host whose sync will complete in the next event; `None` if there is no such host or its node is not running.
@@ -114,6 +118,7 @@ impl Judge {
             vote_ledger: VoteLedger::default(),
             chains: Chains::default(),
             adoptions: Adoptions::new(hosts),
+            abandoned: Abandoned::default(),
             changes: Changes::default(),
             footprint: Footprint::default(),
             syncing: None,
@@ -319,6 +324,9 @@ impl Judge {
         let Some(node) = &world.hosts()[host].node else { return };
         self.cost.adopted(world, node);
         let (placement, now) = (node.placement(), world.now());
+        if let Some(placement) = placement {
+            self.ghost.note_abandoned(self.abandoned.adopted(placement.layout(), world));
+        }
         let forces =
             world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. })).count();
         // A forced layout skips versions and abandons data.
@@ -400,6 +408,10 @@ impl Judge {
             self.chains.acknowledged(&operation.key, dot, value, now);
         }
         self.ghost.note_acknowledged(index, dot, durable, world.history());
+        if !operation.is_strong && world.scenario().changes_layout() {
+            let version = (operation.key.clone(), dot);
+            self.ghost.note_abandoned(self.abandoned.acknowledged(version, durable + hints, world));
+        }
         // If a disk was damaged while the write was in flight, the acknowledgement may have counted that disk, so the
         // judge subtracts such disks from the number of promised copies. A write can stay in flight beyond the timeout,
         // because a paused node relays acknowledgements late.

@@ -132,6 +132,8 @@ pub struct Engine {
     pending: VecDeque<PendingEdit>,
     compaction: Option<Compaction>,
     scrub: Option<Scrubbing>,
+    /// The file numbers of the tables that [`Engine::scrub_all`] has yet to scrub.
+    unscrubbed: Vec<u64>,
     /// The file number of the most recently scrubbed table.
     scrubbed: u64,
     /// The file number of the last table in which a scrub found a damaged filter. A compaction rewrites the table.
@@ -180,6 +182,7 @@ impl Engine {
             pending: VecDeque::new(),
             compaction: None,
             scrub: None,
+            unscrubbed: Vec::new(),
             scrubbed: 0,
             unfiltered: None,
             damaged,

@@ -270,3 +270,41 @@ fn with_manual_joins_a_changed_capacity_takes_effect_only_on_an_order() {
         assert_eq!((capacity(&table), table.nodes[&1].look().has_orders()), (Some(new), false));
     }
 }
+
+/// Node 5 is dead, so no change can end. Meanwhile, the machine at the address of node 4 loses its disk three times.
+#[test]
+fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost_identity() {
+    let mut table = Table::new(5);
+    let keys = table.fill(50, "v");
+    let dead = table.crash(5);
+    let start_empty = |table: &mut Table, at: u64, node: u64, config: Config| {
+        table.disks.insert(at, SimDisk::new());
+        table.boot(Config { node: Some(NodeId(node)), ..config }).expect("a new node starts");
+        table.advance(A_WHILE.saturating_mul(2));
+    };
+    for n in [4, 5] {
+        table.step(1, Input::Order(Orders { n: Some(n), ..Orders::default() }));
+        table.advance(A_WHILE);
+    }
+    let in_force = |table: &Table| table.nodes[&1].look().placement().map(|it| it.history().layouts().len());
+    table.old_builds.insert(3);
+    for successor in [14, 24, 34] {
+        let config = table.crash(4);
+        start_empty(&mut table, 4, successor, config);
+        if successor == 24 {
+            assert_eq!(in_force(&table), Some(4), "the previous version cannot handle a fifth layout");
+            assert!(table.nodes[&1].look().has_no_room());
+            table.old_builds.clear();
+            table.advance(A_WHILE);
+        }
+    }
+    start_empty(&mut table, 5, 15, dead);
+    assert_eq!((in_force(&table), table.nodes[&1].look().has_no_room()), (Some(6), true));
+
+    let config = table.crash(5);
+    // As long as node 15 seems to be up, it is entitled to replace node 5.
+    table.advance(A_WHILE);
+    start_empty(&mut table, 5, 5, config);
+    assert_eq!(table.members(1), Some(vec![1, 2, 3, 5, 34]), "{:?}", table.nodes[&1].look().status());
+    assert!(keys.iter().all(|key| table.get(5, key).0 == ["v"]));
+}

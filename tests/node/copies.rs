@@ -1,8 +1,10 @@
 //! Tests for disk copies taken while the node was running: the node's peers reveal that writes are missing.
 
+use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 
 use crate::table::Table;
@@ -85,4 +87,25 @@ fn the_previous_version_receives_no_testimony() {
         table.delivered.iter().any(|(_, to, message)| *to == node && matches!(message, Message::Attested(..)))
     };
     assert_eq!([1, 2, 3].map(is_told), [true, true, false]);
+}
+
+/// Node 3 may return with the previous build, so node 1 must assume nothing until node 3 gossips again.
+#[test]
+fn a_peer_that_has_closed_its_connection_receives_no_testimony_until_it_gossips() {
+    let mut table = Table::new(3);
+    table.put(1, "key", "value");
+    let told = |table: &mut Table| {
+        table.delivered.clear();
+        table.advance(Duration::from_secs(2));
+        let sent = table.delivered.iter().filter(|(from, to, _)| (*from, *to) == (1, 3));
+        let gossip =
+            sent.filter(|(.., message)| matches!(message, Message::Gossip(_) | Message::Attested(..)));
+        gossip.map(|(.., message)| matches!(message, Message::Attested(..))).max()
+    };
+    assert_eq!(told(&mut table), Some(true));
+    table.cut.insert((3, 1));
+    table.step(1, Input::PeerClosed { node: NodeId(3) });
+    assert_eq!(told(&mut table), Some(false));
+    table.heal();
+    assert_eq!(told(&mut table), Some(true));
 }

@@ -224,7 +224,7 @@ impl Cluster {
     pub fn on_gossip(&mut self, sender: Sender, gossip: &Gossip, rng: &mut Stream, env: &mut Env) {
         let from = sender.node;
         let changes = self.view.merge(from, gossip, env.now.mono);
-        self.view.note_version(from, sender.version);
+        self.view.note_version(from, Some(sender.version));
         self.note_changes(&changes, env.out);
         if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
             self.layout_heard = gossip.layout;
@@ -241,6 +241,12 @@ impl Cluster {
         {
             env.out.sends.push(Send { to: Target::Node(from), message });
         }
+    }
+
+    /// Forgets the version of a node that has closed its connection. The node may return with an older build, which
+    /// would close this node's connection on receiving a new kind of message.
+    pub fn on_closed(&mut self, node: NodeId) {
+        self.view.note_version(node, None);
     }
 
     /// Asks `from` for the layouts in force if its reported `layout` is the newest so far.

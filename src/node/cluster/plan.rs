@@ -123,6 +123,13 @@ pub fn changed(me: NodeId, layout: &Layout, view: &ClusterView) -> Vec<NodeId> {
         .collect()
 }
 
+/// Returns whether the members may put one more layout in force. Version 17 cannot count quorums under more than four.
+pub fn has_room(history: &History, view: &ClusterView) -> bool {
+    let is_old = |node| view.usable(node) && view.version(node) == Some(17);
+    history.room() > 0
+        && (history.layouts().len() < 4 || !view.members().iter().any(|(card, _)| is_old(card.node)))
+}
+
 /// Returns the layout that `me` should propose now, or `None` if no change is needed, the change has to wait, or
 /// another node is responsible for proposing it.
 pub fn next(
@@ -133,7 +140,7 @@ pub fn next(
     view: &ClusterView,
     is_silent: IsSilent,
 ) -> Option<Result<Layout, LayoutError>> {
-    let history = Some(placement.history()).filter(|history| history.room() > 0)?;
+    let history = Some(placement.history()).filter(|history| has_room(history, view))?;
     let current = placement.layout();
     let usable = |node| node == me || view.usable(node);
     let is_ready = |node| usable(node) && view.standing(node).whole == current.id();
@@ -142,9 +149,7 @@ pub fn next(
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
     let mut orders = ready(orders, placement, usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
-    // The last entry in the history is reserved for changes that abandon a node's data. Otherwise, a change could wait
-    // forever for a node that will never come back.
-    if lost.is_empty() && history.room() == 1 {
+    if lost.is_empty() && history.is_crowded() {
         (n, updates) = (current.n, false);
         orders.retain(|&node, order| !order.leaves() && is_ready(node) && takes_over(node, current, view));
     }
@@ -175,7 +180,9 @@ pub fn next(
         } else if is_ordered || is_automatic && standing.join != Join::Manual {
             match members.iter_mut().find(|member| member.node != me && has_address(member, card, &known)) {
                 Some(member) if only_replaces && usable(member.node) => {}
-                None if only_replaces || !is_ordered && standing.join == Join::Spare => {}
+                // The newcomer may be running at the address of a member that this node has not heard of yet.
+                None if only_replaces
+                    || !is_ordered && (standing.join == Join::Spare || view.has_unheard()) => {}
                 Some(member) => {
                     lost.push(member.node);
                     *member = in_seat_of(member, card);

@@ -8,6 +8,7 @@
 //! | the damage has cleared | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
 //! | the disk was lost or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
 //! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
+//! | the node is about to be the only replica | the layout | [`last_copy`]: verifies all tables |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
@@ -17,6 +18,7 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod last_copy;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
@@ -36,6 +38,7 @@ use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
+use crate::node::repair::last_copy::LastCopy;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
@@ -63,6 +66,7 @@ pub struct Repair {
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
     pub(in crate::node) table: TableRepair,
+    pub(in crate::node) last_copy: LastCopy,
     pub(in crate::node) rebuild: Rebuild,
     pub(in crate::node) surplus: SurplusRemoval,
     pub(in crate::node) sweep: Sweep,
@@ -80,6 +84,7 @@ impl Repair {
             agreement: Agreement::default(),
             recount: Recount::new(damage),
             table: TableRepair::default(),
+            last_copy: LastCopy::default(),
             rebuild: Rebuild::default(),
             surplus: SurplusRemoval::default(),
             sweep,

@@ -185,18 +185,25 @@ fn sources(slot: Slot, me: NodeId, placement: &Placement) -> impl Iterator<Item 
         .filter(move |&node| node != me && !placement.layout().is_lost(node))
 }
 
+fn parts(suspect: &Suspect) -> Vec<Part> {
+    suspect.ranges.iter().filter_map(|range| keyspace::part(&range.first, &range.last)).collect()
+}
+
+/// Returns whether each slot that the damage affects has another replica.
+pub fn has_sources(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool {
+    let parts = parts(suspect);
+    let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
+    slots.all(|slot| sources(slot, me, placement).next().is_some())
+}
+
 impl TableRepairTask {
     /// Starts repairing a table. Returns `None` if this node is the only replica of an affected slot, because no other
     /// node has the lost data.
     fn begin(suspect: Suspect, placement: &Placement, ctx: &Context) -> Option<TableRepairTask> {
         let me = ctx.me();
-        let ranges = suspect.ranges.iter();
-        let parts: Vec<Part> = ranges.filter_map(|range| keyspace::part(&range.first, &range.last)).collect();
-        let mut replicas = BTreeSet::new();
-        for slot in parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot)) {
-            sources(slot, me, placement).next()?;
-            replicas.extend(sources(slot, me, placement));
-        }
+        let parts = has_sources(&suspect, me, placement).then(|| parts(&suspect))?;
+        let slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
+        let replicas: BTreeSet<NodeId> = slots.flat_map(|slot| sources(slot, me, placement)).collect();
         let refetch = Refetch::new(parts.clone(), replicas, ctx.config.limits.refetch_memory);
         Some(TableRepairTask {
             suspect,

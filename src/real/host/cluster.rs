@@ -90,6 +90,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "hints": status.hints,
         "rebuilding": status.rebuilding,
         "pending": look.has_orders(),
+        "layouts_full": look.has_no_room(),
         "nodes_wanted": status.nodes_wanted,
         "hot_slots": status.hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),
         "scaling_paused_seconds": status.scaling_pause.as_millis() / 1000,

@@ -201,18 +201,12 @@ impl Owner {
 
     fn handle(&mut self, event: Event) -> Option<Ended> {
         match event {
-            Event::Peer { from, message } => {
-                self.links.note_version(from, &message);
-                self.step(Input::Peer { from, message })
-            }
+            Event::Peer { from, message } => self.step(Input::Peer { from, message }),
             Event::PeerConnected(node) => {
                 self.links.retry(node);
                 None
             }
-            Event::PeerClosed(node) => {
-                self.links.forget_version(node);
-                self.step(Input::PeerClosed { node })
-            }
+            Event::PeerClosed(node) => self.step(Input::PeerClosed { node }),
             Event::Client(batch) => self.begin(batch),
             Event::List { from, max, ticket } => self.list(from, max, ticket),
             Event::Synced { ticket, result, took } => {

@@ -49,8 +49,6 @@ pub struct Links {
     queue_max: usize,
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
-    /// The version of each peer that has sent gossip over a connection that is still open.
-    versions: BTreeMap<NodeId, u8>,
     links: BTreeMap<Address, Link>,
     /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
@@ -105,16 +103,7 @@ impl Links {
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, runtime: Handle) -> Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         let queue_max = QUEUED_MAX * frame_max(value_max as usize);
-        Links {
-            cluster,
-            trust,
-            queue_max,
-            runtime,
-            nodes,
-            versions: BTreeMap::new(),
-            links,
-            fresh: Vec::new(),
-        }
+        Links { cluster, trust, queue_max, runtime, nodes, links, fresh: Vec::new() }
     }
 
     /// Sets the address of `node`. Closes the link to its previous address unless another node uses that address.
@@ -139,28 +128,9 @@ impl Links {
         }
     }
 
-    /// Records the version of a peer that has sent `message`.
-    pub fn note_version(&mut self, from: Sender, message: &Message) {
-        if matches!(message, Message::Gossip(_) | Message::Attested(..)) {
-            self.versions.insert(from.node, from.version);
-        }
-    }
-
-    /// Records that `node` has closed its connection. It may return with an older build, which would close this node's
-    /// connection on receiving a new kind of message.
-    pub fn forget_version(&mut self, node: NodeId) {
-        self.versions.remove(&node);
-    }
-
     /// Queues `message` and returns true, or drops it and returns false. Each call needs the current `sender`, because
     /// a running node's generation can change, and peers reject frames from an old generation.
     pub fn send(&mut self, sender: Sender, to: &Target, message: &Message) -> bool {
-        if let (Some(since), Target::Node(node)) = (message.since(), to)
-            && self.versions.get(node).is_none_or(|&version| version < since)
-        {
-            let Message::Attested(gossip, _) = message else { return false };
-            return self.send(sender, to, &Message::Gossip(gossip.clone()));
-        }
         let address = match to {
             Target::Address(address) => address,
             Target::Node(node) => match self.nodes.get(node) {

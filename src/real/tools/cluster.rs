@@ -161,7 +161,7 @@ fn status(reply: &Value) -> String {
         let _infallible = writeln!(out, "pending: {PENDING}");
     }
     if reply["changing"] == true {
-        out += &change(members);
+        out += &change(members, reply["layouts_full"] == true);
     }
     if let Some(missing) = spaced(&reply["missing_majority"]) {
         let _infallible = writeln!(
@@ -214,14 +214,21 @@ fn doubts(members: &[Value]) -> String {
     silent.into_iter().chain(accused).collect()
 }
 
-/// Describes the change in progress and the nodes that may be blocking it.
-fn change(members: &[Value]) -> String {
+/// Describes the change in progress and the nodes that may be blocking it. If the layouts in force leave no room for
+/// another (`is_full`), the members can neither remove a node nor abort the change.
+fn change(members: &[Value], is_full: bool) -> String {
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
     let mut out = format!("changing: data is moving to {}\n", names.join(", "));
     for member in members.iter().filter(|member| member["state"] != "up") {
         let node = text(&member["node"]);
         out += &match () {
+            () if is_full => format!(
+                "{node} is unresponsive and cannot be removed until this change ends: restart it. If its disk is \
+                 lost, stop any other node at {}, wait until that node is no longer listed here, and start it \
+                 with an empty data directory and the setting\n    node = \"{node}\"\n",
+                text(&member["address"])
+            ),
             () if member["awaited"] == true => format!(
                 "waiting for data from {node}, which has left but is unresponsive: restart it, or abandon its \
                  data with\n    kvnode cluster remove {node} --force\n"
@@ -235,7 +242,7 @@ fn change(members: &[Value]) -> String {
             }
         };
     }
-    out + "`kvnode cluster abort` restores the previous membership\n"
+    out + if is_full { "" } else { "`kvnode cluster abort` restores the previous membership\n" }
 }
 
 fn plan(reply: &Value) -> String {
@@ -280,6 +287,18 @@ fn plan(reply: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_status_suggests_no_further_change_if_there_is_no_room_for_one() {
+        let advice = |is_full: bool| {
+            let dead = serde_json::json!({ "node": "n5", "state": "down", "moving": true });
+            let reply = serde_json::json!({
+                "layout": 6, "changing": true, "layouts_full": is_full, "members": [dead],
+            });
+            ["cluster remove n5", "cluster abort", "node = \"n5\""].map(|part| status(&reply).contains(part))
+        };
+        assert_eq!([advice(false), advice(true)], [[true, true, false], [false, false, true]]);
+    }
 
     #[test]
     fn the_status_mentions_hot_slots_a_pause_and_an_overdue_sweep_only_if_there_are_any() {

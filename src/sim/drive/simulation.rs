@@ -114,3 +114,39 @@ impl Simulation {
         state_hash(self)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::{Duration, Instant};
+    use crate::sim::judge::check::{self, durable};
+    use crate::sim::judge::probe::probe;
+    use crate::sim::world::operation::Operation;
+    use std::vec::Vec;
+
+    #[test]
+    fn only_the_writes_that_never_left_a_removed_member_may_be_lost() {
+        let text = include_str!("../../../scenarios/removed-while-away.toml");
+        let scenario = Arc::new(Scenario::read(text, "away").expect("a valid scenario"));
+        let at = |millis| Instant::ZERO + Duration::from_millis(millis);
+        let mut simulation = Simulation::new(scenario.clone(), 42);
+        while simulation.world.now() < at(9_000) {
+            simulation.step().expect("an event should be pending");
+        }
+        let (history, ghost) = (simulation.world.history(), simulation.judge.ghost());
+        let is_alone = |write: &Operation| write.node == 4 && write.start > at(1_490);
+        let given_up: Vec<&Operation> = history.iter().filter(|write| ghost.is_abandoned(write)).collect();
+        assert!(given_up.iter().all(|write| is_alone(write)));
+        assert!(given_up.iter().any(|write| write.start < at(2_500)), "a write before the removal");
+        assert!(given_up.iter().any(|write| write.start > at(4_000)), "a write after the removal");
+
+        let mut found = probe(&simulation.world);
+        assert!(check::of_world(&scenario, history, &found, &[], ghost).iter().all(|check| check.ok));
+        // The members lose everything, including what n4 acknowledged on its own before the partition.
+        found.keys.clear();
+        let early =
+            history.iter().filter(|write| write.node == 4 && write.dot().is_some() && !is_alone(write));
+        let early: Vec<Operation> = early.take(1).cloned().collect();
+        assert!(!durable::check(scenario.nodes[0].cluster, &early, &found, ghost).ok);
+    }
+}

@@ -110,7 +110,8 @@ pub fn safety(
     let counts =
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
-    let history = before_forgetting(history, ghost);
+    let history = ghost.without_abandoned(history);
+    let history = before_forgetting(&history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
     checks.extend(results::check(&ghost.without_lost(&history), quorums, periods, counts));
     checks.push(registers);

@@ -75,6 +75,8 @@ pub struct Ghost {
     /// The periods during which a node was not running: its host, the time it stopped, and the time it restarted.
     outages: Vec<(usize, Instant, Option<Instant>)>,
     predicted: BTreeSet<Version>,
+    /// The versions that the cluster has [given up](super::abandoned) along with a member.
+    abandoned: BTreeSet<Version>,
     /// The keys for which the replicas have forgotten a version that a quorum could have returned, each with the time
     /// of the first such loss.
     forgotten: BTreeMap<Bytes, Instant>,
@@ -94,6 +96,23 @@ impl Ghost {
         for key in lost.forgotten {
             self.forgotten.entry(key).or_insert(harm.at);
         }
+    }
+
+    pub fn note_abandoned(&mut self, versions: Vec<Version>) {
+        self.abandoned.extend(versions);
+    }
+
+    /// Returns the history, with the outcome changed to unknown for each write that the cluster has given up. Such a
+    /// write may still arrive as a hint.
+    pub fn without_abandoned<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
+        if self.abandoned.is_empty() {
+            return Cow::Borrowed(history);
+        }
+        with_unknown(history, |write| self.is_abandoned(write))
+    }
+
+    pub fn is_abandoned(&self, write: &Operation) -> bool {
+        write.dot().is_some_and(|dot| self.abandoned.contains(&(write.key.clone(), dot)))
     }
 
     /// Records that the latest harm replaced a disk with an old copy, and that other replicas have the lost data.
@@ -228,13 +247,15 @@ impl Ghost {
         self.harms.is_empty()
     }
 
-    /// Returns whether the loss of `write` was expected: either a fault destroyed its last copy, or faults during the
-    /// write damaged at least as many disks as there were acknowledging nodes.
+    /// Returns whether the loss of `write` was expected: a fault destroyed its last copy, the cluster gave it up, or
+    /// faults during the write damaged at least as many disks as there were acknowledging nodes.
     pub fn predicted(&self, write: &Operation) -> bool {
         let End::Written { dot, acks, .. } = write.result else { return false };
         let on_its_way = |harm: &&Harm| harm.at >= write.start && write.end.is_none_or(|end| harm.at <= end);
         let disks: BTreeSet<usize> = self.harms.iter().filter(on_its_way).map(|harm| harm.node).collect();
-        self.predicted.contains(&(write.key.clone(), dot)) || disks.len() >= usize::from(acks.max(1))
+        self.predicted.contains(&(write.key.clone(), dot))
+            || self.is_abandoned(write)
+            || disks.len() >= usize::from(acks.max(1))
     }
 
     /// Returns the history, with the outcome changed to unknown for each write whose loss was expected. This is
@@ -242,13 +263,9 @@ impl Ghost {
     /// no node holds the lost version.
     pub fn without_lost<'a>(&self, history: &'a [Operation]) -> Cow<'a, [Operation]> {
         if self.is_quiet() {
-            return Cow::Borrowed(history);
+            return self.without_abandoned(history);
         }
-        let mut kept = history.to_vec();
-        for write in kept.iter_mut().filter(|operation| self.predicted(operation)) {
-            write.result = End::Unknown;
-        }
-        Cow::Owned(kept)
+        with_unknown(history, |write| self.predicted(write))
     }
 
     /// Returns the losses that a cluster-wide power failure would cause. If `instead` is given, it holds a host index
@@ -324,6 +341,13 @@ impl Ghost {
         }
         told
     }
+}
+
+/// Returns the history, with the outcome changed to unknown for each lost write.
+fn with_unknown(history: &[Operation], is_lost: impl Fn(&Operation) -> bool) -> Cow<'_, [Operation]> {
+    let mut kept = history.to_vec();
+    kept.iter_mut().filter(|write| is_lost(write)).for_each(|write| write.result = End::Unknown);
+    Cow::Owned(kept)
 }
 
 /// Returns whether a node whose disk has reverted to the clock `held` could cause all replicas to discard the write

@@ -6,6 +6,7 @@
 
 use crate::base::id::NodeId;
 use crate::member::gossip::Join;
+use crate::ring::history::{LIVE_MAX, ORDINARY_MAX};
 use crate::ring::layout::Layout;
 use crate::sim::judge::ghost::Ghost;
 use crate::sim::world::World;
@@ -35,10 +36,10 @@ pub fn after(world: &World, ghost: &Ghost, harmed: usize, is_replaced: bool) -> 
         return Majority::Lost;
     }
     // Each takeover needs room for one more layout, and so does a change that the members may be deciding on right now.
+    // Ordinary changes may use up their share first. Without room, an operator would have to restore an identity.
     let is_pending = |node: &NodeId| world.is_replaced(*node) && !placement.layout().is_lost(*node);
-    if is_replaced
-        && placement.history().nodes().into_iter().filter(is_pending).count() + 2 > placement.history().room()
-    {
+    let room = placement.history().room().min(LIVE_MAX - ORDINARY_MAX);
+    if is_replaced && placement.history().nodes().into_iter().filter(is_pending).count() + 2 > room {
         return Majority::Lost;
     }
     let votes = |node: &NodeId| {

@@ -66,6 +66,8 @@ pub struct Remains {
 impl Remains {
     /// Opens the store on `disk`. Returns `None` if the disk contains no store that can be opened.
     fn open(config: storage::Config, mut disk: SimDisk) -> Option<Remains> {
+        // Recovery writes tables, and the judge must be able to read even a full disk.
+        disk.set_capacity(None);
         let store = Store::look(config, &mut disk).ok()?;
         Some(Remains { store, disk })
     }

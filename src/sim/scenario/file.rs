@@ -119,6 +119,7 @@ pub(super) struct Reordering {
 pub(super) struct Disk {
     pub sync: Option<Spans>,
     pub slow: Option<As<Ppm>>,
+    pub bytes: Option<Spanned<u64>>,
 }
 
 #[derive(Default, Deserialize, JsonSchema)]

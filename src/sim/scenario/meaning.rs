@@ -235,7 +235,8 @@ fn step(spanned: &Spanned<As<Duration>>) -> Checked<Duration> {
 fn disk(disk: &file::Disk) -> Checked<DiskPlan> {
     let default = (Duration::from_micros(100), Duration::from_micros(400));
     let (sync_min, sync_max) = between("sync", &disk.sync, default)?;
-    Ok(DiskPlan { sync_min, sync_max, slow: disk.slow.map_or(Ppm(5_000), |slow| slow.0) })
+    let bytes = disk.bytes.is_some().then(|| within("bytes", &disk.bytes, 0, 1, 1 << 40)).transpose()?;
+    Ok(DiskPlan { sync_min, sync_max, slow: disk.slow.map_or(Ppm(5_000), |slow| slow.0), bytes })
 }
 
 fn clocks(clocks: &file::Clocks) -> Checked<ClockPlan> {

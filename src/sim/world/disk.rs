@@ -152,6 +152,11 @@ impl SimDisk {
         self.names.values().map(|inode| self.inodes[inode].content.len()).sum()
     }
 
+    /// Returns the percentage of the capacity that is in use, or zero if there is no limit.
+    pub fn fill(&self) -> u8 {
+        self.capacity.map_or(0, |capacity| (100 * self.used() / capacity.max(1)).min(100) as u8)
+    }
+
     /// Injects an error into the next `times` reads that cover byte `offset` of `file`, or into all such reads if
     /// `times` is `None`. Each call overrides the previous one.
     pub fn fail_reads(&mut self, file: FileName, offset: u64, times: Option<u32>) {
@@ -177,12 +182,11 @@ impl SimDisk {
     }
 
     /// Returns how many of the `wanted` bytes fit on the disk.
-    fn room(&mut self, wanted: usize) -> usize {
+    fn room(&mut self, mut wanted: usize) -> usize {
         if !self.faulty.is_empty() {
             let mut faulty = std::mem::take(&mut self.faulty);
-            let room = faulty.room(|| self.used(), wanted);
+            wanted = faulty.room(|| self.used(), wanted);
             self.faulty = faulty;
-            return room;
         }
         let Some(capacity) = self.capacity else { return wanted };
         let free = capacity.saturating_sub(self.used());

@@ -48,13 +48,15 @@ pub fn host_of(node: NodeId) -> Option<usize> {
     Some((node.0.checked_sub(1)? % u64::from(HOSTS_MAX)) as usize)
 }
 
-/// The sync latency of the disks in a scenario.
+/// The size and the sync latency of the disks in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DiskPlan {
     pub sync_min: Duration,
     pub sync_max: Duration,
     /// The probability that a sync takes 20 times as long as usual.
     pub slow: Ppm,
+    /// The size of each disk, or `None` if it is unlimited.
+    pub bytes: Option<u64>,
 }
 
 /// A sync in progress, together with the node or job that requested it.
@@ -265,6 +267,7 @@ impl Host {
     pub fn open(&mut self, now: Instant, out: &mut Outbox) -> Result<(), OpenError> {
         assert!(self.node.is_none(), "only a stopped node can be started");
         self.boot += 1;
+        self.disk.set_capacity(self.plan.bytes);
         self.hurt = !self.disk.met().is_empty();
         let seed = self.boots.at(u64::from(self.boot));
         let mut env =
@@ -281,9 +284,10 @@ impl Host {
         debug_assert!(self.busy_until <= now, "the processor should be idle before a step");
         let Some(node) = &mut self.node else { return };
         self.impairments.met().extend(self.clock.faults());
+        let fill = self.disk.fill();
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
-        env.usage.worked = self.worked;
+        (env.usage.worked, env.usage.fill) = (self.worked, fill);
         self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
         env.is_followed = self.batched > 0;
         self.sender = Some(node.step(input, &mut env));

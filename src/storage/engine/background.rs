@@ -181,6 +181,7 @@ impl Engine {
     }
 
     fn poll_scrub(&mut self) -> Option<(JobId, Job)> {
+        self.continue_scrubbing();
         let id = JobId(self.next_job + 1);
         let scrub = self.scrub.as_mut().filter(|scrub| scrub.work == Work::Waiting)?;
         scrub.work = Work::Running(id);

@@ -239,6 +239,25 @@ impl Engine {
             self.scrub = next.map(|table| Scrubbing { table, work: Work::Waiting });
         }
     }
+
+    /// Schedules scrubs of all current tables, one after the other.
+    pub fn scrub_all(&mut self) {
+        self.unscrubbed = self.levels.tables().map(|table| table.number).collect();
+    }
+
+    /// Returns whether a scrub is scheduled or in progress.
+    pub fn is_scrubbing(&self) -> bool {
+        self.scrub.is_some() || !self.unscrubbed.is_empty()
+    }
+
+    /// Takes the next table for [`Engine::scrub_all`]. If a table is gone, a compaction has read all its blocks.
+    pub(super) fn continue_scrubbing(&mut self) {
+        while self.scrub.is_none()
+            && let Some(number) = self.unscrubbed.pop()
+        {
+            self.scrub = self.levels.find(number).map(|(_, table)| Scrubbing { table, work: Work::Waiting });
+        }
+    }
 }
 
 /// Adds a delete marker to `deletes` for each key in `merge` that lies within `range`.

@@ -15,7 +15,8 @@
 //! without a context excuses the loss of more versions than it could have replaced.
 //!
 //! If a fault destroys the last copy of a write, the [`ghost`](crate::sim::judge::ghost) predicts the loss. Such a loss
-//! is counted but not reported as a finding.
+//! is counted but not reported as a finding. The same applies to a write that the cluster has
+//! [given up](crate::sim::judge::abandoned) along with a member.
 //!
 //! Sweeps remove tombstones, so a tombstone may be absent if the floor of the replicas' clocks is above the delete's
 //! series. If a sweep removes a tombstone too early, the [`visibility`](super::visibility) check detects any deleted

@@ -1,0 +1,97 @@
+//! [`Abandoned`]: the acknowledged writes that a cluster gives up when it declares a member lost.
+//!
+//! A member that is removed while it is away keeps its data, but the cluster never merges it. The judge accepts the
+//! loss of a write only if the disks of such members hold as many copies as the acknowledgement counted, and no other
+//! disk holds one. In practice, the write was acknowledged at W = 1, either just before the removal or by a member that
+//! had not yet learned of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::vec::Vec;
+
+use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
+use crate::causal::clock::Clock;
+use crate::causal::dot::Dot;
+use crate::ring::layout::{Layout, LayoutId};
+use crate::sim::judge::ghost::Version;
+use crate::sim::judge::remains::{self, Remains};
+use crate::sim::judge::stable::disk_of;
+use crate::sim::world::World;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Abandoned {
+    /// The layouts that any node has adopted.
+    layouts: BTreeSet<LayoutId>,
+    /// The nodes that have been declared lost and not admitted again.
+    nodes: BTreeSet<NodeId>,
+    /// The acknowledged writes, each with the number of copies that its acknowledgement counted.
+    writes: Vec<(Version, u8)>,
+}
+
+impl Abandoned {
+    /// Records that a node has adopted `layout`. Returns the versions that the cluster thereby gives up.
+    pub fn adopted(&mut self, layout: &Layout, world: &World) -> Vec<Version> {
+        if !self.layouts.insert(layout.id()) {
+            return Vec::new();
+        }
+        self.nodes.retain(|&node| layout.member(node).is_none());
+        let before = self.nodes.len();
+        self.nodes.extend(layout.lost());
+        if self.nodes.len() > before { self.given_up(&self.writes, world) } else { Vec::new() }
+    }
+
+    /// Records an acknowledgement. Returns the version if the cluster has already given up all its copies.
+    pub fn acknowledged(&mut self, version: Version, copies: u8, world: &World) -> Vec<Version> {
+        let is_late = self.nodes.contains(&version.1.actor.node);
+        self.writes.push((version, copies.max(1)));
+        if is_late { self.given_up(&self.writes[self.writes.len() - 1..], world) } else { Vec::new() }
+    }
+
+    fn given_up(&self, writes: &[(Version, u8)], world: &World) -> Vec<Version> {
+        let hosts = world.hosts();
+        let (gone, others): (Vec<usize>, Vec<usize>) =
+            (0..hosts.len()).partition(|&host| self.nodes.contains(&hosts[host].id()));
+        let mut opened = BTreeMap::new();
+        let mut holds = |host: usize, version: &Version| {
+            let open = || Holdings::of(host, gone.contains(&host), world);
+            opened.entry(host).or_insert_with(open).as_mut().is_some_and(|disk| disk.has(version))
+        };
+        let lost = writes.iter().filter(|(version, copies)| {
+            gone.len() >= usize::from(*copies)
+                && gone.iter().filter(|&&host| holds(host, version)).count() >= usize::from(*copies)
+                && !others.iter().any(|&host| holds(host, version))
+        });
+        lost.map(|(version, _)| version.clone()).collect()
+    }
+}
+
+/// The data and the hints on a disk.
+struct Holdings {
+    store: Remains,
+    hints: BTreeMap<Bytes, Vec<Clock>>,
+}
+
+impl Holdings {
+    /// A member's copy protects a write only if it would survive a power failure. A lost node may have acknowledged a
+    /// write before syncing it.
+    fn of(host: usize, is_lost: bool, world: &World) -> Option<Holdings> {
+        let host = &world.hosts()[disk_of(host, world.hosts())];
+        let mut store = match is_lost {
+            true => remains::after_kill(host, host.disk.clone()),
+            false => remains::after_power_loss(host),
+        }?;
+        let mut hints: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
+        store.hints().into_iter().for_each(|(_, key, clock)| hints.entry(key).or_default().push(clock));
+        Some(Holdings { store, hints })
+    }
+
+    fn has(&mut self, (key, dot): &Version) -> bool {
+        self.store.load(key).is_some_and(|held| held.holds(*dot) || has_seen(held.clock(), *dot))
+            || self.hints.get(key).is_some_and(|hints| hints.iter().any(|clock| has_seen(clock, *dot)))
+    }
+}
+
+/// A clock's floor also covers writes that its node has never received.
+fn has_seen(clock: &Clock, dot: Dot) -> bool {
+    clock.covers(dot) && dot.series() >= clock.floor()
+}
