@@ -63,6 +63,14 @@ impl Arrivals {
         Arrival::New
     }
 
+    /// Evicts the writes of every peer for which `is_gone` returns true. Their duplicates are still ignored.
+    pub fn evict(&mut self, is_gone: impl Fn(NodeId) -> bool) {
+        let gone = self.0.iter_mut().filter(|(node, _)| is_gone(**node));
+        for received in gone.flat_map(|(_, generations)| generations.values_mut()) {
+            received.forgotten = keep_last(&mut received.latest, 0).or(received.forgotten);
+        }
+    }
+
     /// Returns whether the outcome of any forwarded write is still unknown.
     pub fn has_open(&self) -> bool {
         self.0
@@ -129,6 +137,19 @@ mod tests {
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Known, "no outcome should be known");
         arrivals.answered(NodeId(1), OpId(9), &outcome);
         assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 1), Arrival::Answered(outcome));
+    }
+
+    #[test]
+    fn a_peer_that_is_gone_loses_its_outcomes_but_cannot_repeat_a_write() {
+        let (mut arrivals, outcome) = (Arrivals::default(), Outcome::Rejected(Rejection::Stopping));
+        for node in [1, 2] {
+            arrivals.insert(sender(node, 1), OpId(9), 4);
+            arrivals.answered(NodeId(node), OpId(9), &outcome);
+        }
+        arrivals.evict(|node| node == NodeId(1));
+        assert_eq!(arrivals.insert(sender(1, 1), OpId(9), 4), Arrival::Known);
+        assert_eq!(arrivals.insert(sender(1, 1), OpId(10), 4), Arrival::New);
+        assert_eq!(arrivals.insert(sender(2, 1), OpId(9), 4), Arrival::Answered(outcome));
     }
 
     proptest! {

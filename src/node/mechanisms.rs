@@ -213,6 +213,7 @@ impl Mechanisms {
         if ctx.placement.is_some_and(|placement| placement.slots_to_fetch(ctx.me()) > 0) {
             replica.numbering.gain();
         }
+        ctx.arrivals.evict(|node| before.member(node).is_none() && !ctx.view.usable(node));
         coordinator.relocate(replica, ctx);
         repair.rebuild.round(replica, ctx);
     }

@@ -65,7 +65,8 @@ impl ChangeCost {
 }
 
 /// Returns the number of bytes that a node feeds to a hasher. All nodes share the simulator's heap, so the allocator
-/// cannot tell how much memory one of them uses. This size omits spare capacity and derived tables.
+/// cannot tell how much memory one of them uses. This size omits spare capacity, derived tables and the entries
+/// of hash maps, such as the blocks in the cache.
 pub fn state_bytes(node: &Core) -> u64 {
     let mut size = Size(0);
     node.hash(&mut size);
