@@ -3,12 +3,13 @@
 use kvsim::base::bytes::Bytes;
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
+use kvsim::causal::types::view::{Leaf, View};
 use kvsim::disk::{Disk, FileKind};
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, edit, get, put_with};
+use crate::table::{Table, at, edit, get, put_with, strict};
 
 const EVERY: Duration = Duration::from_secs(5);
 
@@ -18,7 +19,10 @@ fn table() -> Table {
 }
 
 fn delete(table: &mut Table, node: u64, key: &str) {
-    let (_, context) = table.get(node, key);
+    let Some(Outcome::Found { context, .. } | Outcome::Typed { context, .. }) = table.request(node, get(key))
+    else {
+        panic!("{key} is not readable");
+    };
     let command = Command::Delete { context: Some(context) };
     let request = Request { key: Bytes::from(key), command, options: Options::default(), id: None };
     assert!(matches!(table.request(node, request), Some(Outcome::Written { .. })));
@@ -64,6 +68,53 @@ fn a_counter_that_rests_between_sweeps_keeps_one_part_per_replica() {
     }
     let counter = table.peek(1, "counter");
     assert!(counter.clock().floor() > 8 && counter.parts().len() <= 3, "{counter:?}");
+}
+
+/// The increment is concurrent with the delete, so its part still includes the deleted count. Its coordinator loses it
+/// in a crash, and it survives only in a hint that is too recent to hold up the sweep.
+#[test]
+fn a_deleted_count_does_not_return_with_a_hint_for_a_concurrent_increment() {
+    let mut table = Table::with(4, |config| (config.sweep_every, config.hint_age_max) = (EVERY, EVERY));
+    let (replicas, others) = table.replicas("counter");
+    let (a, b, c, keeper) = (replicas[0], replicas[1], replicas[2], others[0]);
+    let count = |by| edit("counter", None, Update::Count(by));
+    let delete = Request { command: Command::Delete { context: None }, ..get("counter") };
+    table.request(a, count(5));
+    table.cut.extend([(a, b), (b, a), (a, c), (c, a)]);
+    assert!(matches!(table.request(b, strict(delete)), Some(Outcome::Written { .. })));
+    // The hint for the delete expires, and the sweep proceeds until it has to compare `a` with the other replicas.
+    table.advance(Duration::from_secs(60));
+
+    table.slow_disks.insert(a);
+    table.cut.extend([(keeper, b), (keeper, c)]);
+    table.ask(a, count(1));
+    table.advance(Duration::from_millis(300));
+    let config = table.crash(a);
+    table.slow_disks.clear();
+    table.cut.retain(|&(from, _)| from == keeper);
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(60));
+    assert!(table.count(Fact::SweepEnded) > 0);
+    assert!(table.peek(a, "counter").is_deleted());
+
+    table.heal();
+    table.advance(Duration::from_secs(30));
+    let found = table.request(a, get("counter"));
+    assert!(matches!(found, Some(Outcome::Typed { view: View::Leaf(Leaf::Counter(1)), .. })), "{found:?}");
+}
+
+/// The record of a deleted counter is larger than the counter was.
+#[test]
+fn a_key_that_is_full_of_counters_can_be_deleted_and_swept() {
+    let mut table = table();
+    let mut count = |field: usize| {
+        let outcome = table.request(1, edit("map", Some(&format!("{field:01000}")), Update::Count(1)));
+        matches!(outcome, Some(Outcome::Written { .. }))
+    };
+    assert!(count(0) && !(1..300).all(count));
+    delete(&mut table, 1, "map");
+    table.advance(Duration::from_secs(60));
+    assert!(storing(&mut table, "map").is_empty());
 }
 
 /// A node must preserve its floor, because it cannot restore the floor from another replica.

@@ -17,6 +17,10 @@
 //! Once all nodes have completed the last stage, each node removes the tombstones from the older series. No node leads
 //! the sweep. A restarted node starts over from the first stage, and a lost message only delays the sweep.
 //!
+//! A deleted counter waits for a second sweep. An increment that was concurrent with the delete still includes the
+//! deleted count, which only the tombstone cancels. Such an increment can belong to the new series, and if its
+//! coordinator has lost it, it may survive only in a hint that the first sweep did not wait for.
+//!
 //! The floor also replaces the entries of old actors in a key's clock. A write applies the floor at no extra cost, but
 //! a key may never be written again. Keys with [long](crate::causal::clock::Clock::is_long) clocks therefore share the
 //! tombstones' index, and the sweep rewrites them. Short clocks are left alone: nearly every key that has been
@@ -32,6 +36,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
 use crate::base::limits::BATCH_BYTES;
 use crate::base::time::{Duration, Instant, WallTime};
+use crate::causal::types::part::TypedPart;
 use crate::member::gossip::SweepProgress;
 use crate::member::view::ClusterView;
 use crate::node::context::Context;
@@ -60,6 +65,11 @@ pub struct Sweep {
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
+    /// The series below which this node also removes the tombstones of counters.
+    removes_counters: u32,
+    /// The next value of `removes_counters`, and this node's series when the sweep for that value ended. Every node
+    /// delivers its hints again before it completes the sweep of a later series.
+    first_sweep: Option<(u32, u32)>,
     /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
     /// The last time at which a sweep completed or none was in progress.
@@ -100,6 +110,8 @@ impl Sweep {
             comparison: None,
             recorded: None,
             removes: 0,
+            removes_counters: 0,
+            first_sweep: None,
             next: None,
             waits_since: now,
             wait: SweepWait::default(),
@@ -170,6 +182,10 @@ impl Sweep {
         if least.known > self.removes {
             (self.removes, self.next) = (least.known, Some(Vec::new()));
             self.waits_since = ctx.now.mono;
+            if let Some((swept, _)) = self.first_sweep.take_if(|(_, series)| *series < least.known) {
+                self.removes_counters = swept;
+            }
+            self.first_sweep.get_or_insert((least.known, ctx.identity.series));
         }
         self.remove(replica, ctx);
     }
@@ -277,7 +293,7 @@ impl Sweep {
         let mut rewritten = 0;
         for (done, key) in (1..).zip(&deleted(Some(from), max, replica, ctx)) {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
-            rewritten += sweep_key(key, self.removes, replica, ctx).unwrap_or(0);
+            rewritten += sweep_key(key, self, replica, ctx).unwrap_or(0);
             if done == max || rewritten >= BATCH_BYTES {
                 let mut next = Vec::new();
                 keyspace::deleted_key(key, &mut next);
@@ -344,13 +360,15 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
 /// the rewritten values, in bytes.
 fn sweep_key(
     key: &Bytes,
-    series: u32,
+    sweep: &Sweep,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<usize, StoreError> {
-    let series = series.min(replica.store.floor_of(key));
+    let series = sweep.removes.min(replica.store.floor_of(key));
     let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
     let (is_deleted, is_old, is_long) = replica.store.look_at(key, ctx.disk, |held| {
+        let is_counter = held.parts().iter().any(TypedPart::is_of_counter);
+        let series = if is_counter { series.min(sweep.removes_counters) } else { series };
         let is_old = held.clock().is_before(series) && held.last_coordinated() <= recent;
         (held.is_deleted() && !held.is_empty(), is_old, held.clock().is_long())
     })?;

@@ -163,9 +163,11 @@ pub fn error(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
         Outcome::Rejected(Rejection::Overflow) => "ERR increment or decrement would overflow".to_owned(),
-        Outcome::Rejected(
-            rejection @ (Rejection::ValueLength { .. } | Rejection::Large { .. } | Rejection::Edits { .. }),
-        ) => {
+        Outcome::Rejected(rejection @ Rejection::Large { .. }) => format!(
+            "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. A counter grows with \
+             each node that has ever incremented it: if it is full, copy its value to a new key and delete the old one"
+        ),
+        Outcome::Rejected(rejection @ (Rejection::ValueLength { .. } | Rejection::Edits { .. })) => {
             format!("REJECTED {rejection}; limits.value_max in the node's configuration sets the limit")
         }
         Outcome::Rejected(Rejection::Overloaded) => format!("OVERLOADED {}", Rejection::Overloaded),

@@ -2,7 +2,7 @@
 //! to the client.
 
 use crate::base::id::NodeId;
-use crate::base::limits::{ACTORS_MAX, SIBLINGS_MAX, siblings_bytes_max};
+use crate::base::limits::{ACTORS_MAX, SIBLINGS_MAX, SIBLINGS_MERGED_BYTES_MAX, siblings_bytes_max};
 use crate::base::time::WallTime;
 use crate::causal::clock::Clock;
 use crate::causal::context;
@@ -312,7 +312,8 @@ fn seen_by_client<V: Value>(
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
 /// the write. A key may already be over the size limit because another node has a higher limit or because replicas have
-/// merged their data. A write to such a key is allowed as long as the key does not grow.
+/// merged their data. A write to such a key is allowed as long as the key does not grow. A delete is
+/// allowed even then, because the record of a deleted counter is larger than the counter was.
 fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
@@ -326,7 +327,8 @@ fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), R
         return Err(Rejection::Siblings { max: SIBLINGS_MAX as u32 });
     }
     let max = siblings_bytes_max(ctx.config.value_max as usize);
-    if siblings.value_bytes() > max.max(held) {
+    let allowed = if siblings.is_deleted() { SIBLINGS_MERGED_BYTES_MAX } else { max.max(held) };
+    if siblings.value_bytes() > allowed {
         return Err(Rejection::Large { max: max as u32 });
     }
     if siblings.clock().is_valid() { Ok(()) } else { Err(Rejection::Actors { max: ACTORS_MAX as u32 }) }
