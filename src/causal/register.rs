@@ -13,6 +13,20 @@ use crate::causal::dot::{Actor, Dot, last_before};
 /// suffices. The current version's counter is the register's *revision*.
 pub const ACTOR: Actor = Actor { node: NodeId(0), epoch: 0 };
 
+/// The bit that marks the revisions of a register that came from a dissolved cluster. It lifts them above every floor
+/// for the first eight years of a cluster that sweeps every minute, and they still fit in an `i64`.
+const TAKEN_OVER: u64 = 1 << 62;
+
+/// Returns the dot under which another cluster [takes over](crate::causal::renumber) a register's version.
+pub fn renumbered(dot: Dot) -> Dot {
+    Dot { counter: dot.counter | TAKEN_OVER, ..dot }
+}
+
+/// Returns whether a register's clock stems from a dissolved cluster.
+pub fn is_taken_over(clock: &Clock) -> bool {
+    revision(clock) >= TAKEN_OVER
+}
+
 /// Returns the highest revision that a clock covers.
 pub fn revision(clock: &Clock) -> u64 {
     clock.highest(ACTOR)

@@ -6,16 +6,37 @@
 //! removed. All replicas compute the same dots. Until every replica has renumbered its data, a merge may yield both
 //! copies of a write, but renumbering the result collapses them into one.
 //!
-//! A register loses its floor but keeps its counters (revisions), because clients use them as fencing tokens.
+//! A register's revision rises above the floors too ([`register::renumbered`]), so it remains a valid fencing token.
+//!
+//! Without the floor, the clock needs an entry for the actor of every part. A set or map that has had too many actors
+//! therefore first moves its parts to a single one.
 
+use alloc::vec::Vec;
+
+use crate::base::checksum::checksum;
+use crate::base::codec;
+use crate::base::id::NodeId;
+use crate::base::limits::ACTORS_MAX;
 use crate::causal::clock::Clock;
-use crate::causal::dot::Dot;
+use crate::causal::dot::{Actor, Dot, Write};
+use crate::causal::register::{self, is_taken_over};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
 
 impl<V: Value> SiblingsOf<V> {
     /// Returns whether these siblings are meaningful only in the cluster that wrote them.
     pub fn depends_on_series(&self) -> bool {
-        self.clock().floor() > 0 || self.accepted().is_none() && self.dots().any(Dot::is_sweepable)
+        self.clock().floor() > 0 || self.dots().any(|dot| self.renumber(dot) != dot)
+    }
+
+    /// Returns whether these are states of one register from two clusters, and merging them discards a value.
+    pub fn clashes_with(&self, other: &Siblings) -> bool {
+        let (Some(own), Some(theirs)) = (self.ballot(), other.ballot()) else { return false };
+        let has_value = if own < theirs { !self.is_deleted() } else { !other.is_deleted() };
+        own != theirs && has_value && is_taken_over(self.clock()) != is_taken_over(other.clock())
+    }
+
+    fn renumber(&self, dot: Dot) -> Dot {
+        if self.accepted().is_some() { register::renumbered(dot) } else { dot.renumbered() }
     }
 
     /// Returns the dots of all versions and parts.
@@ -28,8 +49,26 @@ impl<V: Value> SiblingsOf<V> {
 impl Siblings {
     /// Returns the same values in a form that can be merged with the data of any cluster.
     pub fn renumbered(&self) -> Siblings {
-        let is_register = self.accepted().is_some();
-        let renumber = |dot: Dot| if is_register { dot } else { dot.renumbered() };
+        let next = self.with_new_dots();
+        // No sweep removes the new entries, so the clock must leave room for later writes.
+        if next.clock().len() <= ACTORS_MAX / 2 { next } else { self.under_one_actor().with_new_dots() }
+    }
+
+    /// Returns a copy in which one new actor has written all parts except those of counters, which need their own
+    /// actors. Replicas with the same parts choose the same actor. If they differ, a merge keeps the parts of both.
+    fn under_one_actor(&self) -> Siblings {
+        let mut next = self.clone();
+        let parts = next.extract(|part| part.dot.is_sweepable() && !part.is_of_counter());
+        let dots: Vec<Dot> = parts.iter().map(|part| part.dot).collect();
+        let actor = Actor { node: NodeId(checksum(0, &codec::encode(&dots))), epoch: 0 };
+        for part in parts {
+            next.leave(Write { actor, above: 0, stamp: part.stamp, id: None }, &part.field, part.content);
+        }
+        next
+    }
+
+    fn with_new_dots(&self) -> Siblings {
+        let renumber = |dot: Dot| self.renumber(dot);
         let (old, mut clock) = (self.clock(), Clock::EMPTY);
         let requests = self.done().entries().iter().map(|entry| entry.dot);
         // The old clock may cover these dots only through its floor, or through an entry that keeps its dot.
@@ -43,11 +82,12 @@ impl Siblings {
 #[cfg(test)]
 mod tests {
     use crate::base::bytes::Bytes;
-    use crate::base::id::{NodeId, RequestId};
+    use crate::base::id::RequestId;
     use crate::base::time::WallTime;
-    use crate::causal::dot::{Actor, Write, base_beyond_sweeps, base_of_series};
+    use crate::causal::ballot::{Accepted, RegisterBallot};
+    use crate::causal::dot::{base_beyond_sweeps, base_of_series};
     use crate::causal::types::edit::{Edit, Update};
-    use crate::causal::types::part::{Holds, Kind};
+    use crate::causal::types::part::{Holds, Kind, PartContent};
     use crate::causal::types::view::{Leaf, View};
 
     use super::*;
@@ -63,7 +103,7 @@ mod tests {
         siblings
     }
 
-    fn values(siblings: &Siblings) -> alloc::vec::Vec<Bytes> {
+    fn values(siblings: &Siblings) -> Vec<Bytes> {
         siblings.versions().iter().filter_map(|version| version.value.clone()).collect()
     }
 
@@ -118,6 +158,39 @@ mod tests {
         assert!(renumbered.holds(renumbered.coordinated(id).expect("a remembered request")));
         assert!(siblings.depends_on_series() && !renumbered.depends_on_series());
         assert_eq!(renumbered.renumbered(), renumbered);
+    }
+
+    #[test]
+    fn a_set_with_more_actors_than_a_clock_can_hold_keeps_its_members() {
+        let mut set = Siblings::default();
+        for number in 1..=ACTORS_MAX as u32 + 1 {
+            let content = PartContent::Member(Bytes::new(&number.to_be_bytes()));
+            set.leave(write(number.into(), number), &None, content);
+            set.raise_floor(number);
+        }
+        let mut merged = Siblings::missing(5_000);
+        merged.merge(&set.renumbered());
+        assert!(merged.is_valid() && merged.clock().len() == 2);
+        assert_eq!(merged.view(Holds::Leaf(Kind::Set)), set.view(Holds::Leaf(Kind::Set)));
+        set.raise_floor(2_000);
+        merged.merge(&set.renumbered());
+        assert_eq!(merged.parts().len(), set.parts().len(), "a second replica should add no duplicates");
+    }
+
+    #[test]
+    fn a_register_rises_above_the_floor_and_clashes_only_with_a_state_of_the_other_cluster() {
+        let state = |round| {
+            let mut state = holding("value", Write { actor: register::ACTOR, ..write(1, 2) });
+            state.accept(Accepted::new(RegisterBallot { round, ..RegisterBallot::default() }, None));
+            state
+        };
+        let (taken, mut merged) = (state(1).renumbered(), Siblings::missing(50));
+        assert!(state(1).depends_on_series() && !taken.depends_on_series());
+        assert!(!merged.clashes_with(&taken) && merged.merge(&taken) && merged.is_valid());
+        assert!(state(2).clashes_with(&taken) && taken.clashes_with(&state(2)));
+        assert!(!state(2).renumbered().clashes_with(&taken) && !state(2).clashes_with(&state(1)));
+        let mut skipped = state(1);
+        assert!(!skipped.clashes_with(&taken) && skipped.merge(&taken) && !taken.clone().merge(&state(1)));
     }
 
     #[test]

@@ -231,7 +231,11 @@ impl<V: Value> SiblingsOf<V> {
                 other.versions.is_empty() && self.versions.iter().all(|own| other.clock.covers(own.dot))
             }
             (None, Some(_)) => other.versions.iter().any(|theirs| !self.clock.covers(theirs.dot)),
-            (own, theirs) => own < theirs,
+            // A ballot has two revisions only if some replicas have renumbered the state and others have not.
+            (own, theirs) => {
+                (own, self.versions.first().map(Version::dot))
+                    < (theirs, other.versions.first().map(Version::dot))
+            }
         }
     }
 

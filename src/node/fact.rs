@@ -51,8 +51,8 @@ facts! {
     SweptReturned = "swept_returned",
     /// This node's cluster yielded to another cluster with the same name, and the node joined that cluster.
     ClusterYielded = "cluster_yielded",
-    /// This node's cluster yielded to another cluster with the same name, and the node dropped a key or hint that the
-    /// other cluster could not have merged.
+    /// A cluster yielded to another cluster with the same name, and this node dropped a key or hint that the two could
+    /// not merge, or one of their two values for a strong key.
     MisfitDropped = "misfit_dropped",
     /// This node's cluster yielded to another cluster with the same name, and the node renumbered the writes in a key
     /// or hint so that none of the other cluster's sweeps would cover them.

@@ -429,7 +429,7 @@ fn merging_two_swept_clusters_loses_no_writes() {
     fn write_and_sweep(table: &mut Table, node: u64, value: &str) {
         let count = |by| edit("count", None, Update::Count(by));
         let delete = |key| Request { command: Command::Delete { context: None }, ..get(key) };
-        for key in ["both", value, "gone"] {
+        for key in ["both", value, "gone", "strong:both", &format!("strong:{value}")] {
             assert!(matches!(table.put(node, key, value), Some(Outcome::Written { .. })), "{key}");
         }
         for request in [count(100), delete("count"), count(2), delete("gone")] {
@@ -467,7 +467,14 @@ fn merging_two_swept_clusters_loses_no_writes() {
             "{count:?}"
         );
         assert!(table.get(node, "gone").0.is_empty());
+        for (key, value) in [("strong:first", "first"), ("strong:second", "second"), ("strong:both", "first")]
+        {
+            assert_eq!(table.get(node, key).0, [value], "{key}");
+        }
     }
+    assert!(table.count(Fact::MisfitDropped) > 0, "the lost value should be reported");
+    assert!(matches!(table.put(2, "strong:second", "again"), Some(Outcome::Written { .. })));
+    assert_eq!(table.get(3, "strong:second").0, ["again"]);
 }
 
 /// The founder loses its disk and, while isolated, founds a second cluster. The founder's configured strong prefixes

@@ -202,6 +202,9 @@ impl Replica {
     /// Merges the incoming siblings, `news`, into a key's stored siblings.
     pub fn merge(&mut self, key: &Bytes, news: &Siblings, ctx: &mut Context) -> Result<Merged, StoreError> {
         promises::note_copy(key, news, &mut self.store, ctx.disk)?;
+        if news.ballot().is_some() && self.store.look_at(key, ctx.disk, |held| held.clashes_with(news))? {
+            ctx.fact(Fact::MisfitDropped);
+        }
         let mut missing = None;
         let merged = self.store.merge(key, news, self.numbering.life(), &mut missing, ctx.disk);
         // If this node has just gained the slot or no longer owns it, a missing write does not mean that the disk has

@@ -14,7 +14,7 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
     if dropped > 0 {
         warn!(
             dropped,
-            "dropping keys that the other cluster cannot merge, usually because they are strong in only one cluster"
+            "dropping values that two clusters cannot merge: strong keys written in both, or strong in only one"
         );
     }
     for fact in facts {

@@ -41,7 +41,9 @@ impl Chains {
     pub fn proposed(&mut self, key: &Bytes, state: &Arc<Siblings>, now: Instant) {
         let Some(ballot) = state.ballot() else { return };
         let chain = Arc::make_mut(self.registers.entry(key.clone()).or_default());
-        if chain.proposed.entry(ballot).or_insert_with(|| state.clone()).versions() != state.versions() {
+        let first = chain.proposed.entry(ballot).or_insert_with(|| state.clone());
+        // A state keeps its ballot when a dissolved cluster renumbers it.
+        if first.versions() != state.versions() && first.renumbered().versions() != state.versions() {
             let text = || format!("at {now}, two states of {key:?} were proposed under the same ballot");
             self.findings.add(|| Finding::new("ballot-reused", text()).key(key).at(now));
         }

@@ -8,6 +8,7 @@
 //!   hint's data. A target that gains the key fetches the data from the replicas, and a target that loses the key
 //!   removes its own copy. At the end of the run, the data must therefore be on the replicas or in another hint.
 //! - As an exception to the two rules above, a node may drop a hint, provided that it reports the `hint_dropped` fact.
+//! - A dissolved cluster's state of a register may lose to the surviving cluster's, even if its revision is higher.
 //! - A dropped hint must not be the last copy of a write whose acknowledgement relied on hints.
 //! - At startup, and whenever it has nothing left to sync, a node must have an accurate count of the hints on its disk.
 //!
@@ -22,6 +23,7 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::causal::clock::Clock;
 use crate::causal::dot::Dot;
+use crate::causal::register;
 use crate::ring::token::slot_of;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::ghost::Ghost;
@@ -119,9 +121,12 @@ impl HintLedger {
                 nodes.iter().filter_map(|&id| host_of(id).filter(|&number| number < hosts.len()));
             numbers.any(|number| ghost.was_harmed(number) || wanted(stable.read(number, hosts, key)))
         };
-        if hosts[keeper].harmed || is_known(&heirs, &|held| held.descends(clock)) {
+        let may_lose = register::is_taken_over(clock);
+        if hosts[keeper].harmed
+            || is_known(&heirs, &|held| held.descends(clock) || may_lose && !held.is_empty())
+        {
             self.delivered += 1;
-            self.moved.extend(is_moved.then(|| (node.id(), deleted.clone())));
+            self.moved.extend((is_moved && !may_lose).then(|| (node.id(), deleted.clone())));
             return;
         }
         if !self.keepers[keeper].has_dropped(*position) {
