@@ -312,8 +312,8 @@ fn seen_by_client<V: Value>(
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
 /// the write. A key may already be over the size limit because another node has a higher limit or because replicas have
-/// merged their data. A write to such a key is allowed as long as the key does not grow. A delete is
-/// allowed even then, because the record of a deleted counter is larger than the counter was.
+/// merged their data. A write to such a key is allowed as long as the key does not grow. A delete may make the key
+/// grow, because the record of a deleted counter is larger than the counter was.
 fn check_bounds(siblings: &Siblings, held: usize, ctx: &Context) -> Result<(), Rejection> {
     if !siblings.parts().is_empty() {
         // Coordinators never mix types themselves. If the result has several types, a plain write has failed to replace
