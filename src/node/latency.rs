@@ -96,14 +96,16 @@ pub struct Foreground {
     has_transferred: bool,
     /// Whether this node sent or received a transfer page in the previous round.
     had_transferred: bool,
-    /// Whether the previous round had enough requests to measure their latency.
-    has_clients: bool,
+    /// The number of requests in the previous round.
+    previous: u32,
 }
 
 /// The factor by which latencies must exceed the quiet-period baseline before clients are considered to be affected.
 const STRAIN: u64 = 2;
 /// One in this many requests is ignored as an outlier.
 const OUTLIERS: u32 = 10;
+/// The number of requests in this round and the previous one above which a node has clients, not just health checks.
+const ACTIVE: u32 = 8;
 
 impl Foreground {
     /// Records a successful request with latency `span`.
@@ -130,12 +132,12 @@ impl Foreground {
     pub fn note_transfer(&mut self) -> bool {
         let is_first = !self.has_transferred && !self.had_transferred;
         (self.is_busy, self.has_transferred) = (true, true);
-        is_first && self.has_clients || self.is_strained()
+        is_first && self.previous >= ENOUGH || self.is_strained()
     }
 
     /// Returns the p99 latency of quiet periods, or `None` if this node has hardly any clients at present.
     pub fn usual(&self) -> Option<Duration> {
-        self.quiet.p99().filter(|_| self.has_clients || self.recent.seen >= ENOUGH)
+        self.quiet.p99().filter(|_| self.previous + self.recent.seen >= ACTIVE)
     }
 
     fn is_strained(&self) -> bool {
@@ -149,7 +151,7 @@ impl Foreground {
 
     /// Starts a round. `is_busy` must be true if background work is in progress during the round.
     pub fn begin_round(&mut self, is_busy: bool) {
-        self.has_clients = core::mem::take(&mut self.recent).seen >= ENOUGH;
+        self.previous = core::mem::take(&mut self.recent).seen;
         self.had_transferred = core::mem::take(&mut self.has_transferred);
         self.is_busy = is_busy || self.had_transferred;
     }

@@ -63,6 +63,11 @@ impl<T: Clone> Vote<T> {
         self.promised
     }
 
+    /// Returns the value that the voter has accepted, if any.
+    pub fn accepted(&self) -> Option<&T> {
+        self.accepted.as_ref().map(|(_, value)| value)
+    }
+
     /// Returns the voter's reply to a proposer. The caller must persist the updated vote before sending the reply.
     /// `remembers` is false if the voter may have lost earlier votes.
     pub fn reply(&mut self, ballot: Ballot, ask: Ask<T>, remembers: bool) -> Answer<T> {

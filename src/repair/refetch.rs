@@ -161,8 +161,8 @@ pub struct Refetch {
     /// The parts that other replicas could not read because of possibly transient damage. Each part is paired with the
     /// replica that reported it.
     unknown: Vec<(NodeId, Part)>,
-    /// Whether any replica has reported damage of its own.
-    is_shared: bool,
+    /// The parts that other replicas could not read for any reason.
+    damaged: Vec<(NodeId, Part)>,
     held: usize,
     held_max: usize,
 }
@@ -178,7 +178,7 @@ impl Refetch {
             open,
             found: BTreeMap::new(),
             unknown: Vec::new(),
-            is_shared: false,
+            damaged: Vec::new(),
             held: 0,
             held_max,
         }
@@ -213,6 +213,11 @@ impl Refetch {
         self.has_sent(node, slot) && !unknown.any(|(of, part)| *of == node && part.touches(slot))
     }
 
+    /// Returns whether `node` has reported damage in `slot`.
+    pub fn is_damaged(&self, node: NodeId, slot: Slot) -> bool {
+        self.damaged.iter().any(|(of, part)| *of == node && part.touches(slot))
+    }
+
     /// Returns the next part to request from `node`, or `None` if the node has finished sending or the refetch has
     /// exceeded its memory limit.
     pub fn question(&self, node: NodeId) -> Option<Part> {
@@ -229,7 +234,7 @@ impl Refetch {
         for (key, siblings) in content.entries {
             self.add(key, &siblings);
         }
-        self.is_shared |= !content.unknown.is_empty();
+        self.damaged.extend(content.unknown.iter().map(|part| (node, part.clone())));
         if content.may_pass {
             self.unknown.extend(content.unknown.into_iter().map(|part| (node, part)));
         }
@@ -258,7 +263,7 @@ impl Refetch {
 
     /// Returns whether any replica has reported damage of its own.
     pub fn is_shared(&self) -> bool {
-        self.is_shared
+        !self.damaged.is_empty()
     }
 
     /// Returns whether the requested parts of `slot` are accounted for: for every position, at least one of the

@@ -111,6 +111,8 @@ struct PendingEdit {
     /// Files to remove once the edit is durable.
     obsolete: Vec<FileName>,
     is_flush: bool,
+    /// Whether the edit is an ingestion that still needs [`Engine::confirm_ingestion`].
+    is_unconfirmed: bool,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -431,6 +433,12 @@ impl Engine {
         let flush = self.frozen.as_ref().map(|frozen| frozen.work);
         let compaction = self.compaction.as_ref().map(|compaction| compaction.work);
         [flush, compaction].into_iter().flatten().any(|work| work != Work::Waiting)
+    }
+
+    /// Returns a manifest edit that changes nothing.
+    fn empty_edit(&self) -> ManifestEdit {
+        let (log_floor, flushed, next_file) = (self.log_floor, self.flushed.0, self.next_file);
+        ManifestEdit { log_floor, flushed, next_file, ..ManifestEdit::default() }
     }
 
     fn take_files(&mut self, count: u64) -> core::ops::Range<u64> {

@@ -49,7 +49,7 @@ mod wal;
 
 pub use cache::ReadEvents;
 pub use config::Config;
-pub use engine::ingest::Batch;
+pub use engine::ingest::IngestBatch;
 pub use engine::scan::OnDamage;
 pub use engine::{Engine, JobId, SyncRequest, SyncTicket};
 pub use error::{OpenError, Operation, Poisoned, ReadError, RepairError, WriteError};

@@ -347,3 +347,30 @@ fn a_hint_in_a_damaged_block_is_dropped_and_repair_delivers_its_write() {
     }
     assert_eq!(unknown(&mut table, 1), BTreeSet::new());
 }
+
+/// A write that only the damaged replica and the missing one had acknowledged would not reach the new member.
+#[test]
+fn a_damaged_source_does_not_count_towards_the_majority_that_a_new_member_needs() {
+    for is_damaged in [false, true] {
+        let mut table = table(1 << 20);
+        // This key belongs to slot 0, so that the table covers all slots.
+        table.put(1, "{06S}", "value");
+        restart(&mut table, 2);
+        let config = table.crash(2);
+        let disk = table.disks.get_mut(&2).expect("a disk");
+        for file in disk.list().expect("the disk works") {
+            if is_damaged && file.kind == FileKind::Table {
+                disk.truncate(file, 10).expect("the file exists");
+            }
+        }
+        let missing = table.crash(3);
+        table.boot(config).expect("a node starts despite damaged tables");
+        table.add(4);
+        let before = table.count(Fact::SlotsRebuilt);
+        table.advance(Duration::from_secs(30));
+        assert_eq!(table.count(Fact::SlotsRebuilt) > before, !is_damaged);
+        table.boot(missing).expect("the disk is intact");
+        table.advance(Duration::from_secs(60));
+        assert_eq!(table.members(1), Some(vec![1, 2, 3, 4]));
+    }
+}

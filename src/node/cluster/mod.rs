@@ -115,6 +115,9 @@ impl Cluster {
         let members: Vec<NodeId> = notes.history.iter().flat_map(History::nodes).collect();
         view.expect(members.iter().copied());
         let is_member = |node| node == identity.node || members.binary_search(&node).is_ok();
+        // An accepted layout may still be decided. If one of its newcomers has lost its disk by then, only the
+        // newcomer's stored address identifies its successor.
+        let proposed: Vec<NodeId> = notes.vote.accepted().into_iter().flat_map(Layout::nodes).collect();
         let mut cluster = Cluster {
             view,
             witness: Witness::open(identity, is_member, store, env.disk),
@@ -129,7 +132,7 @@ impl Cluster {
             met: Vec::new(),
             forming: 0,
         };
-        for card in acquaintances::load(store, is_member, env.disk) {
+        for card in acquaintances::load(store, |node| is_member(node) || proposed.contains(&node), env.disk) {
             let changes = cluster.view.restore(card, env.now.mono);
             cluster.note_changes(&changes, env.out);
         }
@@ -158,12 +161,11 @@ impl Cluster {
         self.layout_heard
     }
 
-    /// Persists what this node has learned about other members. Called in every gossip round.
+    /// Persists what this node has learned about other nodes. Called in every gossip round.
     pub fn remember(&mut self, store: &mut Store, disk: &mut dyn Disk) {
         self.witness.round(store, disk);
-        let Some(placement) = &self.placement else { return };
-        for card in self.met.drain(..).filter(|card| placement.member(card.node).is_some()) {
-            acquaintances::save(&card, store, disk);
+        if self.placement.is_some() {
+            self.met.drain(..).for_each(|card| acquaintances::save(&card, store, disk));
         }
     }
 
@@ -431,11 +433,6 @@ impl Cluster {
         let pending = self.orders.clone();
         self.orders.forget_done(&placement);
         self.scaling.is_overruled |= self.orders != pending;
-        // A joining node is usually discovered before it becomes a member, so its description has not yet been
-        // persisted.
-        let is_new = |node| self.placement.as_ref().is_some_and(|before| before.member(node).is_none());
-        let cards = self.view.members().into_iter().map(|(card, _)| card);
-        self.met.extend(cards.filter(|card| card.node != identity.node && is_new(card.node)).cloned());
         env.out.facts.push(match placement.id() == self.layout() {
             true => Fact::LayoutsEnded,
             false => Fact::LayoutAdopted,

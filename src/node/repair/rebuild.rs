@@ -19,11 +19,11 @@
 //! this node did not wait, reads could miss a write that only it and that replica had acknowledged.
 //!
 //! **A gained slot** needs data from fewer replicas. A majority of the replicas under each older layout is enough: any
-//! two majorities overlap, so the fetched data includes every write that a majority acknowledged. The node also queries
-//! every other reachable replica. It always waits for a departing replica unless that replica has been declared lost:
-//! with W = 1, the departing replica may have the only copy of a write. A replica sends data only after it has adopted
-//! the new layout. From then on, it rejects requests from nodes that do not have this layout, so a write cannot miss
-//! the transfer by reaching only the old replicas.
+//! two majorities overlap, so the fetched data includes every write that a majority acknowledged. A replica with damage
+//! in the slot does not count. The node also queries every other reachable replica. It always waits for a departing
+//! replica unless that replica has been declared lost: with W = 1, the departing replica may have the only copy of a
+//! write. A replica sends data only after it has adopted the new layout. From then on, it rejects requests from nodes
+//! that do not have this layout, so a write cannot miss the transfer by reaching only the old replicas.
 //!
 //! Limitations: the node cannot detect an old copy of its disk if the copy was taken during the node's latest
 //! generation. Until repair restores the writes that such a copy lacks, reads may miss them. The node also does not
@@ -49,6 +49,10 @@ use crate::ring::layout::LayoutId;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::storage::{Position, WriteError};
+
+/// The amount of other data that ingesting a batch may rewrite, as a multiple of a full batch. If new keys lie more
+/// closely among the node's other keys, ordinary writes are cheaper.
+const REWRITTEN_MAX: u64 = 2;
 
 /// The transfer of missing data to this node.
 #[derive(Clone, Debug, Default, Hash)]
@@ -144,11 +148,8 @@ impl Rebuild {
             // After a crash, the saved trees would lack the ingested keys.
             store.keep_trees();
             let is_due = collected >= ctx.config.limits.ingested_bytes || !transfer.is_copying();
-            if is_due
-                && store.saved.abandoned() <= store.engine.durable()
-                && let Some(rewritten) = store.ingestion.seal(transfer.gaps(), &mut store.engine)
-            {
-                transfer.note_cost(collected, rewritten);
+            if is_due && store.saved.abandoned() <= store.engine.durable() {
+                store.ingestion.seal(transfer.gaps(), &mut store.engine);
             }
         }
         if transfer.is_held_back {
@@ -216,7 +217,8 @@ impl Rebuild {
 fn store(key: &Bytes, siblings: &Siblings, ingests: bool, replica: &mut Replica, ctx: &mut Context) -> bool {
     // In a complete slot, a key may be missing because it has been deleted. Only a merge can tell.
     let slot = ingests.then(|| slot_of(key)).filter(|&slot| !replica.completeness.is_complete(slot, ctx));
-    slot.is_some_and(|slot| replica.store.stage(slot, key, siblings, ctx.disk))
+    let rewritten_max = REWRITTEN_MAX * ctx.config.limits.ingested_bytes;
+    slot.is_some_and(|slot| replica.store.stage((slot, key, siblings), rewritten_max, ctx.disk))
         || replica.merge(key, siblings, ctx).is_ok()
 }
 
@@ -272,10 +274,11 @@ impl RebuildTask {
         let is_dispensable =
             |node: NodeId| is_lost(node) || (placement.keeps(node, slot) && !ctx.usable(node));
         let is_enough = |set: &[NodeId]| {
-            let sent = set.iter().filter(|&&node| has_sent(node) && !is_lost(node)).count();
-            // If a majority of the replicas in a set are lost, data from the remaining replicas is enough.
-            let left = set.iter().filter(|&&node| !is_lost(node)).count();
-            sent >= (set.len() / 2 + 1).min(left)
+            let left = || set.iter().copied().filter(|&node| !is_lost(node));
+            let is_intact =
+                |&node: &NodeId| has_sent(node) && !self.transfer.compared().is_damaged(node, slot);
+            // If too many replicas in a set are lost or damaged, data from all the remaining replicas is enough.
+            (left().filter(is_intact).count() > set.len() / 2 || left().all(has_sent))
                 && set.iter().all(|&node| has_sent(node) || is_dispensable(node))
         };
         placement.fetches(me, slot) && placement.older_sets(slot).all(is_enough)

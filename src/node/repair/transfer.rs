@@ -47,14 +47,13 @@ const STRETCH: u16 = 256;
 const SIMILAR_LOAD: u8 = 25;
 /// The size in bytes at which a transfer counts as large.
 const LARGE: u64 = 1 << 20;
-/// When the engine asks writers to wait, each page counts as this many writes. At the longest delay, all sources
+/// When the engine asks writers to wait, a full page counts as this many writes. At the longest delay, all sources
 /// together send about 8 MB per second.
 const DELAYS_PER_PAGE: u64 = 32;
 /// A transfer starts to ingest once it has received this fraction of a batch.
 const INGESTS_FROM: u64 = 16;
-/// A transfer stops ingesting once a batch has made the engine rewrite this many times the batch's size. The new slots
-/// are then so finely interleaved with the node's other data that ordinary writes are cheaper.
-const REWRITTEN_MAX: u64 = 2;
+/// The approximate size of a key's clock, dots and timestamps, in bytes.
+const ENTRY_OVERHEAD: usize = 64;
 /// How long the estimate of the remaining time stays valid if no page arrives.
 const ESTIMATE_LASTS: Duration = Duration::from_secs(3);
 
@@ -70,8 +69,6 @@ pub struct Transfer {
     rereads: bool,
     /// The slots at which the copy pass switches from one source to another.
     borders: Vec<Slot>,
-    /// Whether ingestion has proved more expensive than ordinary writes.
-    is_interleaved: bool,
     /// Whether the next requests are waiting for an ingestion.
     pub is_held_back: bool,
     pub throttle: Throttle,
@@ -154,7 +151,6 @@ impl Transfer {
             copy: (!rereads).then(|| Pass::new(one, ctx)),
             comparison: Pass::new(all, ctx),
             borders,
-            is_interleaved: false,
             is_held_back: false,
             throttle: Throttle::default(),
             began: ctx.now.mono,
@@ -175,9 +171,7 @@ impl Transfer {
 
     /// Returns whether the keys of the latest page should be ingested.
     pub fn ingests(&self, ctx: &Context) -> bool {
-        self.copy.is_some()
-            && !self.is_interleaved
-            && self.bytes > ctx.config.limits.ingested_bytes / INGESTS_FROM
+        self.copy.is_some() && self.bytes > ctx.config.limits.ingested_bytes / INGESTS_FROM
     }
 
     /// Returns the places at which the copy pass may yet deliver keys that do not adjoin the preceding ones.
@@ -188,11 +182,6 @@ impl Transfer {
             .flat_map(|copy| copy.refetch.open().filter_map(|node| copy.refetch.question(node)));
         let borders = self.borders.iter().map(|&slot| (slot, Bytes::default()));
         asked.map(|part| part.from).chain(borders)
-    }
-
-    /// Records that ingesting a batch of `bytes` bytes makes the engine rewrite `rewritten` bytes of other data.
-    pub fn note_cost(&mut self, bytes: u64, rewritten: u64) {
-        self.is_interleaved |= rewritten > bytes.saturating_mul(REWRITTEN_MAX);
     }
 
     /// Stops waiting for a source.
@@ -248,7 +237,9 @@ impl Transfer {
         self.bytes += bytes as u64;
         self.advanced = now;
         source.took = now.since(source.asked);
-        let is_light = bytes < ctx.config.limits.refetch_bytes / 16;
+        let (size, full) = (bytes + ENTRY_OVERHEAD * entries.len(), ctx.config.limits.refetch_bytes);
+        let is_light = size < full / 16;
+        let backlog = backlog.saturating_mul(size.min(full) as u64).divided(full as u64);
         let pause = self
             .throttle
             .pause(source.took, page.is_strained, ctx)

@@ -5,7 +5,7 @@
 //! because only the copy pass of a [transfer](crate::node::repair::transfer) ingests keys, and the comparison that
 //! follows fetches whatever is still missing.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
@@ -16,7 +16,7 @@ use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::keyspace;
 use crate::repair::merkle::Forest;
 use crate::repair::refetch::Place;
-use crate::storage::{Batch, Engine};
+use crate::storage::{Engine, IngestBatch};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Ingestion {
@@ -28,11 +28,13 @@ pub struct Ingestion {
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Staged {
-    batch: Batch,
+    batch: IngestBatch,
     /// The Merkle trees of the keys that will become visible.
     forest: Forest,
     /// The engine keys that have been written since they were collected.
     overtaken: BTreeSet<Bytes>,
+    /// The sizes of the tables that the batch would make the engine rewrite, by file number.
+    rewritten: BTreeMap<u64, u64>,
 }
 
 impl Ingestion {
@@ -46,17 +48,24 @@ impl Ingestion {
         self.open.as_ref().map_or(0, |open| open.batch.bytes())
     }
 
-    /// Collects a key, unless the engine or a batch already has an entry for it. Returns whether the key was collected.
+    /// Collects a key and returns true, unless the engine or a batch already has an entry for it. Also refuses a key if
+    /// the batch would then make the engine rewrite more than `rewritten_max` bytes of other data.
     pub fn add(
         &mut self,
-        slot: Slot,
-        key: &[u8],
-        news: &Siblings,
+        (slot, key, news): (Slot, &[u8], &Siblings),
+        rewritten_max: u64,
         engine: &mut Engine,
         disk: &mut dyn Disk,
     ) -> bool {
         let mut bytes = Vec::with_capacity(key.len() + news.value_bytes() + 128);
         keyspace::data_key(slot, key, &mut bytes);
+        let rewritten = self.open.as_ref().map(|open| &open.rewritten);
+        let is_new = |(number, _): &(u64, u64)| rewritten.is_none_or(|all| !all.contains_key(number));
+        let table = engine.table_around(&bytes).filter(is_new);
+        let others = || rewritten.map_or(0, |all| all.values().sum());
+        if table.is_some_and(|(_, size)| size + others() > rewritten_max) {
+            return false;
+        }
         let mut batches = self.open.iter().chain(&self.sealed);
         if batches.any(|staged| staged.batch.get(&bytes).is_some()) || !engine.is_unwritten(&bytes, disk) {
             return false;
@@ -64,6 +73,7 @@ impl Ingestion {
         let key_len = bytes.len();
         keyspace::encode_value(news, &mut bytes);
         let open = self.open.get_or_insert_default();
+        open.rewritten.extend(table);
         open.batch.put(&bytes[..key_len], Some(&bytes[key_len..]));
         open.forest.update(slot, key, None, fingerprint(news));
         true
@@ -83,14 +93,14 @@ impl Ingestion {
     }
 
     /// Hands the collected keys to the engine, unless it is busy. `gaps` lists the places at which more keys will
-    /// arrive. Returns the number of bytes that the engine has to rewrite if it has taken the batch.
-    pub fn seal(&mut self, gaps: impl Iterator<Item = Place>, engine: &mut Engine) -> Option<u64> {
-        let open = self.open.as_mut().filter(|_| !engine.is_rewriting())?;
+    /// arrive.
+    pub fn seal(&mut self, gaps: impl Iterator<Item = Place>, engine: &mut Engine) {
+        let Some(open) = self.open.as_mut().filter(|_| !engine.is_rewriting()) else { return };
         // A compaction may since have dropped the delete that was hiding such a key.
         open.overtaken.iter().for_each(|key| open.batch.put(key, None));
-        let rewritten = engine.ingest(&open.batch, gaps.map(|gap| keyspace::place(&gap).into()))?;
-        self.sealed = self.open.take();
-        Some(rewritten)
+        if engine.ingest(&open.batch, gaps.map(|gap| keyspace::place(&gap).into())) {
+            self.sealed = self.open.take();
+        }
     }
 
     /// Drops the batch that is being collected.
@@ -116,20 +126,24 @@ impl Ingestion {
 mod tests {
     use super::*;
     use crate::base::limits::SLOTS;
-    use crate::disk::DiskError;
+    use crate::disk::{DiskError, FileKind, FileName};
     use crate::node::replica::store::Store;
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
     use crate::storage::{JobError, Operation};
 
-    fn stage(bench: &mut Bench, key: &str) -> bool {
+    fn stage_within(bench: &mut Bench, key: &str, rewritten_max: u64) -> bool {
         let key = key.as_bytes();
-        bench.replica.store.stage(slot_of(key), key, &written("copied"), &mut bench.disk)
+        bench.replica.store.stage((slot_of(key), key, &written("copied")), rewritten_max, &mut bench.disk)
     }
 
-    fn seal(bench: &mut Bench) -> u64 {
+    fn stage(bench: &mut Bench, key: &str) -> bool {
+        stage_within(bench, key, u64::MAX)
+    }
+
+    fn seal(bench: &mut Bench) {
         let Store { ingestion, engine, .. } = &mut bench.replica.store;
-        ingestion.seal(core::iter::empty(), engine).expect("the engine is idle")
+        ingestion.seal(core::iter::empty(), engine);
     }
 
     fn run_job(bench: &mut Bench) {
@@ -183,13 +197,39 @@ mod tests {
         let mut keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
         keys.sort_by_key(|key| slot_of(key.as_bytes()));
         // The second batch surrounds the first one, and the third batch falls into the first one.
-        for (batch, is_rewriting) in [(&[2, 5][..], false), (&[0, 1, 6, 7], false), (&[3, 4], true)] {
-            assert!(batch.iter().all(|&index| stage(&mut bench, keys[index])));
-            assert_eq!(seal(&mut bench) > 0, is_rewriting);
+        for (batch, is_rewriting) in [(&[2, 5][..], false), (&[0, 1, 6, 7], false), (&[3], true)] {
+            for &index in batch {
+                assert_eq!(stage_within(&mut bench, keys[index], 0), !is_rewriting);
+                assert_eq!(stage(&mut bench, keys[index]), is_rewriting);
+            }
+            seal(&mut bench);
             run_job(&mut bench);
             bench.sync();
         }
-        assert_eq!(visible(&mut bench), "abcdefgh");
+        assert_eq!(visible(&mut bench), "abcdefgh".replace(keys[4], ""));
+    }
+
+    #[test]
+    fn damage_to_the_manifest_cannot_make_a_batch_disappear_unnoticed() {
+        let mut bench = Bench::new(1);
+        assert!(stage(&mut bench, "a"));
+        seal(&mut bench);
+        run_job(&mut bench);
+        bench.sync();
+        let files = bench.disk.list().expect("the disk works");
+        let manifest = *files.iter().find(|file| file.kind == FileKind::Manifest).expect("a manifest");
+        let mut bytes = alloc::vec![0; bench.disk.len(manifest).expect("the file exists") as usize];
+        bench.disk.read_at(manifest, 0, &mut bytes).expect("the disk works");
+        for at in 0..bytes.len() {
+            let (mut disk, mut damaged) = (bench.disk.clone(), bytes.clone());
+            damaged[at] ^= 1;
+            disk.truncate(manifest, 0)
+                .and_then(|()| disk.append(manifest, &damaged))
+                .expect("the disk works");
+            if let Ok(mut store) = Store::look(bench.shared.config.storage.clone(), &mut disk) {
+                assert_eq!(store.load(b"a", &mut disk), Ok(written("copied")), "byte {at}");
+            }
+        }
     }
 
     #[test]
@@ -198,7 +238,7 @@ mod tests {
         assert!(stage(&mut bench, "a"));
         seal(&mut bench);
         let (id, _) = bench.replica.store.engine.poll_job().expect("a batch has been sealed");
-        let operation = Operation::Append(crate::disk::FileName::new(crate::disk::FileKind::Table, 9));
+        let operation = Operation::Append(FileName::new(FileKind::Table, 9));
         let failure = Err(JobError::Write { operation, why: DiskError::Full });
         bench.act(|replica, ctx| replica.job_done(id, failure, ctx)).expect("a full disk is not fatal");
         assert!(!bench.replica.store.ingestion.is_pending());

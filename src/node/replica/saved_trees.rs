@@ -184,6 +184,7 @@ impl SavedTrees {
         }
         if slots.next().is_none() {
             add(COPY | SLOTS, 0, [], engine);
+            engine.forget_journal(TREES[1 - self.current]);
             (self.next, self.is_complete, self.full) = (None, true, full(forest));
         }
     }

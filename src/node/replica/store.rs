@@ -409,12 +409,19 @@ impl Store {
 
     /// Hands a key from a transfer to the [ingestion](Ingestion), unless the key needs an ordinary merge. Returns
     /// whether the ingestion has taken the key.
-    pub fn stage(&mut self, slot: Slot, key: &[u8], news: &Siblings, disk: &mut dyn Disk) -> bool {
+    pub fn stage(
+        &mut self,
+        entry: (Slot, &[u8], &Siblings),
+        rewritten_max: u64,
+        disk: &mut dyn Disk,
+    ) -> bool {
+        let (slot, _, news) = entry;
         let is_plain = news.ballot().is_none() && news.until().is_none() && !news.is_empty();
         is_plain
             && !is_swept_later(news)
             && self.current_forest().is_some()
-            && self.ingestion.add(slot, key, news, &mut self.engine, disk)
+            && self.floor.of(slot) == 0
+            && self.ingestion.add(entry, rewritten_max, &mut self.engine, disk)
     }
 
     /// Recomputes the Merkle trees for slots `first` to `last`, skipping damaged entries. A single scan covers all the

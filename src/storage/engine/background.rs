@@ -71,6 +71,7 @@ impl Engine {
         {
             result.map_err(|why| self.poison(Operation::Sync(request.target), why))?;
             self.manifest.synced(covered);
+            self.confirm_ingestion(disk)?;
             self.install(disk);
             self.shorten_manifest(disk)?;
         }
@@ -86,13 +87,7 @@ impl Engine {
         }
         let first = self.take_files(2).start;
         let temps = [first, first + 1].map(|number| FileName::new(FileKind::Temp, number));
-        let rest = ManifestEdit {
-            log_floor: self.log_floor,
-            flushed: self.flushed.0,
-            next_file: self.next_file,
-            damaged: self.damaged.iter().copied().collect(),
-            ..ManifestEdit::default()
-        };
+        let rest = ManifestEdit { damaged: self.damaged.iter().copied().collect(), ..self.empty_edit() };
         let snapshot = manifest::snapshot(&self.levels, &rest, self.config.edit_tables);
         let rewritten = self.manifest.rewrite(snapshot, temps, disk);
         rewritten.map_err(|why| self.poison(Operation::Append(self.manifest.file()), why))
@@ -394,14 +389,8 @@ impl Engine {
         obsolete: Vec<FileName>,
         disk: &mut dyn Disk,
     ) -> Result<JobFate, Poisoned> {
-        let edit = ManifestEdit {
-            added: added.into_iter().map(|table| (level, table)).collect(),
-            removed,
-            log_floor: self.log_floor,
-            flushed: self.flushed.0,
-            next_file: self.next_file,
-            damaged: Vec::new(),
-        };
+        let added = added.into_iter().map(|table| (level, table)).collect();
+        let edit = ManifestEdit { added, removed, ..self.empty_edit() };
         let file = self.manifest.file();
         let mut appended = self.manifest.append(&edit, disk);
         if appended == Err(DiskError::Full) && self.reserve.takes_jobs() {
@@ -410,7 +399,8 @@ impl Engine {
         }
         match appended {
             Ok(number) => {
-                self.pending.push_back(PendingEdit { number, edit, obsolete, is_flush });
+                let is_unconfirmed = !is_flush && self.is_ingesting();
+                self.pending.push_back(PendingEdit { number, edit, obsolete, is_flush, is_unconfirmed });
                 Ok(JobFate::Appended)
             }
             Err(DiskError::Full) => {

@@ -86,13 +86,7 @@ impl Engine {
         if self.unrecorded.is_empty() || !matches!(self.status, EngineStatus::Open) {
             return;
         }
-        let edit = ManifestEdit {
-            log_floor: self.log_floor,
-            flushed: self.flushed.0,
-            next_file: self.next_file,
-            damaged: self.unrecorded.clone(),
-            ..ManifestEdit::default()
-        };
+        let edit = ManifestEdit { damaged: self.unrecorded.clone(), ..self.empty_edit() };
         match self.manifest.append(&edit, disk) {
             Ok(_) => self.unrecorded.clear(),
             // The engine retries the next time it finds damage. If the node restarts first, the record is lost.

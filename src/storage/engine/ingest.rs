@@ -7,9 +7,10 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::{Compaction, Engine, EngineStatus, Purpose, Work};
+use super::{Compaction, Engine, EngineStatus, PendingEdit, Purpose, Work};
 use crate::base::bytes::Bytes;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskError};
+use crate::storage::error::{Operation, Poisoned};
 use crate::storage::job::Job;
 use crate::storage::job::write::{Cut, IngestInput};
 use crate::storage::levels::LAST_LEVEL;
@@ -22,18 +23,18 @@ const SMALLEST_SHARE: u64 = 64;
 
 /// Entries for [`Engine::ingest`]. Clones share the entries.
 #[derive(Clone, Debug, Hash)]
-pub struct Batch {
+pub struct IngestBatch {
     entries: Arc<Memtable>,
     bytes: u64,
 }
 
-impl Default for Batch {
-    fn default() -> Batch {
-        Batch { entries: Arc::new(Memtable::new(0)), bytes: 0 }
+impl Default for IngestBatch {
+    fn default() -> IngestBatch {
+        IngestBatch { entries: Arc::new(Memtable::new(0)), bytes: 0 }
     }
 }
 
-impl Batch {
+impl IngestBatch {
     /// Adds an entry, or withdraws it if `value` is `None`.
     pub fn put(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.bytes += (key.len() + value.map_or(0, <[u8]>::len)) as u64;
@@ -58,24 +59,31 @@ impl Engine {
         found.inspect_err(|error| self.note_damage([*error], disk)).is_ok_and(|found| found.is_none())
     }
 
+    /// Returns the file number and size of the table that would have to be rewritten to ingest `key`, if any.
+    pub fn table_around(&self, key: &[u8]) -> Option<(u64, u64)> {
+        self.levels.overlapping(LAST_LEVEL, key, key).first().map(|table| (table.number, table.size()))
+    }
+
     /// Starts a job that merges `batch` into the last level. `gaps` lists the keys at which later batches will begin;
-    /// the new tables end there, so that those batches need not rewrite them.
-    ///
-    /// Returns the size of the existing tables that the job rewrites, or `None` if the job cannot start now.
-    pub fn ingest(&mut self, batch: &Batch, gaps: impl Iterator<Item = Bytes>) -> Option<u64> {
+    /// the new tables end there, so that those batches need not rewrite them. Returns false if the job cannot start
+    /// now.
+    pub fn ingest(&mut self, batch: &IngestBatch, gaps: impl Iterator<Item = Bytes>) -> bool {
         if !matches!(self.status, EngineStatus::Open) || self.is_rewriting() || self.is_damaged() {
-            return None;
+            return false;
         }
         let least = self.config.table_bytes / SMALLEST_SHARE;
         let mut cuts: Vec<Cut> = gaps.map(|before| Cut { before, least }).collect();
         let (mut cursor, mut tables) = (MemtableCursor::new(batch.entries.clone()), Vec::new());
+        let next_key = |cursor: &MemtableCursor| cursor.head().map(|(key, _)| Bytes::new(key));
+        let mut uncut = next_key(&cursor);
         for table in self.levels.level(LAST_LEVEL) {
             cursor.seek(&table.first);
             if cursor.head().is_some_and(|(key, _)| *key <= *table.last) {
                 tables.push(table.clone());
-            } else {
+            } else if uncut.as_ref().is_some_and(|key| *key < table.first) {
                 // The tables of a level must not overlap.
                 cuts.push(Cut { before: table.first.clone(), least: 0 });
+                uncut = next_key(&cursor);
             }
         }
         let rewritten: u64 = tables.iter().map(|table| table.size()).sum();
@@ -85,7 +93,24 @@ impl Engine {
         let job = Some(Job::ingest(&self.config, input, numbers.clone()));
         let (work, purpose) = (Work::Waiting, Purpose::Ingestion);
         self.compaction = Some(Compaction { work, job, inputs, purpose, into: LAST_LEVEL, numbers });
-        Some(rewritten)
+        true
+    }
+
+    /// Appends an empty edit once an ingestion's edit is durable, and postpones the ingestion until that edit is
+    /// durable too. Recovery discards a damaged last edit. It notices the loss of any other kind of edit, because a
+    /// file that the edit removed is missing, but an ingestion need not remove a file.
+    pub(super) fn confirm_ingestion(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
+        let durable = self.manifest.durable();
+        let is_due = |pending: &PendingEdit| pending.is_unconfirmed && pending.number <= durable;
+        let Some(index) = self.pending.iter().position(is_due) else { return Ok(()) };
+        self.pending[index].is_unconfirmed = false;
+        match self.manifest.append(&self.empty_edit(), disk) {
+            Ok(number) => self.pending[index].number = number,
+            // The next edit will serve the same purpose.
+            Err(DiskError::Full) => {}
+            Err(why) => return Err(self.poison(Operation::Append(self.manifest.file()), why)),
+        }
+        Ok(())
     }
 
     /// Returns whether an ingestion is in progress. One that ends during [`Engine::synced`] has succeeded; one that

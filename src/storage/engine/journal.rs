@@ -85,8 +85,13 @@ impl Engine {
     /// durable, no stored journal reaches the end of the log. Succeeds even while the engine is rejecting writes.
     pub fn abandon_journal(&mut self, prefix: &[u8]) -> Position {
         self.journal = None;
-        self.add_to_frame(&Journal { prefix: prefix.to_vec(), ..Journal::default() }.key(0), None);
+        self.forget_journal(prefix);
         self.appended()
+    }
+
+    /// Deletes the first page under `prefix`, so that the journal is no longer found.
+    pub fn forget_journal(&mut self, prefix: &[u8]) {
+        self.add_to_frame(&Journal { prefix: prefix.to_vec(), ..Journal::default() }.key(0), None);
     }
 
     /// Adds a page to the current frame, unless nothing has happened since the previous page.

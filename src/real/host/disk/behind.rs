@@ -8,6 +8,7 @@
 //! Because writes are deferred, a write error may not be reported until a later operation (the next sync at the
 //! latest). This delay is safe, because a job syncs all its tables and discards all of them after any error.
 
+use std::collections::BTreeSet;
 use std::thread::{self, JoinHandle};
 use std::vec::Vec;
 
@@ -15,8 +16,10 @@ use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 
 /// The number of bytes to write with one system call.
 const TRANSFER: usize = 128 << 10;
-/// The number of bytes written to a file between background syncs.
-const SYNC_EVERY: u64 = 8 << 20;
+/// The number of unsynced bytes at which a background sync starts, unless the previous one is still running.
+const SYNC_FROM: usize = 2 << 20;
+/// The number of unsynced bytes at which the job waits for the previous background sync.
+const UNSYNCED_MAX: usize = 8 << 20;
 
 /// The file that is being written.
 #[derive(Debug)]
@@ -25,36 +28,39 @@ struct OutputFile {
     /// The file's length, not counting `bytes`.
     len: u64,
     bytes: Vec<u8>,
-    /// The file's length when its last background sync started.
-    syncing: u64,
 }
 
 #[derive(Debug)]
 pub struct WriteBehind<D> {
     disk: D,
     output: Option<OutputFile>,
+    /// The files that have been written since the last background sync started, and the number of bytes written.
+    unsynced: (BTreeSet<FileName>, usize),
     background: Option<JoinHandle<Result<(), DiskError>>>,
 }
 
 impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
     pub fn new(disk: D) -> WriteBehind<D> {
-        WriteBehind { disk, output: None, background: None }
+        WriteBehind { disk, output: None, unsynced: Default::default(), background: None }
     }
 
-    /// Passes the buffered appends to the disk. If `is_last` is set, the file receives no more appends.
-    fn write(&mut self, is_last: bool) -> Result<(), DiskError> {
+    /// Passes the buffered appends to the disk.
+    fn write(&mut self) -> Result<(), DiskError> {
         let Some(output) = &mut self.output else { return Ok(()) };
         if self.disk.append(output.file, &output.bytes)? != output.len {
             return Err(DiskError::Io);
         }
         output.len += output.bytes.len() as u64;
+        self.unsynced.0.insert(output.file);
+        self.unsynced.1 += output.bytes.len();
         output.bytes.clear();
-        if is_last || output.len - output.syncing >= SYNC_EVERY {
-            output.syncing = output.len;
-            let (mut disk, target) = (self.disk.clone(), SyncTarget::File(output.file));
+        let is_idle = self.background.as_ref().is_none_or(JoinHandle::is_finished);
+        if self.unsynced.1 >= if is_idle { SYNC_FROM } else { UNSYNCED_MAX } {
             self.await_background()?;
+            let (mut disk, (files, _)) = (self.disk.clone(), core::mem::take(&mut self.unsynced));
+            let sync = move || files.into_iter().try_for_each(|file| disk.sync(SyncTarget::File(file)));
             // If the thread cannot start, the job's own sync does the work.
-            self.background = thread::Builder::new().name("job".into()).spawn(move || disk.sync(target)).ok();
+            self.background = thread::Builder::new().name("job".into()).spawn(sync).ok();
         }
         Ok(())
     }
@@ -65,8 +71,8 @@ impl<D: Disk + Clone + Send + 'static> WriteBehind<D> {
 
     /// Completes all deferred work and returns the underlying disk.
     fn settled(&mut self) -> Result<&mut D, DiskError> {
-        self.write(false)?;
-        self.output = None;
+        self.write()?;
+        (self.output, self.unsynced) = Default::default();
         self.await_background()?;
         Ok(&mut self.disk)
     }
@@ -82,16 +88,16 @@ impl<D: Disk + Clone + Send + 'static> Disk for WriteBehind<D> {
 
     fn append(&mut self, file: FileName, data: &[u8]) -> Result<u64, DiskError> {
         let Some(output) = self.output.as_mut().filter(|output| output.file == file) else {
-            self.write(true)?;
+            self.write()?;
             let offset = self.disk.append(file, data)?;
             let len = offset + data.len() as u64;
-            self.output = Some(OutputFile { file, len, bytes: Vec::new(), syncing: offset });
+            self.output = Some(OutputFile { file, len, bytes: Vec::new() });
             return Ok(offset);
         };
         let offset = output.len + output.bytes.len() as u64;
         output.bytes.extend_from_slice(data);
         if output.bytes.len() >= TRANSFER {
-            self.write(false)?;
+            self.write()?;
         }
         Ok(offset)
     }
@@ -204,18 +210,19 @@ mod tests {
 
     #[test]
     fn appends_are_combined_and_synced_in_the_background() {
-        let (recorder, content) = (Recorder::default(), b"1234567".repeat(SYNC_EVERY as usize / 6));
+        let (recorder, content) = (Recorder::default(), b"1234567".repeat(UNSYNCED_MAX / 6));
         assert_eq!(write(&recorder, &content), Ok(()));
         let seen = lock(&recorder.0);
         assert!(TABLES.iter().all(|table| seen.files[table] == content));
         assert!(seen.appends < 2 * (content.len() / TRANSFER + 3), "{}", seen.appends);
-        assert_eq!(seen.syncs, 4, "expected one sync per table, one between tables, and the job's own");
+        let most = 2 * content.len() / SYNC_FROM + 2;
+        assert!((3..=most).contains(&seen.syncs), "{}", seen.syncs);
     }
 
     #[test]
     fn a_failed_background_sync_fails_the_job() {
         let recorder = Recorder::default();
         lock(&recorder.0).next_sync = Some(DiskError::Io);
-        assert_eq!(write(&recorder, b"short"), Err(DiskError::Io));
+        assert_eq!(write(&recorder, &std::vec![7; 2 * SYNC_FROM]), Err(DiskError::Io));
     }
 }
