@@ -144,8 +144,8 @@ impl Message {
         Message::Exchange(Box::new(exchange))
     }
 
-    /// Returns the protocol version that introduced this kind of message, or `None` if all supported versions
-    /// understand the message. A node running an earlier version closes the connection on receiving the message.
+    /// Returns the protocol version that introduced this kind of message, or `None` if the message is older than
+    /// version 18. A node running an earlier version closes the connection on receiving the message.
     pub fn since(&self) -> Option<u8> {
         matches!(self, Message::Notices(_) | Message::Attested(..)).then_some(testimony::SINCE)
     }

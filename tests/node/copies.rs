@@ -76,19 +76,6 @@ fn marks_cost_no_syncs_in_a_busy_or_an_idle_cluster() {
     assert_eq!(table.syncs, before);
 }
 
-#[test]
-fn the_previous_version_receives_no_testimony() {
-    let mut table = Table::forming(3);
-    table.old_builds.insert(3);
-    table.advance(Duration::from_secs(4));
-    table.put(1, "key", "value");
-    table.advance(Duration::from_secs(3));
-    let is_told = |node| {
-        table.delivered.iter().any(|(_, to, message)| *to == node && matches!(message, Message::Attested(..)))
-    };
-    assert_eq!([1, 2, 3].map(is_told), [true, true, false]);
-}
-
 /// Node 3 may return with the previous build, so node 1 must assume nothing until node 3 gossips again.
 #[test]
 fn a_peer_that_has_closed_its_connection_receives_no_testimony_until_it_gossips() {

@@ -53,7 +53,7 @@ fn refused_requests_add_a_member_even_if_the_first_member_never_proposes() {
 }
 
 #[test]
-fn a_hot_slot_is_reported_to_every_node_that_understands_the_report_and_adds_no_member() {
+fn a_hot_slot_is_reported_to_every_node_and_adds_no_member() {
     let mut table = table(Join::Auto);
     table.old_builds.insert(3);
     table.advance(Duration::from_secs(5));
@@ -67,7 +67,7 @@ fn a_hot_slot_is_reported_to_every_node_that_understands_the_report_and_adds_no_
     let status = table.nodes[&4].look().status();
     assert!(status.load.busy > 90, "{status:?}");
     assert_eq!((status.hot_slots, status.nodes_wanted, size(&table)), (vec![slot_of(b"hot")], 3, Some(3)));
-    assert_eq!(notified(&table), [1, 2, 4].into());
+    assert_eq!(notified(&table), [1, 2, 3, 4].into());
 
     table.advance(Duration::from_secs(30));
     table.delivered.clear();

@@ -7,7 +7,6 @@ use kvsim::causal::types::edit::Update;
 use kvsim::node::message::Message;
 use kvsim::node::pace::PATIENCE_MAX;
 use kvsim::node::request::{Alteration, Command, Expiry, Outcome, Rejection, Request};
-use kvsim::node::wire::{OLDEST, VERSION};
 use kvsim::quorum::tally::Level;
 
 use crate::table::{Table, at, edit, get, put, put_with};
@@ -117,21 +116,6 @@ fn strong_and_ordinary_keys_reject_each_others_commands() {
     assert_eq!(table.request(1, add), Some(Outcome::Rejected(Rejection::Register)));
     let ordinary = Request { key: "key".into(), ..swap(None, None) };
     assert_eq!(table.request(1, ordinary), Some(Outcome::Rejected(Rejection::NotRegister)));
-}
-
-#[test]
-fn a_home_on_the_previous_version_receives_only_messages_that_it_supports() {
-    let (mut table, [home, other, _]) = cluster();
-    table.old_builds.insert(home);
-    table.advance(Duration::from_secs(5));
-    let since = table.delivered.len();
-    assert_eq!(old_value(table.request(other, swap(Some("new"), None))), Bytes::from("old"));
-    table.advance(Duration::from_secs(2));
-    assert!(table.delivered[since..].iter().all(|(_, to, message)| *to != home || message.since().is_none()));
-    let members = table.nodes[&other].look().status().members;
-    let version =
-        |node| members.iter().find(|member| member.node.0 == node).and_then(|member| member.version);
-    assert_eq!((version(home), version(other)), (Some(OLDEST), Some(VERSION)));
 }
 
 /// Returns a cluster in which the key's home proposed "new" to only one other replica and was then cut off.

@@ -123,9 +123,9 @@ pub fn changed(me: NodeId, layout: &Layout, view: &ClusterView) -> Vec<NodeId> {
         .collect()
 }
 
-/// Returns whether the members may put one more layout in force. Version 17 cannot count quorums under more than four.
+/// Returns whether the members may put one more layout in force. Version 18 cannot count quorums under more than four.
 pub fn has_room(history: &History, view: &ClusterView) -> bool {
-    let is_old = |node| view.usable(node) && view.version(node) == Some(17);
+    let is_old = |node| view.usable(node) && view.version(node) == Some(18);
     history.room() > 0
         && (history.layouts().len() < 4 || !view.members().iter().any(|(card, _)| is_old(card.node)))
 }

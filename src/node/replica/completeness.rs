@@ -25,7 +25,7 @@ use crate::storage::Position;
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Completeness {
     received: SlotSet,
-    /// The log position of the latest record of `received`.
+    /// The end of the log at the latest change to `received`.
     recorded: Position,
 }
 
@@ -84,8 +84,7 @@ impl Completeness {
         &self.received
     }
 
-    /// Returns whether the latest record of the received slots is durable, given that the log is durable up to
-    /// `durable`.
+    /// Returns whether the data of the received slots is durable, given that the log is durable up to `durable`.
     pub fn is_durable(&self, durable: Position) -> bool {
         self.recorded <= durable
     }
@@ -105,10 +104,10 @@ impl Completeness {
     fn record(&mut self, store: &mut Store, ctx: &mut Context) {
         let layout = ctx.placement.map(Placement::id).unwrap_or_default();
         let note = Note { loss: ctx.identity.loss(), layout, received: self.received.clone() };
-        // If the note cannot be written, the node requests these slots again after its next restart.
-        if let Ok((_, position)) = store.write(keyspace::SENT, &note, ctx.disk) {
-            self.recorded = position;
-        }
+        // If the note cannot be written, the node requests these slots again after its next restart. It must still
+        // wait for their data to become durable.
+        let _optional = store.write(keyspace::SENT, &note, ctx.disk);
+        self.recorded = store.appended();
     }
 
     /// Forgets the slots that this node does not own under the new layout, and those whose replicas have changed since
@@ -167,6 +166,15 @@ mod tests {
     }
 
     /// The other replicas of the slot have acknowledged writes that the new replica does not have yet.
+    #[test]
+    fn received_slots_wait_for_their_data_even_if_the_engine_rejects_the_record() {
+        let (mut bench, mut complete) = (Bench::new(3), Completeness::default());
+        let value = alloc::vec![0; 1 << 20];
+        while bench.replica.store.engine.put(b"\x02data", Some(&value), &mut bench.disk).is_ok() {}
+        bench.act(|replica, ctx| complete.add([Slot(7)].into_iter(), &mut replica.store, ctx));
+        assert!(!complete.is_durable(bench.replica.store.engine.durable()));
+    }
+
     #[test]
     fn a_newly_gained_slot_is_incomplete_until_its_data_arrives() {
         let mut bench = Bench::new(4);

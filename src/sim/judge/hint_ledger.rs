@@ -116,10 +116,18 @@ impl HintLedger {
         let DeletedHint { position, target, key, clock } = deleted;
         let replicas = node.replicas(key);
         let (is_moved, heirs) = heirs(node, *target, key, hosts);
+        let is_dropped = self.keepers[keeper].has_dropped(*position);
         let mut is_known = |nodes: &[NodeId], wanted: &dyn Fn(&Clock) -> bool| {
             let mut numbers =
                 nodes.iter().filter_map(|&id| host_of(id).filter(|&number| number < hosts.len()));
-            numbers.any(|number| ghost.was_harmed(number) || wanted(stable.read(number, hosts, key)))
+            numbers.any(|number| {
+                let is_held = ghost.was_harmed(number) || wanted(stable.read(number, hosts, key));
+                // Rereading is slow, so it is left to the cases that would otherwise be findings.
+                if !is_held && !is_dropped {
+                    stable.forget(number, key);
+                }
+                is_held || wanted(stable.read(number, hosts, key))
+            })
         };
         let may_lose = register::is_taken_over(clock);
         if hosts[keeper].harmed
@@ -129,7 +137,7 @@ impl HintLedger {
             self.moved.extend((is_moved && !may_lose).then(|| (node.id(), deleted.clone())));
             return;
         }
-        if !self.keepers[keeper].has_dropped(*position) {
+        if !is_dropped {
             let text = || format!("{} {}", node.id(), told("lost", deleted));
             self.findings.add(|| Finding::new("lost", text()).key(key).on([node.id(), *target]));
             return;

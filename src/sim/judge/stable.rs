@@ -145,6 +145,11 @@ impl StableStorage {
         })
     }
 
+    /// Discards the cached clock of a key. Table repair and ingestion change keys without using the log.
+    pub fn forget(&mut self, number: usize, key: &Bytes) {
+        Arc::make_mut(&mut self.disks)[number].data.remove(key);
+    }
+
     /// Returns whether disk `number` holds the write `dot` in a hint for one of `targets`.
     pub fn has_hint(&self, number: usize, targets: &[NodeId], key: &Bytes, dot: Dot) -> bool {
         let hints = &self.disks[number].hints;
