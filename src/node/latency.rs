@@ -104,7 +104,7 @@ pub struct Foreground {
 const STRAIN: u64 = 2;
 /// One in this many requests is ignored as an outlier.
 const OUTLIERS: u32 = 10;
-/// The number of requests in this round and the previous one above which a node has clients, not just health checks.
+/// A node counts as having clients if it has served this many requests in the current and the previous round.
 const ACTIVE: u32 = 8;
 
 impl Foreground {

@@ -185,7 +185,7 @@ impl Look<'_> {
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
     }
 
-    /// Returns whether so many layouts are in force that no change can begin until the older ones are retired.
+    /// Returns whether the cluster has reached its limit of layouts in force, which blocks every further change.
     pub fn has_no_room(self) -> bool {
         self.placement().is_some_and(|placement| !plan::has_room(placement.history(), self.cluster.view()))
     }

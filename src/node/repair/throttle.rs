@@ -9,7 +9,7 @@ use crate::node::fact::Fact;
 const REST_MAX: u64 = 15;
 /// The delay after the first sign of strain, as a multiple of the page's transfer time.
 const REST_FIRST: u64 = 7;
-/// The usual latency above which clients hardly notice a full page.
+/// A source sends full pages if its clients usually wait at least this long, because they hardly notice the delay.
 const UNNOTICED: Duration = Duration::from_millis(32);
 /// The smallest page, as a fraction of a full one.
 const SHARE_MIN: u64 = 8;

@@ -11,7 +11,7 @@
 //! match ([`Wanted`]). The comparison therefore usually moves almost no data, and the same is true of a transfer that
 //! restarts after a crash.
 //!
-//! A large copy [bypasses the log](Ingestion), so that each byte is written to disk only once.
+//! A large copy [bypasses the log](Ingestion), so that the node writes most bytes to disk only once.
 //!
 //! The node keeps one request outstanding per source. It pauses between pages if client requests slow down or its own
 //! disk cannot keep up.
@@ -197,7 +197,7 @@ impl Transfer {
         }
         let is_stalled = now.since(self.advanced) > ctx.config.suspect_after;
         self.copy.take_if(|copy| is_stalled || !copy.refetch.open().any(|node| ctx.usable(node)));
-        // The comparison would fetch any keys again that are not in the trees yet.
+        // The comparison must wait, or it would refetch the keys that have not reached the trees yet.
         self.is_held_back = ingestion.collected() >= ctx.config.limits.ingested_bytes
             || self.copy.is_none() && ingestion.is_pending();
         if self.is_held_back {
