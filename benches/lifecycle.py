@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
-"""Measures restarts, transfers, repairs, clean shutdowns and stalls with real processes.
+"""Measures restarts, transfers, repairs, expiry, clean shutdowns and stalls with real processes.
 
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
+    benches/lifecycle.py expire [KEYS]     the time needed to delete keys that expire together, and its effect on clients
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
 
@@ -182,6 +183,28 @@ def repair(keys=1_000_000):
               p99(during) if has_clients else "no clients", flush=True)
 
 
+def expire(keys=200_000):
+    os.environ["KVNODE_TIMING_SWEEP_EVERY"] = "5s"
+    form(3)
+    result(bench("--keys", 10_000, "--duration", "100ms"))
+    load = ["--keys", 10_000, "--loaded", "--mix", "b", "--rate", 1000, "--duration", "1s"]
+    until_second = int(time.time()) + 15 + keys // 10_000
+    with socket.create_connection(("127.0.0.1", PORT)) as connection:
+        replies = connection.makefile("rb")
+        for first in range(0, keys, 500):
+            batch = range(first, min(first + 500, keys))
+            connection.sendall("".join(f"SET e{n} {n:0100} EXAT {until_second}\r\n" for n in batch).encode())
+            assert all(replies.readline() == b"+OK\r\n" for _ in batch)
+    print("before:", p99([result(bench(*load)) for _ in range(10)]))
+    until(lambda: info(0, "fact_expired_deleted") > 0, 0.02)
+    began = time.monotonic()
+    for fact, count in [("expired_deleted", keys), ("tombstone_removed", 3 * keys)]:
+        during = []
+        while not during or sum(info(number, f"fact_{fact}") for number in running) < count:
+            during.append(result(bench(*load)))
+        print(f"{fact}: {keys} keys after {time.monotonic() - began:.0f} s;", p99(during), flush=True)
+
+
 def stop(stops=20):
     form(5)
     clients = bench("--mix", "set", "--keys", 1000, "--connections", 8, "--duration", f"{3 * stops + 2}s")
@@ -230,7 +253,7 @@ def stalls(seconds=30):
                   f"longest {took['max'] / 1e6:.0f} ms, errors: {total['errors']}", flush=True)
 
 
-parts = {"restart": restart, "join": join, "repair": repair, "stop": stop, "stalls": stalls}
+parts = {"restart": restart, "join": join, "repair": repair, "expire": expire, "stop": stop, "stalls": stalls}
 if len(sys.argv) < 2 or sys.argv[1] not in parts:
     sys.exit(__doc__)
 with tempfile.TemporaryDirectory() as folder:

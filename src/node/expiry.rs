@@ -14,86 +14,143 @@ use crate::base::time::{Instant, WallTime};
 use crate::node::consistency::Word;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
+use crate::node::replica::store::weight;
 use crate::node::replica::{Replica, keyspace};
 use crate::node::request::{Command, Options, Outcome, Request};
+use crate::node::timer::Timer;
 use crate::ring::token::slot_of;
-use crate::storage::OnDamage;
+use crate::storage::{OnDamage, ReadError};
 
-/// The expired keys that are being read before deletion.
+/// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
+/// unless it is still busy with the previous pass.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct ExpiredKeys {
+    /// The keys that are being read or deleted, each with the deadline of its operation.
     open: BTreeMap<OpId, (Bytes, Instant)>,
+    pass: Option<ExpiryPass>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct ExpiryPass {
+    /// The index entry at which the pass resumes.
+    next: (WallTime, Bytes),
+    /// The pass covers the keys that expired before this time.
+    due: WallTime,
 }
 
 impl ExpiredKeys {
-    /// Returns read requests for the keys that expired earliest. The outcomes of these reads must be passed to
-    /// [`ExpiredKeys::on_read`].
+    /// Examines the next batch of index entries and returns read requests for the keys that this node should delete.
+    /// The outcomes of these reads must be passed to [`ExpiredKeys::on_outcome`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
-        if !self.open.is_empty() || replica.store.engine.is_full() {
+        let room = ctx.config.limits.expired_deleted.saturating_sub(self.open.len());
+        if room == 0 || self.pass.is_none() && !self.open.is_empty() || replica.store.engine.is_full() {
             return Vec::new();
         }
         let due = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.clock_skew_max.0));
-        let keys = due_keys(due, replica, ctx);
-        let deadline = ctx.now.mono + ctx.config.consistency.timeout;
-        let mut reads = Vec::new();
-        for (until, key) in keys {
-            if !is_expired(&key, due, replica, ctx) {
-                // The key has been overwritten, deleted or moved to other nodes, so its index entry is obsolete.
-                let engine_key = keyspace::expiry_key(until, &key);
-                let _later = replica.store.engine.put(&engine_key, None, ctx.disk);
-            } else if is_first(&key, ctx) && !self.open.values().any(|(open, _)| *open == key) {
-                // A key has one index entry for each of its past expiry times, but one read is enough.
-                let op = ctx.begin_op(deadline);
-                reads.push((op, request(key.clone(), Command::Get { context: None })));
-                self.open.insert(op, (key, deadline));
+        let mut pass = self.pass.take().unwrap_or_else(|| {
+            // The pass lowers the bound again for each entry that it leaves in the index.
+            let from = core::mem::replace(&mut replica.store.expires_from, due);
+            ExpiryPass { next: (from.min(due), Bytes::default()), due }
+        });
+        let max = room.min(ctx.config.limits.expiries_examined);
+        let Ok(entries) = pass.entries(max, replica, ctx) else {
+            replica.store.expires_from = replica.store.expires_from.min(pass.next.0);
+            ctx.fact(Fact::DamageRefused);
+            return Vec::new();
+        };
+        let (mut reads, mut done) = (Vec::new(), 0);
+        for (until, key) in entries {
+            let (is_expired, bytes) = examine(&key, until, pass.due, replica, ctx);
+            // A key has one index entry for each of its past expiry times, but one read is enough.
+            if is_expired && is_first(&key, ctx) && !self.open.values().any(|(open, _)| *open == key) {
+                reads.push(self.begin(key.clone(), Command::Get { context: None }, ctx));
+            }
+            done += weight(bytes);
+            if done >= max {
+                pass.next = (until, [&key[..], &[0]].concat().into());
+                self.pass = Some(pass);
+                replica.continue_cleanup(Timer::Expiry, max, ctx);
+                break;
             }
         }
         reads
     }
 
-    /// Returns whether `op` is a read of an expired key.
+    fn begin(&mut self, key: Bytes, command: Command, ctx: &mut Context) -> (OpId, Request) {
+        let deadline = ctx.now.mono + ctx.config.consistency.timeout;
+        let op = ctx.begin_op(deadline);
+        self.open.insert(op, (key.clone(), deadline));
+        (op, Request { key, command, options: Options::of(Word::Quorum), id: None })
+    }
+
+    /// Returns whether `op` is a read or a delete of an expired key.
     pub fn began(&self, op: OpId) -> bool {
         self.open.contains_key(&op)
     }
 
-    /// Returns a request to delete the key if the read `op` succeeded and found no live value.
-    pub fn on_read(&mut self, op: OpId, outcome: Option<Outcome>, ctx: &mut Context) -> Option<Request> {
+    /// Ends `op`. Returns a request to delete the key if `op` was a successful read that found no live value.
+    pub fn on_outcome(
+        &mut self,
+        op: OpId,
+        outcome: Option<Outcome>,
+        replica: &Replica,
+        ctx: &mut Context,
+    ) -> Option<(OpId, Request)> {
+        let is_waiting = self.pass.is_some() && self.open.len() >= ctx.config.limits.expired_deleted;
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         match outcome {
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
-                Some(request(key, Command::Delete { context: Some(context) }))
+                return Some(self.begin(key, Command::Delete { context: Some(context) }, ctx));
             }
-            _ => None,
+            _ if is_waiting => replica.continue_cleanup(Timer::Expiry, 1, ctx),
+            _ => {}
         }
+        None
     }
 }
 
-fn request(key: Bytes, command: Command) -> Request {
-    Request { key, command, options: Options::of(Word::Quorum), id: None }
+impl ExpiryPass {
+    /// Returns up to `max` of the remaining index entries, earliest first.
+    fn entries(
+        &self,
+        max: usize,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) -> Result<Vec<(WallTime, Bytes)>, ReadError> {
+        let (from, to) =
+            (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.due, b""));
+        let mut keys = Vec::new();
+        replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
+            keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
+            keys.len() < max
+        })?;
+        Ok(keys)
+    }
 }
 
-/// Returns the keys that expired before `due`, earliest first, up to the per-round limit.
-fn due_keys(due: WallTime, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
-    let (from, to) = keyspace::expiry_range(due);
-    let (max, mut keys) = (ctx.config.limits.expired_deleted, Vec::new());
-    let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
-        keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
-        keys.len() < max
-    });
-    ctx.out.facts.extend(scanned.is_err().then_some(Fact::DamageRefused));
-    keys
-}
-
-/// Returns whether the key's locally stored value expired before `due`.
-fn is_expired(key: &Bytes, due: WallTime, replica: &mut Replica, ctx: &mut Context) -> bool {
+/// Examines the index entry for `key` and `until`. Returns whether the key's locally stored value expired before `due`,
+/// and the size of that value. Removes the entry if the key has been overwritten, deleted or moved to other nodes.
+fn examine(
+    key: &Bytes,
+    until: WallTime,
+    due: WallTime,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> (bool, usize) {
     let held = replica.store.look_at(key, ctx.disk, |held| {
-        held.until().is_some_and(|until| until <= due) && !held.is_live(due) && !held.holds_all().is_empty()
+        let is_due = held.until().is_some_and(|until| until <= due);
+        (is_due && !held.is_live(due) && !held.holds_all().is_empty(), held.value_bytes())
     });
     // If the data is damaged, treat the key as expired so that its index entry is kept.
-    ctx.is_replica(key) && held.unwrap_or(true)
+    let (is_expired, bytes) = held.unwrap_or((true, 0));
+    let is_expired = is_expired && ctx.is_replica(key);
+    if is_expired || replica.store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_err() {
+        replica.store.expires_from = replica.store.expires_from.min(until);
+    }
+    (is_expired, bytes)
 }
 
 /// Returns whether this node is the key's first responsive replica.
@@ -141,12 +198,44 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_arrives_long_after_its_expiry_is_still_read() {
+        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let mut siblings = written("value");
+        siblings.expire_at(siblings.versions()[0].dot, Some(bench.now.wall));
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
+        assert!(bench.act(|replica, ctx| replica.merge(&"key".into(), &siblings, ctx)).is_ok());
+        assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
+    }
+
+    #[test]
+    fn a_pass_works_in_batches_and_waits_while_too_many_deletes_are_open() {
+        let (mut bench, mut expiry) = (Bench::new(1), ExpiredKeys::default());
+        let limits = &mut bench.shared.config.limits;
+        (limits.expiries_examined, limits.expired_deleted) = (2, 3);
+        let mut siblings = written("value");
+        siblings.expire_at(siblings.versions()[0].dot, Some(bench.now.wall));
+        for key in ["a", "b", "c", "d", "e"] {
+            assert!(bench.act(|replica, ctx| replica.merge(&key.into(), &siblings, ctx)).is_ok());
+        }
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        let batches = [(); 3].map(|()| bench.act(|replica, ctx| expiry.round(replica, ctx)));
+        assert_eq!(batches.each_ref().map(Vec::len), [2, 1, 0]);
+        let read = batches[0][0].0;
+        let delete = bench.act(|replica, ctx| expiry.on_outcome(read, found(&[]), replica, ctx));
+        assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
+        bench.act(|replica, ctx| expiry.on_outcome(delete.expect("a delete").0, None, replica, ctx));
+        assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx))[0].1.key, "d".into());
+    }
+
+    #[test]
     fn a_key_is_deleted_only_if_a_quorum_has_no_live_value() {
         let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         let commands = [None, found(&[live]), found(&[])].map(|outcome| {
             let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
-            bench.act(|_, ctx| expiry.on_read(op, outcome, ctx)).map(|delete| delete.command)
+            let delete = bench.act(|replica, ctx| expiry.on_outcome(op, outcome, replica, ctx));
+            delete.map(|(_, delete)| delete.command)
         });
         assert_eq!(commands, [None, None, Some(Command::Delete { context: Some("seen".into()) })]);
     }

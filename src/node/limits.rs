@@ -39,12 +39,18 @@ chosen_limits! {
     exchange_keys: usize = KEYS_MAX, 1 to KEYS_MAX;
     /// Additional comparisons that one round may start after recovery has truncated a torn log tail.
     tail_comparisons: usize = 16, 1 to 4_096;
-    /// Entries removed per round from slots that have moved to other nodes.
-    surplus_removed: usize = 2_048, 1 to 1 << 20;
-    /// Expired keys that a node deletes per round.
+    /// Entries removed per step from slots that have moved to other nodes. Each 4 KiB of a value counts as an
+    /// additional entry.
+    surplus_removed: usize = 64, 1 to 1 << 20;
+    /// Entries of the expiry index that a node examines per step.
+    expiries_examined: usize = 64, 1 to 1 << 16;
+    /// Expired keys that a node deletes concurrently.
     expired_deleted: usize = 1_024, 1 to 1 << 16;
-    /// Tombstones that a node examines per sweep round.
-    tombstones_swept: usize = 4_096, 1 to 1 << 20;
+    /// Tombstones that a sweep examines per step.
+    tombstones_swept: usize = 64, 1 to 1 << 20;
+    /// Microseconds between the steps that remove moved data, expired keys or tombstones. A pause lasts at most one
+    /// gossip round.
+    cleanup_pause_micros: u64 = 1_000, 100 to 1_000_000;
     /// Entries restored to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts as
     /// an additional entry.
     recount_entries: usize = 4_096, 1_024 to 1 << 20;

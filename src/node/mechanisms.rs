@@ -16,7 +16,7 @@ use crate::node::expiry::ExpiredKeys;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
 use crate::node::listing::ListRange;
-use crate::node::message::{Message, NO_REPLY};
+use crate::node::message::Message;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
 use crate::node::replica::store::StoreError;
@@ -67,10 +67,9 @@ impl Mechanisms {
                 coordinator.on_forward((sender, op), hops, &zone, *request, replica, ctx);
             }
             Message::Forwarded { op, outcome } if from == ctx.me() && expiry.began(op) => {
-                let delete = expiry.on_read(op, outcome.map(|outcome| *outcome), ctx);
-                delete.into_iter().for_each(|delete| self.act_alone(NO_REPLY, delete, ctx));
+                let delete = expiry.on_outcome(op, outcome.map(|outcome| *outcome), replica, ctx);
+                delete.into_iter().for_each(|(op, delete)| self.act_alone(op, delete, ctx));
             }
-            Message::Forwarded { op: NO_REPLY, .. } => {}
             Message::Forwarded { op, outcome } => {
                 coordinator.forwards.on_forwarded(op, from, outcome.map(|outcome| *outcome), ctx);
             }
@@ -148,6 +147,7 @@ impl Mechanisms {
             }
             Timer::SaveTrees => Recount::save(&mut self.replica, ctx),
             Timer::Transfer => self.repair.resume(&self.replica, ctx),
+            Timer::Tombstones => self.repair.sweep.remove(&mut self.replica, ctx),
             Timer::Op(op) => self.expire(op, ctx),
             Timer::Late(op) => self.coordinator.hurry(op, &mut self.replica, ctx),
             Timer::Whole(op) => self.coordinator.reads.ask_another(op, ctx),
@@ -184,8 +184,7 @@ impl Mechanisms {
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
     pub fn remove_surplus(&mut self, surplus: Surplus, ctx: &mut Context) -> bool {
         let Mechanisms { replica, coordinator, hints, repair, .. } = self;
-        // The space limit applies only between batches. Otherwise, a batch could fail halfway and start over in every
-        // round, so a slot larger than the limit would never be handed over.
+        // The space limit applies only between batches, so that even a key larger than the limit is handed over.
         if surplus == Surplus::Unknown && !hints.has_room(ctx) {
             return false;
         }

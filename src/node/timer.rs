@@ -44,6 +44,8 @@ pub enum Timer {
     SaveTrees,
     /// Request the next page of a transfer.
     Transfer,
+    /// Remove the next batch of tombstones.
+    Tombstones,
     /// An operation has timed out.
     Op(OpId),
     /// An operation has waited longer than usual for other nodes.
@@ -102,9 +104,11 @@ impl Timers {
         timers
     }
 
-    /// Re-arms a periodic timer after it has fired.
+    /// Re-arms a periodic timer after it has fired, unless its mechanism has already set an earlier deadline.
     pub fn repeat(&mut self, timer: Timer, config: &Config, now: Instant) {
-        if let Some(period) = timer.period(config) {
+        if let Some(period) = timer.period(config)
+            && !self.queue(timer).keys().any(|entry| entry.1 == timer)
+        {
             self.set(now + period, timer);
         }
     }

@@ -14,6 +14,8 @@ use crate::node::fact::Fact;
 use crate::node::replica::store::StoreError;
 use crate::node::replica::surplus::Surplus;
 use crate::node::replica::{Replica, pages, promises};
+use crate::node::timer::Timer;
+use crate::repair::refetch::Place;
 use crate::ring::placement::Placement;
 
 /// A function that stores a key's siblings as a hint for the given node, and returns whether it succeeded.
@@ -22,7 +24,8 @@ pub type HandOver<'a> = dyn FnMut(NodeId, &Bytes, &Siblings, &mut Replica, &mut 
 /// Tracks the progress of surplus removal. After a restart, removal starts over from the first slot.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct SurplusRemoval {
-    next: Slot,
+    /// The place at which removal resumes.
+    next: Place,
     /// The key that has become a hint but could not be removed. A large hint can itself fill the memtable, so storing
     /// it again before each attempt could block the removal for ever.
     hinted: Option<Bytes>,
@@ -48,44 +51,48 @@ impl SurplusRemoval {
         if keeps_all || ctx.identity.loss().is_some() || is_unsettled {
             return false;
         }
-        let mut left = ctx.config.limits.surplus_removed;
-        while left > 0 {
-            let is_concerned = |slot: &Slot| {
-                *slot >= self.next && (surplus == Surplus::Unknown || !placement.owns(ctx.me(), *slot))
-            };
-            let Some(slot) = replica.store.forest.slots().find(is_concerned) else {
-                self.next = Slot(0);
+        let mut budget = ctx.config.limits.surplus_removed;
+        while budget > 0 {
+            let is_concerned = |slot: &Slot| surplus == Surplus::Unknown || !placement.owns(ctx.me(), *slot);
+            let Some(slot) = replica.store.forest.slots_from(self.next.0).find(is_concerned) else {
+                self.next = Place::default();
                 return true;
             };
-            match self.handle(slot, (surplus, left), placement, hand_over, replica, ctx) {
-                Ok(handled) if handled < left => (self.next, left) = (Slot(slot.0 + 1), left - handled),
-                // The slot may have more entries, so the next round resumes here.
-                Ok(_) if !placement.owns(ctx.me(), slot) => (self.next, left) = (slot, 0),
-                Ok(_) => (self.next, left) = (Slot(slot.0 + 1), 0),
-                // The disk is full or damaged. A later round retries.
-                Err(_) => return false,
+            if slot > self.next.0 {
+                self.next = (slot, Bytes::default());
+            }
+            // If the disk is full or damaged, a later round retries.
+            let Ok(keys) = pages::keys(&mut replica.store, &self.next, &mut budget, ctx.disk) else {
+                return false;
+            };
+            if self.handle(&keys, surplus, placement, hand_over, replica, ctx).is_err() {
+                return false;
+            }
+            if budget > 0 {
+                self.next = (Slot(slot.0 + 1), Bytes::default());
             }
         }
+        replica.continue_cleanup(Timer::Surplus, ctx.config.limits.surplus_removed, ctx);
         false
     }
 
-    /// Processes up to `max` entries of a slot: converts them to hints, removes them, or both. Returns the number of
-    /// entries processed. If this node is a replica of the slot, a single call processes all entries.
+    /// Processes the next keys of the current slot: converts them to hints, removes them, or both.
     fn handle(
         &mut self,
-        slot: Slot,
-        (surplus, max): (Surplus, usize),
+        keys: &[Bytes],
+        surplus: Surplus,
         placement: &Placement,
         hand_over: &mut HandOver,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) -> Result<usize, StoreError> {
-        let is_own = placement.owns(ctx.me(), slot);
-        let max = if is_own { usize::MAX } else { max };
-        let keys = pages::keys(&mut replica.store, slot, max, ctx.disk).map_err(|_| StoreError::Damaged)?;
-        let others = placement.replicas(slot).iter().copied();
-        let target: Option<NodeId> = others.into_iter().find(|&node| node != ctx.me());
-        for key in &keys {
+    ) -> Result<(), StoreError> {
+        let is_own = placement.owns(ctx.me(), self.next.0);
+        let target = placement.replicas(self.next.0).iter().copied().find(|&node| node != ctx.me());
+        if !is_own && !keys.is_empty() {
+            replica.numbering.has_dropped();
+            ctx.fact(Fact::SurplusRemoved);
+        }
+        for key in keys {
             let is_hinted = self.hinted.as_ref() == Some(key);
             if let Some(target) = target.filter(|_| surplus == Surplus::Unknown && !is_hinted) {
                 let siblings = replica.store.load(key, ctx.disk)?;
@@ -99,18 +106,16 @@ impl SurplusRemoval {
                 replica.store.remove(key, ctx.disk)?;
                 self.hinted = None;
             }
+            self.next.1 = [&key[..], &[0]].concat().into();
         }
-        if !is_own && !keys.is_empty() {
-            replica.numbering.has_dropped();
-            ctx.fact(Fact::SurplusRemoved);
-        }
-        Ok(keys.len())
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::time::Duration;
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
     use alloc::vec::Vec;
@@ -133,6 +138,29 @@ mod tests {
             assert!(replica.store.load(&foreign, ctx.disk).expect("readable").is_empty());
             assert!(replica.store.forest.slots().eq([slot_of(&own)]));
         });
+    }
+
+    #[test]
+    fn large_values_are_removed_in_short_steps_that_follow_each_other_closely() {
+        let (mut bench, mut removal) = (Bench::new(9), SurplusRemoval::default());
+        let foreign = bench.key(false);
+        let (value, step) = (written(&"v".repeat(32 << 10)), Duration::from_millis(1));
+        for number in 0..20 {
+            let key: Bytes = [b"{", &foreign[..], b"}", &[number]].concat().into();
+            assert!(bench.act(|replica, ctx| replica.merge(&key, &value, ctx)).is_ok());
+        }
+        bench.sync();
+        let mut steps = 1;
+        while !bench
+            .act(|replica, ctx| removal.round(Surplus::Known, &mut |_, _, _, _, _| false, replica, ctx))
+        {
+            bench.pass(step);
+            let mut due = core::iter::from_fn(|| bench.shared.timers.pop_due(bench.now.mono));
+            assert!(due.any(|timer| timer == Timer::Surplus));
+            steps += 1;
+        }
+        assert_eq!(steps, 3);
+        assert_eq!(bench.act(|replica, _| replica.store.forest.slots().count()), 0);
     }
 
     #[test]

@@ -34,7 +34,6 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, OpId};
-use crate::base::limits::BATCH_BYTES;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::types::part::TypedPart;
 use crate::member::gossip::SweepProgress;
@@ -44,8 +43,9 @@ use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::StoreError;
+use crate::node::replica::store::{StoreError, weight};
 use crate::node::replica::{Replica, keyspace, promises};
+use crate::node::timer::Timer;
 use crate::repair::exchange::{self, Exchange};
 use crate::ring::placement::Placement;
 use crate::storage::{OnDamage, Position};
@@ -147,7 +147,12 @@ impl Sweep {
             return Some(newest);
         }
         let has_ended = self.removes >= series && self.next.is_none();
-        (has_ended && !deleted(None, 1, replica, ctx).is_empty()).then_some(series + 1)
+        if !has_ended || replica.store.is_all_swept {
+            return None;
+        }
+        let is_empty = deleted(None, 1, replica, ctx).is_empty();
+        replica.store.is_all_swept = is_empty && !replica.store.engine.is_damaged();
+        (!is_empty).then_some(series + 1)
     }
 
     /// Records that a new series has started. `first_op` is the ID of the next operation.
@@ -287,18 +292,19 @@ impl Sweep {
     }
 
     /// Processes the next batch of tombstones and long clocks.
-    fn remove(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let Some(from) = self.next.take() else { return };
-        let max = ctx.config.limits.tombstones_swept;
-        let mut rewritten = 0;
-        for (done, key) in (1..).zip(&deleted(Some(from), max, replica, ctx)) {
+    pub fn remove(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        let is_steady = ctx.placement.is_some_and(|placement| !placement.history().is_changing());
+        let Some(from) = self.next.take_if(|_| is_steady) else { return };
+        let (max, mut done) = (ctx.config.limits.tombstones_swept, 0);
+        for key in &deleted(Some(from), max, replica, ctx) {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
-            rewritten += sweep_key(key, self, replica, ctx).unwrap_or(0);
-            if done == max || rewritten >= BATCH_BYTES {
+            done += weight(sweep_key(key, self, replica, ctx).unwrap_or(0));
+            if done >= max {
                 let mut next = Vec::new();
                 keyspace::deleted_key(key, &mut next);
                 next.push(0);
-                return self.next = Some(next);
+                self.next = Some(next);
+                return replica.continue_cleanup(Timer::Tombstones, max, ctx);
             }
         }
     }

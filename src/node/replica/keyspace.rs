@@ -166,11 +166,6 @@ pub fn expiry_key(until: WallTime, key: &[u8]) -> Vec<u8> {
     [&[EXPIRY][..], &until.0.to_be_bytes(), key].concat()
 }
 
-/// Returns the engine key range for the index entries of all keys that expire before `due`.
-pub fn expiry_range(due: WallTime) -> (Vec<u8>, Vec<u8>) {
-    (alloc::vec![EXPIRY], expiry_key(due, b""))
-}
-
 /// Parses an expiry index entry into its expiry time and key. Returns `None` for any other engine key.
 pub fn parse_expiry_key(engine_key: &[u8]) -> Option<(WallTime, &[u8])> {
     let (&EXPIRY, rest) = engine_key.split_first()? else { return None };

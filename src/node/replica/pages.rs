@@ -12,9 +12,9 @@ use crate::disk::Disk;
 use crate::node::limits::Limits;
 use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::keyspace;
-use crate::node::replica::store::{Store, StoreError};
+use crate::node::replica::store::{Store, StoreError, weight};
 use crate::repair::page::{Listing, Span};
-use crate::repair::refetch::{Content, Part};
+use crate::repair::refetch::{Content, Part, Place};
 use crate::storage::{OnDamage, ReadError};
 
 /// The number of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
@@ -44,13 +44,18 @@ pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> 
     Ok(listing)
 }
 
-/// Returns up to `max` keys from a slot.
-pub fn keys(store: &mut Store, slot: Slot, max: usize, disk: &mut dyn Disk) -> Result<Vec<Bytes>, ReadError> {
-    let (from, to) = keyspace::slot_range(slot);
-    let mut keys = Vec::new();
-    store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, _| {
+/// Returns the keys of a slot from `from` onwards, and deducts their [`weight`] from `budget` until it is used up.
+pub fn keys(
+    store: &mut Store,
+    from: &Place,
+    budget: &mut usize,
+    disk: &mut dyn Disk,
+) -> Result<Vec<Bytes>, ReadError> {
+    let ((_, to), mut keys) = (keyspace::slot_range(from.0), Vec::new());
+    store.scan_with(OnDamage::Fail, &keyspace::place(from), &to, disk, |_, engine_key, value| {
         keys.extend(keyspace::parse_data_key(engine_key).map(|(_, key)| Bytes::new(key)));
-        keys.len() < max
+        *budget = budget.saturating_sub(weight(value.len()));
+        *budget > 0
     })?;
     Ok(keys)
 }

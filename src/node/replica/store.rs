@@ -12,6 +12,7 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::limits::SLOTS;
 use crate::base::map::Map;
 use crate::base::recent::Recent;
+use crate::base::time::WallTime;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::{Actor, Dot};
 use crate::causal::siblings::{Siblings, SiblingsRef};
@@ -27,9 +28,6 @@ use crate::repair::merkle::Forest;
 use crate::ring::token::slot_of;
 use crate::storage::{self, Engine, OnDamage, Position, ReadError, WriteError};
 
-/// The number of value bytes that count as one extra entry during a recount. Reading that many bytes costs about as
-/// much as reading an entry.
-const RECOUNTED_AS_ONE: usize = 4 << 10;
 /// The number of bytes of saved trees that take about as long to load as one entry takes to count.
 const LOADED_AS_ONE: u64 = 32;
 
@@ -44,6 +42,11 @@ pub struct Store {
     uncounted: Option<Slot>,
     /// Whether some trees have to be recomputed because of damage.
     pub(in crate::node) awaits_recount: bool,
+    /// A lower bound on the times in the expiry index. Without it, every scan of the index would have to skip all the
+    /// deleted entries that compaction has not dropped yet.
+    pub(in crate::node) expires_from: WallTime,
+    /// Whether the index of deleted keys is known to be empty, which saves a scan for the same reason.
+    pub(in crate::node) is_all_swept: bool,
     pub(in crate::node) floor: Floor,
     pub(in crate::node) fence: FenceState,
     /// The most recently read [promise records](crate::node::replica::promises).
@@ -217,6 +220,8 @@ impl Store {
             ingestion: Ingestion::default(),
             uncounted: Some(Slot(0)),
             awaits_recount: false,
+            expires_from: WallTime(0),
+            is_all_swept: false,
             floor,
             fence: FenceState::default(),
             promises: Recent::default(),
@@ -342,9 +347,11 @@ impl Store {
         let slot = slot_of(key);
         // The index entry is written first so that a crash cannot leave an expiring key unindexed.
         if let Some(until) = after.until() {
+            self.expires_from = self.expires_from.min(until);
             self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
         }
         if is_swept_later(after) {
+            self.is_all_swept = false;
             let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
             self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
         }
@@ -446,7 +453,7 @@ impl Store {
                 next = slot.0 + 1;
             }
             add_to_forest(forest, engine_key, value);
-            entries += 1 + value.len() / RECOUNTED_AS_ONE;
+            entries += weight(value.len());
             true
         })?;
         let end = left.map_or(last.0 + 1, |left| left.0);
@@ -489,6 +496,12 @@ impl Store {
     ) -> Result<(), ReadError> {
         self.engine.visit(from, to, on_damage, disk, &mut |key, value| each(&mut self.forest, key, value))
     }
+}
+
+/// Returns the number of entries that a value of `bytes` bytes counts as when the work in a step is limited. Reading
+/// 4 KiB costs about as much as reading an entry.
+pub fn weight(bytes: usize) -> usize {
+    1 + bytes / (4 << 10)
 }
 
 /// Returns whether a key belongs in the index of keys that await a sweep.

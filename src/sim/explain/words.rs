@@ -148,6 +148,7 @@ pub fn timer(timer: Timer) -> &'static str {
         Timer::Count => "it is time to compute hashes",
         Timer::SaveTrees => "it is time to save hashes",
         Timer::Transfer => "it is time to continue a transfer",
+        Timer::Tombstones => "it is time to remove tombstones",
         Timer::Op(_) => "an operation times out",
         Timer::Late(_) | Timer::Whole(_) => "a reply is overdue",
     }
