@@ -166,6 +166,11 @@ impl Forest {
         self.trees_in(0..GROUPS.into()).map(|(slot, leaves)| (slot, *leaves))
     }
 
+    pub fn has_keys(&self, slot: Slot) -> bool {
+        let group = self.groups.get(usize::from(slot.0 / SLOTS_PER_GROUP));
+        group.is_some_and(|group| group.slots & bit(slot) != 0)
+    }
+
     /// Returns the non-empty slots in ascending order.
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.slots_from(Slot(0))

@@ -202,8 +202,11 @@ impl Repair {
     ) -> Option<TransferPage> {
         let end = Some((wanted.end, Bytes::default())).filter(|end| *end < part.to);
         let described = Part { from: part.from.clone(), to: end.as_ref().unwrap_or(&part.to).clone() };
-        let lacking = wanted.lacking(replica.store.current_forest());
-        let is_sent = |slot| lacking.contains(slot) && shared(slot);
+        let forest = replica.store.current_forest().cloned();
+        let lacking = wanted.lacking(forest.as_ref());
+        // A search for the keys of an empty slot would read the data around it.
+        let may_have_keys = |slot| forest.as_ref().is_none_or(|forest| forest.has_keys(slot));
+        let is_sent = |slot| lacking.contains(slot) && may_have_keys(slot) && shared(slot);
         let content = self.gather(described, throttle::page_bytes(to, ctx), &is_sent, replica, ctx)?;
         let content = Content { part, next: content.next.or(end), ..content };
         // A damaged sweep note must not stop the transfer, because repairing the note may depend on the recipient.

@@ -17,7 +17,7 @@ use crate::repair::page::{Listing, Span};
 use crate::repair::refetch::{Content, Part, Place};
 use crate::storage::{OnDamage, ReadError};
 
-/// The number of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
+/// The [`weight`] of consecutive unwanted entries after which a scan skips ahead to the next wanted slot.
 const JUMP_AFTER: usize = 16;
 /// The maximum number of seeks per page. Each seek searches every table level again.
 const JUMPS_MAX: usize = 32;
@@ -90,7 +90,10 @@ fn fill(
     limits: &Limits,
     disk: &mut dyn Disk,
 ) -> Result<(), StoreError> {
-    let (mut start, to) = (Some(content.part.from.clone()), keyspace::place(&content.part.to));
+    let next_shared = |slot: Slot| (slot.0..SLOTS).map(Slot).find(|&next| shared(next));
+    let next_place = |slot: Slot| next_shared(slot).map(|next| (next, Bytes::default()));
+    let mut start = next_place(content.part.from.0).map(|next| next.max(content.part.from.clone()));
+    let to = keyspace::place(&content.part.to);
     let (mut seen, mut bytes, mut jumps, mut is_damaged) = (0, 0, 0, false);
     while let Some(from) = start.take().filter(|from| *from < content.part.to) {
         let (from, mut passed) = (keyspace::place(&from), 0);
@@ -100,10 +103,9 @@ fn fill(
                 content.next = Some((slot, Bytes::new(key)));
                 return false;
             }
-            passed = if shared(slot) { 0 } else { passed + 1 };
-            if passed == JUMP_AFTER {
-                let next = (slot.0..SLOTS).map(Slot).find(|&next| shared(next));
-                (start, jumps) = (next.map(|next| (next, Bytes::default())), jumps + 1);
+            passed = if shared(slot) { 0 } else { passed + weight(value.len()) };
+            if passed >= JUMP_AFTER {
+                (start, jumps) = (next_place(slot), jumps + 1);
             }
             if passed > 0 {
                 return passed < JUMP_AFTER;

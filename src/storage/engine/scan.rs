@@ -22,6 +22,7 @@ pub enum OnDamage {
     /// Skips every key whose state is unknown because of the damage.
     SkipKeys,
     /// Skips only the block. If the block holds a key's newest entry, the scan may return an older entry instead.
+    /// Such a scan reads data for another replica, so it adds no data blocks to the cache.
     SkipBlocks,
 }
 
@@ -59,13 +60,13 @@ impl Engine {
     ) -> Result<(), ReadError> {
         if on_damage == OnDamage::Fail {
             return self
-                .walk(from, to, &[], disk, each)
+                .walk((from, to), on_damage, &[], disk, each)
                 .inspect_err(|error| self.note_damage([*error], disk));
         }
         let mut next = from.to_vec();
         loop {
             let (from, suspects) = (next.clone(), self.suspects(disk));
-            let walked = self.walk(&from, to, &suspects, disk, &mut |key, value| {
+            let walked = self.walk((&from, to), on_damage, &suspects, disk, &mut |key, value| {
                 // Appending a zero byte to a key yields its immediate successor.
                 next.clear();
                 next.extend_from_slice(key);
@@ -87,8 +88,8 @@ impl Engine {
     /// Scans the store, skipping the damaged blocks of the tables in `around`.
     fn walk(
         &mut self,
-        from: &[u8],
-        to: &[u8],
+        (from, to): (&[u8], &[u8]),
+        on_damage: OnDamage,
         around: &[Suspect],
         disk: &mut dyn Disk,
         each: Visitor,
@@ -102,6 +103,9 @@ impl Engine {
         sources.extend(runs.map(MergeSource::tables));
 
         let mut pages = Pages::new(disk, Some(&mut self.cache));
+        if on_damage == OnDamage::SkipBlocks {
+            pages.cacheable = 0;
+        }
         let mut merge = Merge::new(sources);
         merge.seek(from, &mut pages)?;
         while let Some((key, value)) = merge.next(&mut pages)? {

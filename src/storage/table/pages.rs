@@ -21,8 +21,8 @@ pub struct Pages<'a> {
     pub cache: Option<&'a mut Cache>,
     /// The number of bytes read from disk.
     pub read: u64,
-    /// The number of blocks that [`Pages::fetch_next`] has added to the cache.
-    scanned: u32,
+    /// The number of blocks that [`Pages::fetch_next`] may still add to the cache.
+    pub cacheable: u32,
     /// Reusable buffers for a part before and after decompression.
     stored: Vec<u8>,
     unpacked: Vec<u8>,
@@ -30,7 +30,7 @@ pub struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     pub fn new(disk: &'a mut dyn Disk, cache: Option<&'a mut Cache>) -> Pages<'a> {
-        Pages { disk, cache, read: 0, scanned: 0, stored: Vec::new(), unpacked: Vec::new() }
+        Pages { disk, cache, read: 0, cacheable: SCAN_BLOCKS, stored: Vec::new(), unpacked: Vec::new() }
     }
 
     /// Returns the verified bytes that a handle points to. Every read from disk is verified, so the cache contains only
@@ -40,17 +40,17 @@ impl<'a> Pages<'a> {
         self.look(file, handle, Bytes::clone)
     }
 
-    /// Like [`Pages::fetch`], but for the next data block of a scan. A long scan, such as a transfer to another node,
-    /// would otherwise evict the blocks that clients need.
+    /// Like [`Pages::fetch`], but for the next data block of a scan. A long scan would otherwise evict the blocks that
+    /// clients need.
     pub fn fetch_next(&mut self, file: FileName, handle: Handle) -> Result<Bytes, ReadError> {
         let id = (file.number, handle.offset);
         if let Some(block) = self.cache.as_deref_mut().and_then(|cache| cache.get(id)) {
             return Ok(block.clone());
         }
         let block = self.read_twice(file, handle)?;
-        if let Some(cache) = self.cache.as_deref_mut().filter(|_| self.scanned < SCAN_BLOCKS) {
+        if let Some(cache) = self.cache.as_deref_mut().filter(|_| self.cacheable > 0) {
             cache.insert(id, block.clone());
-            self.scanned += 1;
+            self.cacheable -= 1;
         }
         Ok(block)
     }
