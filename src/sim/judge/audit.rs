@@ -184,7 +184,7 @@ impl Audit {
             let (key, hinted) = (&promise.key, hinted(promise, hosts));
             let copies = known.entry((key, hinted.clone())).or_insert_with(|| {
                 let copies = remains.iter_mut().enumerate().map(|(host, (harmed, remains))| {
-                    let copy = remains.as_mut().map(|remains| DiskCopy::on(remains, key, &hinted));
+                    let copy = remains.as_mut().and_then(|remains| DiskCopy::on(remains, key, &hinted));
                     let is_replica = is_replica(host, key, hosts);
                     DiskCopy { is_harmed: *harmed, is_replica, ..copy.unwrap_or_default() }
                 });
@@ -263,13 +263,11 @@ struct DiskCopy {
 }
 
 impl DiskCopy {
-    fn on(remains: &mut Remains, key: &Bytes, targets: &[NodeId]) -> DiskCopy {
-        // A hint may be readable even if the key's own place in a table is damaged.
-        let own = remains.load(key);
-        let floor = if own.as_ref().is_some_and(Siblings::is_empty) { remains.floor() } else { 0 };
-        let mut held = own.unwrap_or_default();
+    fn on(remains: &mut Remains, key: &Bytes, targets: &[NodeId]) -> Option<DiskCopy> {
+        let mut held = remains.load(key)?;
+        let floor = if held.is_empty() { remains.floor() } else { 0 };
         held.merge(&remains.load_hints(key, targets));
-        DiskCopy { held, floor, ..DiskCopy::default() }
+        Some(DiskCopy { held, floor, ..DiskCopy::default() })
     }
 }
 

@@ -90,6 +90,11 @@ impl Merge {
 
     /// Returns the next entry, which may be a delete. The merge must not be used after an error.
     pub fn next(&mut self, pages: &mut Pages) -> Result<Option<Record<'_>>, ReadError> {
+        Ok(self.step(pages)?.and_then(|source| self.head(source)))
+    }
+
+    /// Moves to the next entry and returns the index of the source that holds it.
+    pub fn step(&mut self, pages: &mut Pages) -> Result<Option<usize>, ReadError> {
         if let Some(current) = self.current.take() {
             while let Some(&older) = self.waiting.last()
                 && self.compare(older, current).is_eq()
@@ -100,7 +105,12 @@ impl Merge {
             self.advance(current.source, pages)?;
         }
         self.current = self.waiting.pop();
-        Ok(self.current.and_then(|current| self.sources[current.source].head()))
+        Ok(self.current.map(|current| current.source))
+    }
+
+    /// Returns the current entry of a source.
+    pub fn head(&self, source: usize) -> Option<Record<'_>> {
+        self.sources[source].head()
     }
 
     fn advance(&mut self, source: usize, pages: &mut Pages) -> Result<(), ReadError> {

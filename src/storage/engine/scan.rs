@@ -19,7 +19,7 @@ use crate::storage::table::suspect::Suspect;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnDamage {
     Fail,
-    /// Skips every key whose state is unknown because of the damage.
+    /// Skips every key whose newest entry may be in the block. An entry that is newer than the damaged table is safe.
     SkipKeys,
     /// Skips only the block. If the block holds a key's newest entry, the scan may return an older entry instead.
     SkipBlocks,
@@ -59,20 +59,18 @@ impl Engine {
     ) -> Result<(), ReadError> {
         if on_damage == OnDamage::Fail {
             return self
-                .walk(from, to, &[], disk, each)
+                .walk(from, to, (&[], on_damage), disk, each)
                 .inspect_err(|error| self.note_damage([*error], disk));
         }
         let mut next = from.to_vec();
         loop {
             let (from, suspects) = (next.clone(), self.suspects(disk));
-            let walked = self.walk(&from, to, &suspects, disk, &mut |key, value| {
+            let walked = self.walk(&from, to, (&suspects, on_damage), disk, &mut |key, value| {
                 // Appending a zero byte to a key yields its immediate successor.
                 next.clear();
                 next.extend_from_slice(key);
                 next.push(0);
-                let is_hidden =
-                    on_damage == OnDamage::SkipKeys && suspects.iter().any(|suspect| suspect.contains(key));
-                is_hidden || each(key, value)
+                each(key, value)
             });
             match walked {
                 // The loop terminates because it continues only when new damage is discovered.
@@ -89,7 +87,7 @@ impl Engine {
         &mut self,
         from: &[u8],
         to: &[u8],
-        around: &[Suspect],
+        (around, on_damage): (&[Suspect], OnDamage),
         disk: &mut dyn Disk,
         each: Visitor,
     ) -> Result<(), ReadError> {
@@ -98,14 +96,25 @@ impl Engine {
         let mut sources: Vec<MergeSource> =
             memtables.map(|table| MergeSource::Memory(MemtableCursor::new(table.clone()))).collect();
         let places: Vec<BlockId> = around.iter().flat_map(Suspect::places).collect();
-        let runs = self.levels.runs().map(|tables| Run::around(tables, places.clone()));
-        sources.extend(runs.map(MergeSource::tables));
+        // The suspects that hide older entries, each with the index of its source.
+        let mut hiding = Vec::new();
+        for tables in self.levels.runs() {
+            let hides = |suspect: &&Suspect| {
+                on_damage == OnDamage::SkipKeys && tables.iter().any(|table| table.number == suspect.table)
+            };
+            hiding.extend(around.iter().filter(hides).map(|suspect| (sources.len(), suspect)));
+            sources.push(MergeSource::tables(Run::around(tables, places.clone())));
+        }
 
         let mut pages = Pages::new(disk, Some(&mut self.cache));
         let mut merge = Merge::new(sources);
         merge.seek(from, &mut pages)?;
-        while let Some((key, value)) = merge.next(&mut pages)? {
-            if compare(key, to).is_ge() || value.is_some_and(|value| !each(key, value)) {
+        while let Some(source) = merge.step(&mut pages)?
+            && let Some((key, value)) = merge.head(source)
+        {
+            let is_hidden =
+                hiding.iter().any(|(damaged, suspect)| *damaged <= source && suspect.contains(key));
+            if compare(key, to).is_ge() || value.is_some_and(|value| !is_hidden && !each(key, value)) {
                 break;
             }
         }
