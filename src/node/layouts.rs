@@ -70,7 +70,7 @@ pub fn look_after(
     env: &mut Env,
 ) -> Result<bool, DiskError> {
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
-    let is_whole = at.replica.is_whole(ctx) && !at.repair.last_copy.needs_others(&mut at.replica, ctx);
+    let is_whole = at.replica.is_whole(ctx) && !at.repair.verification.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
     let standing = Standing {
         whole: if is_whole { cluster.layout() } else { before.whole },

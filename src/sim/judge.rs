@@ -364,6 +364,7 @@ impl Judge {
         if dropped_hints > 0 {
             self.hint_ledger.dropped(host, Drops { after, upto, hints: dropped_hints });
         }
+        self.changes.note_step(world, host);
     }
 
     fn believes(&mut self, world: &World, host: usize) {

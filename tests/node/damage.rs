@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use kvsim::base::rng::{Ppm, Stream};
 use kvsim::base::time::Duration;
 use kvsim::disk::{Disk, DiskError, FileKind, FileName};
+use kvsim::node::cluster::plan::Orders;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
 use kvsim::node::message::Message;
 use kvsim::node::outbox::Halt;
 use kvsim::node::replica::store::StoreError;
@@ -108,6 +110,19 @@ fn a_damaged_range_stays_unknown_until_all_replicas_have_sent_their_data() {
     assert_eq!(table.count(Fact::ExchangeDiffered), 0);
     restart(&mut table, 1);
     assert_eq!(unknown(&mut table, 1), BTreeSet::new());
+}
+
+/// Matching Merkle roots do not prove that a remaining replica can still read its copy.
+#[test]
+fn undetected_damage_is_repaired_before_the_number_of_replicas_falls() {
+    let mut table = table_with(8 << 20, |config| config.scrub_every = Duration::from_secs(1_000_000));
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(3));
+    assert!(rot(&mut table, 1, 1000) > 0);
+    table.step(1, Input::Order(Orders { n: Some(2), ..Orders::default() }));
+    table.advance(Duration::from_secs(20));
+    let first = |fact| table.facts.iter().position(|(_, other)| *other == fact).expect("the fact occurs");
+    assert!(first(Fact::DamageRepaired) < first(Fact::LayoutsEnded));
 }
 
 /// A damaged block may have contained one of the node's own writes that no other replica has received yet. A delayed

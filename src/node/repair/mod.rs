@@ -8,7 +8,7 @@
 //! | the damage has cleared | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
 //! | the disk was lost or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
 //! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
-//! | the node is about to be the only replica | the layout | [`last_copy`]: verifies all tables |
+//! | the number of replicas is about to fall | the layout | [`verification`]: verifies all tables |
 //! | the node has lost slots | the layout | [`surplus`]: removes their data |
 //!
 //! The [`tombstones`] module removes the tombstones of deleted keys.
@@ -18,7 +18,6 @@
 
 pub mod agreement;
 pub mod catch_up;
-pub mod last_copy;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
@@ -27,6 +26,7 @@ pub mod table;
 pub mod throttle;
 pub mod tombstones;
 pub mod transfer;
+pub mod verification;
 
 use alloc::vec::Vec;
 
@@ -39,13 +39,13 @@ use crate::node::limits::Limits;
 use crate::node::message::Message;
 use crate::node::repair::agreement::Agreement;
 use crate::node::repair::catch_up::CatchUp;
-use crate::node::repair::last_copy::LastCopy;
 use crate::node::repair::merkle::MerkleRepair;
 use crate::node::repair::rebuild::Rebuild;
 use crate::node::repair::recount::Recount;
 use crate::node::repair::surplus::SurplusRemoval;
 use crate::node::repair::table::TableRepair;
 use crate::node::repair::tombstones::Sweep;
+use crate::node::repair::verification::Verification;
 use crate::node::replica::{Replica, pages, promises};
 use crate::node::wire::Sender;
 use crate::repair::exchange::{self, Action, Exchange, Response, TransferPage};
@@ -67,7 +67,7 @@ pub struct Repair {
     pub(in crate::node) agreement: Agreement,
     pub(in crate::node) recount: Recount,
     pub(in crate::node) table: TableRepair,
-    pub(in crate::node) last_copy: LastCopy,
+    pub(in crate::node) verification: Verification,
     pub(in crate::node) rebuild: Rebuild,
     pub(in crate::node) surplus: SurplusRemoval,
     pub(in crate::node) sweep: Sweep,
@@ -85,7 +85,7 @@ impl Repair {
             agreement: Agreement::default(),
             recount: Recount::new(damage),
             table: TableRepair::default(),
-            last_copy: LastCopy::default(),
+            verification: Verification::default(),
             rebuild: Rebuild::default(),
             surplus: SurplusRemoval::default(),
             sweep,

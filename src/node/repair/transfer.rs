@@ -64,9 +64,6 @@ pub struct Transfer {
     /// The copy pass, or `None` once it has completed.
     copy: Option<Pass>,
     comparison: Pass,
-    /// Whether the node is refetching its own slots because their replica count is about to drop. If so, the node sends
-    /// no roots, because merging every key exposes any damage on its disk before the other copies are deleted.
-    rereads: bool,
     /// The slots at which the copy pass switches from one source to another.
     borders: Vec<Slot>,
     /// Whether the next requests are waiting for an ingestion.
@@ -144,11 +141,9 @@ impl Transfer {
                 others.clone().for_each(|node| all.entry(node).or_default().slots.insert(slot));
             }
         }
-        let rereads = placement.fetched_by(me).any(|slot| !placement.gains(me, slot));
         Transfer {
-            rereads,
             layout: placement.id().number(),
-            copy: (!rereads).then(|| Pass::new(one, ctx)),
+            copy: Some(Pass::new(one, ctx)),
             comparison: Pass::new(all, ctx),
             borders,
             is_held_back: false,
@@ -191,7 +186,7 @@ impl Transfer {
 
     /// Sends the requests that are due. `held` is `None` if this node's trees may not match its data.
     pub fn ask(&mut self, held: Option<&Forest>, ingestion: &Ingestion, ctx: &mut Context) {
-        let (now, held) = (ctx.now.mono, held.filter(|_| !self.rereads));
+        let now = ctx.now.mono;
         if self.is_held_back {
             self.advanced = now;
         }

@@ -5,7 +5,7 @@
 //! disks: **every such majority must include a disk that holds each write that was acknowledged at `quorum`.** The
 //! history rarely reveals a violation, because it takes a crash or an unlucky read before repair fills the gap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
@@ -24,6 +24,7 @@ use crate::sim::judge::inspect::Inspect;
 use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::stable::disk_of;
 use crate::sim::world::World;
+use crate::sim::world::face::Core;
 use crate::sim::world::host::host_of;
 use crate::sim::world::operation::{End, Operation};
 
@@ -37,10 +38,23 @@ pub struct Changes {
     periods: Vec<(Instant, Option<Instant>)>,
     /// The highest number of layouts that one node has had in force at the same time.
     pub layouts_max: usize,
-    /// The bytes of keys and values that new replicas held in their new slots when a change ended.
-    pub gained_bytes: u64,
-    /// The bytes of keys and values that transfers and repairs have sent to nodes that were fetching slots.
-    pub sent_bytes: u64,
+    /// The traffic of each change and each rebuild of a lost disk that has ended.
+    pub traffic: Vec<Traffic>,
+    /// The bytes sent for the change in progress.
+    sent: u64,
+    /// The bytes sent to each host that is rebuilding a lost disk.
+    rebuilds: BTreeMap<usize, u64>,
+}
+
+/// The data that a change or a rebuild has moved, in bytes of keys and values.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub struct Traffic {
+    /// What transfers and repairs sent to the nodes that were fetching slots.
+    pub sent: u64,
+    /// What those nodes held in the fetched slots at the end.
+    pub held: u64,
+    /// The part of `held` in slots that the nodes already had. They fetch such slots if the number of replicas falls.
+    pub kept: u64,
 }
 
 impl Changes {
@@ -65,8 +79,26 @@ impl Changes {
     pub fn note_sent(&mut self, world: &World, to: usize, bytes: u64) {
         let host = &world.hosts()[to];
         if host.placement.as_ref().is_some_and(|placement| placement.slots_to_fetch(host.id()) > 0) {
-            self.sent_bytes += bytes;
+            self.sent += bytes;
+        } else if world.scenario().expect.overhead.is_some()
+            && host.node.as_ref().is_some_and(Core::is_rebuilding)
+        {
+            *self.rebuilds.entry(to).or_default() += bytes;
         }
+    }
+
+    /// Records the traffic of a rebuild if the latest step of the node on `host` has ended one.
+    pub fn note_step(&mut self, world: &World, host: usize) {
+        let Some(&sent) = self.rebuilds.get(&host) else { return };
+        let Some(node) = world.hosts()[host].node.as_ref().filter(|node| !node.is_rebuilding()) else {
+            return;
+        };
+        self.rebuilds.remove(&host);
+        let keys: BTreeSet<&Bytes> = world.history().iter().map(|operation| &operation.key).collect();
+        let mut reader = node.reader(&world.hosts()[host].disk);
+        let own = keys.into_iter().filter(|key| node.replicas(key).contains(&node.id()));
+        let held = own.filter_map(|key| Some(size(key, &reader.read(key).ok()?))).sum();
+        self.traffic.push(Traffic { sent, held, kept: 0 });
     }
 
     /// Returns whether a change was in progress at `time`.
@@ -84,12 +116,16 @@ impl Changes {
             }
         }
         let (mut disks, mut finding) = (Disks::of(world), None);
+        let mut traffic = Traffic { sent: core::mem::take(&mut self.sent), ..Traffic::default() };
         for (key, writes) in moved {
             let (slot, now) = (slot_of(key), world.now());
             let replicas = after.replicas(slot).iter();
             let copies: Vec<_> = replicas.filter_map(|&node| Some((node, disks.load(node, key)?))).collect();
-            let gained = copies.iter().filter(|(node, held)| !before.owns(*node, slot) && !held.is_empty());
-            self.gained_bytes += gained.map(|(_, held)| (key.len() + held.value_bytes()) as u64).sum::<u64>();
+            let has_fewer = after.replicas(slot).len() < before.replicas(slot).len();
+            for (node, held) in copies.iter().filter(|(node, _)| has_fewer || !before.owns(*node, slot)) {
+                traffic.held += size(key, held);
+                traffic.kept += if before.owns(*node, slot) { size(key, held) } else { 0 };
+            }
             finding = finding.or_else(|| {
                 writes.into_iter().find_map(|write| {
                     let lacking = lacking(quorum_dot(write, world)?, &copies, disks.floor);
@@ -104,8 +140,13 @@ impl Changes {
                 })
             });
         }
+        self.traffic.push(traffic);
         finding
     }
+}
+
+fn size(key: &Bytes, held: &Siblings) -> u64 {
+    if held.is_empty() { 0 } else { (key.len() + held.value_bytes()) as u64 }
 }
 
 /// Returns the dot of a write that a majority of the replicas acknowledged from their disks. Registers have their own

@@ -14,7 +14,7 @@ use crate::base::id::ClusterId;
 use crate::base::rng::Ppm;
 use crate::base::time::Duration;
 use crate::node::fact::Fact;
-use crate::sim::judge::changes::Changes;
+use crate::sim::judge::changes::{Changes, Traffic};
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::judge::check::guarantee;
 use crate::sim::judge::check::judgement::Held;
@@ -88,11 +88,7 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
 
 /// Checks the limits on the cost of layout changes.
 pub fn costs(expect: &Expect, changes: &Changes, history: &[Operation]) -> Vec<Check> {
-    let overhead = expect.overhead.map(|most| {
-        let (sent, gained) = (changes.sent_bytes, changes.gained_bytes);
-        let found = format!("{sent} bytes were sent to nodes that gained {gained}");
-        above("overhead", (gained > 0).then_some((sent, gained, found)), most)
-    });
+    let overhead = expect.overhead.map(|most| overhead(&changes.traffic, most));
     let slowdown = expect.slowdown.map(|most| {
         // Clients that only filled the cluster beforehand would distort the comparison.
         let active = history.iter().filter(|operation| changes.covers(operation.start));
@@ -112,6 +108,15 @@ pub fn costs(expect: &Expect, changes: &Changes, history: &[Operation]) -> Vec<C
         above("slowdown", found, most)
     });
     overhead.into_iter().chain(slowdown).collect()
+}
+
+/// Checks the change or rebuild that sent the most needless data, relative to the data in the fetched slots.
+fn overhead(traffic: &[Traffic], most: Ppm) -> Check {
+    let measured = traffic.iter().filter(|it| it.held > 0);
+    let each = measured.clone().map(|it| format!("{} for {}", it.sent, it.held - it.kept));
+    let text = format!("bytes sent for bytes gained: {}", each.collect::<Vec<_>>().join(", "));
+    let worst = measured.max_by_key(|it| u128::from(it.sent + it.kept) * 1_000_000 / u128::from(it.held));
+    above("overhead", worst.map(|it| (it.sent + it.kept, it.held, text)), most)
 }
 
 /// Checks that a figure is at most `most` above its baseline. `found` holds both, followed by their description.
@@ -236,6 +241,16 @@ mod tests {
         assert!(!kept.is_empty() || !shown.is_empty(), "nothing was checked");
         let all = kept.into_iter().chain(shown);
         all.filter(|check| !check.ok).map(|check| format!("{}: {}", check.name, check.detail)).collect()
+    }
+
+    #[test]
+    fn a_cheap_change_does_not_make_up_for_a_wasteful_one() {
+        let is_ok = |sent, kept| {
+            let cheap = Traffic { sent: 1_000, held: 1_000, kept: 0 };
+            overhead(&[cheap, Traffic { sent, held: 100, kept }, cheap], Ppm(100_000)).ok
+        };
+        assert!(is_ok(110, 0) && !is_ok(111, 0));
+        assert!(is_ok(10, 100) && !is_ok(11, 100), "a node needs none of the data that it keeps");
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! [`LastCopy`]: a node verifies its tables before it becomes the only replica of its slots.
+//! [`Verification`]: a node verifies its tables before the number of replicas falls.
 //!
-//! Afterwards, no other node could supply the data for a damaged block. Fetching the slots does not expose all damage,
-//! because a read stops at the newest version of a key and skips the blocks that hold older ones.
+//! Afterwards, the only intact copy of a damaged block's data may be gone. Fetching the slots does not expose the
+//! damage, because the Merkle trees describe what the node has written, not what it can still read.
 
 use crate::node::context::Context;
 use crate::node::repair::table;
@@ -9,12 +9,12 @@ use crate::node::replica::Replica;
 use crate::ring::layout::LayoutId;
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct LastCopy {
+pub struct Verification {
     /// The layout for which this node has begun to verify its tables.
     layout: LayoutId,
 }
 
-impl LastCopy {
+impl Verification {
     /// Returns whether this node still needs the other replicas of the older layouts, because it has yet to verify its
     /// tables or to repair one of them.
     pub fn needs_others(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
@@ -22,7 +22,7 @@ impl LastCopy {
             return false;
         };
         let layouts = placement.history().layouts();
-        if placement.layout().copies() > 1 || layouts.iter().all(|layout| layout.copies() == 1) {
+        if layouts.iter().all(|layout| layout.copies() <= placement.layout().copies()) {
             return false;
         }
         let engine = &mut replica.store.engine;
