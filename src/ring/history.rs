@@ -17,6 +17,9 @@ pub const LIVE_MAX: usize = 6;
 pub const ORDINARY_MAX: usize = 3;
 /// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
+/// The number of consecutive versions from which forcing always leads to different versions. A higher number would use
+/// up the versions faster.
+const ORIGINS: u32 = 100;
 
 /// The layouts in force, oldest first. Their versions are consecutive unless a layout was forced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
@@ -73,11 +76,13 @@ impl History {
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
-    /// Returns the history that results when member `by` forces `next` without a majority. The new version number
-    /// depends on `by`, so the two sides of a partition are unlikely to force the same version.
+    /// Returns the history that results when member `by` forces `next` without a majority. The new version encodes
+    /// the last digits of the current version and the rank of `by` among the current members. The two sides of a
+    /// partition therefore force different versions, even if one side has missed some layouts.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
-        let eras = 2 + (by.0 % u64::from(ERA)) as u32;
-        next.version = (self.newest().version / ERA + eras).checked_mul(ERA)?;
+        let (version, rank) = (self.newest().version, self.newest().nodes().position(|node| node == by)?);
+        let era = (version / ERA / ORIGINS + 2 + rank as u32) * ORIGINS + version % ORIGINS;
+        next.version = era.checked_mul(ERA)?;
         (self.room() > 0).then(|| History(self.0.iter().cloned().chain([next]).collect()))
     }
 
@@ -198,7 +203,22 @@ mod tests {
         let forced = history(1..=4).forced(layout(5, 3), NodeId(1)).expect("there is room");
         assert!(forced.is_valid() && forced.room() == 1);
         let versions = |own| history(own).merged(&forced).expect("news").versions();
-        assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [(3000, 1), (3000, 2), (3000, 1)]);
+        assert_eq!([versions(1..=4), versions(2..=4), versions(5..=6)], [1, 2, 1].map(|it| (204_000, it)));
+    }
+
+    #[test]
+    fn the_sides_of_a_partition_never_force_the_same_version() {
+        let mut seen = alloc::collections::BTreeSet::new();
+        // The members' IDs have the same last digits, and their ranks change from one layout to the next.
+        for version in (1..=100).chain(999_950..1_000_050) {
+            let nodes = (0..4).map(|rank| (u64::from(version) + rank) * 1000);
+            let members = nodes.map(|node| Member::new(NodeId(node), Zone("z".into()), 1, node));
+            let layout = Layout::new(version, 3, members.collect()).expect("valid");
+            for by in layout.nodes() {
+                let forced = History::from(layout.clone()).forced(layout.clone(), by).expect("there is room");
+                assert!(forced.is_forced() && seen.insert(forced.newest().version), "{by} from {version}");
+            }
+        }
     }
 
     #[test]
