@@ -53,7 +53,7 @@ use crate::causal::dot::Dot;
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::token::slot_of;
 use crate::sim::judge::abandoned::Abandoned;
-use crate::sim::judge::adoptions::Adoptions;
+use crate::sim::judge::adoptions::{Adoptions, Coordinator};
 use crate::sim::judge::adversary::Adversary;
 use crate::sim::judge::audit::Audit;
 use crate::sim::judge::chain::Chains;
@@ -231,7 +231,7 @@ impl Judge {
                 Observation::Believes { host } => self.believes(world, *host),
                 &Observation::Answered { operation, replicas } => {
                     self.adversary.note_read(now, &world.history()[operation].key);
-                    self.check_fence(world, operation, replicas);
+                    self.check_fence(world, operation, None, replicas);
                 }
                 Observation::Acknowledged { operation, dot, durable, hints } => {
                     self.acknowledged(world, *operation, *dot, (*durable, *hints));
@@ -244,6 +244,10 @@ impl Judge {
                 }
                 Observation::RegisterAnswered { replica, proposer, op, answer } => {
                     self.voted(world, *replica, (*proposer, *op), answer);
+                }
+                &Observation::Reported { host, to, op, dot } => {
+                    let coordinator = self.coordinator(world, host, Some(dot));
+                    self.adoptions.note_report((to, op, dot), coordinator);
                 }
                 Observation::Adopted { host } => self.adopted(world, *host),
                 &Observation::VotedOnLayout { host, next, ballot } => {
@@ -327,18 +331,16 @@ impl Judge {
         if let Some(placement) = placement {
             self.ghost.note_abandoned(self.abandoned.adopted(placement.layout(), world));
         }
-        let forces =
-            world.faults().iter().filter(|fault| matches!(fault.action, Action::Force { .. })).count();
+        let forces = world.faults().iter().any(|fault| matches!(fault.action, Action::Force { .. }));
         // A forced layout skips versions and abandons data.
-        let is_orderly =
-            forces == 0 && !world.scenario().forces_takeovers() && !self.ghost.has_second_cluster();
+        let is_orderly = !forces && !world.scenario().forces_takeovers() && !self.ghost.has_second_cluster();
         let is_intact = |host| !self.ghost.was_harmed(host) && self.ghost.lives(host) == Some(1);
         if is_orderly && is_intact(host) {
             self.violations.extend(self.adoptions.check_order(host, placement, now));
         }
         let conflict = self.adoptions.note(host, placement, now);
-        // Two forced layouts can have the same version, and consensus fails if a voter silently forgets its vote.
-        self.violations.extend(conflict.filter(|_| forces < 2 && !self.ghost.forgets()));
+        // Consensus fails if a voter silently forgets its vote.
+        self.violations.extend(conflict.filter(|_| !self.ghost.forgets()));
         if let Some(after) = placement
             && let Some(before) = self.changes.note(after, now)
             && !self.stable.is_stopped()
@@ -348,13 +350,24 @@ impl Judge {
         }
     }
 
-    /// Checks an operation that has just succeeded with responses from `replicas` replicas. A forwarded write is
-    /// skipped, because its coordinator may have had a newer layout than the node that the client contacted.
-    fn check_fence(&mut self, world: &World, index: usize, replicas: u8) {
+    /// Checks an operation that has just succeeded with responses from `replicas` replicas. A write has a `dot`.
+    fn check_fence(&mut self, world: &World, index: usize, dot: Option<Dot>, replicas: u8) {
         let operation = &world.history()[index];
-        let host = operation.node as usize - 1;
-        if !world.observations().contains(&Observation::Relays { host }) {
-            self.violations.extend(self.adoptions.check_answer(operation, replicas, world.now()));
+        if let Some(coordinator) = self.coordinator(world, operation.node as usize - 1, dot) {
+            self.violations.extend(self.adoptions.check_answer(operation, replicas, coordinator));
+        }
+    }
+
+    /// Returns the coordinator of the outcome that `host` has just sent. Returns `None` if the outcome is a relayed one
+    /// whose origin is not on record.
+    fn coordinator(&self, world: &World, host: usize, dot: Option<Dot>) -> Option<Coordinator> {
+        let relayed = world.observations().iter().find_map(|observation| match *observation {
+            Observation::Relays { host: relay, op } if relay == host => Some(op),
+            _ => None,
+        });
+        match relayed {
+            Some(op) => self.adoptions.coordinator((host, op, dot?)),
+            None => Some(Coordinator { host, at: world.now() }),
         }
     }
 
@@ -402,7 +415,7 @@ impl Judge {
     fn acknowledged(&mut self, world: &World, index: usize, dot: Dot, copies: (u8, u8)) {
         let (now, operation, (durable, hints)) = (world.now(), &world.history()[index], copies);
         let replicas = replicas_for(world, operation);
-        self.check_fence(world, index, durable);
+        self.check_fence(world, index, Some(dot), durable);
         self.adversary.note_write(world, operation, dot, durable + hints);
         if let Some(value) = operation.put().filter(|_| self.has_seen_proposal(world, index)) {
             self.chains.acknowledged(&operation.key, dot, value, now);

@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 use std::format;
 use std::vec::Vec;
 
-use crate::base::id::{NodeId, Slot};
+use crate::base::id::{NodeId, OpId, Slot};
 use crate::base::time::Instant;
+use crate::causal::dot::Dot;
 use crate::quorum::ballot::Ballot;
 use crate::ring::layout::{Layout, LayoutId};
 use crate::ring::placement::Placement;
@@ -26,6 +27,16 @@ use crate::sim::world::World;
 use crate::sim::world::host::host_of;
 use crate::sim::world::operation::Operation;
 
+/// The host that counted the replicas of an operation, and the time at which it found them sufficient.
+#[derive(Clone, Copy, Debug, Hash)]
+pub struct Coordinator {
+    pub host: usize,
+    pub at: Instant,
+}
+
+/// The acknowledgement of a forwarded write: the host that forwarded the write, its number there, and its dot.
+type Report = (usize, OpId, Dot);
+
 #[derive(Clone, Debug, Hash)]
 pub struct Adoptions {
     /// Every layout adopted so far, along with the first host that adopted it.
@@ -35,11 +46,14 @@ pub struct Adoptions {
     /// For each host, the placements that its node has used, in order, each with the time it took effect. A node that
     /// has lost its disk may go back to an older placement or to none.
     used: Vec<Vec<(Instant, Option<Placement>)>>,
+    /// The origin of each acknowledgement of a forwarded write.
+    reports: BTreeMap<Report, Option<Coordinator>>,
 }
 
 impl Adoptions {
     pub fn new(hosts: usize) -> Adoptions {
-        Adoptions { layouts: BTreeMap::new(), newest: 0, used: std::vec![Vec::new(); hosts] }
+        let used = std::vec![Vec::new(); hosts];
+        Adoptions { layouts: BTreeMap::new(), newest: 0, used, reports: BTreeMap::new() }
     }
 
     /// Returns a finding if `placement`, which the node on `host` is about to use, skips a version or is older than the
@@ -81,13 +95,27 @@ impl Adoptions {
         })
     }
 
-    /// Checks an operation that has just succeeded on the node that its client contacted. That node claims to have
-    /// responses from `replicas` replicas. Returns a finding if fewer replicas were allowed to respond.
-    pub fn check_answer(&self, operation: &Operation, replicas: u8, now: Instant) -> Option<Finding> {
-        let host = operation.node as usize - 1;
-        let (since, Some(own)) = self.used[host].last()? else { return None };
-        // If the node changed its placement in this very step, it may have counted replicas under the previous one.
-        if own.id().version == self.newest || *since == now {
+    /// Records the origin of an acknowledgement, unless a node is only repeating it.
+    pub fn note_report(&mut self, report: Report, coordinator: Option<Coordinator>) {
+        // No coordinator can be outdated before the first change.
+        if self.newest > 1 {
+            self.reports.entry(report).or_insert(coordinator);
+        }
+    }
+
+    pub fn coordinator(&self, report: Report) -> Option<Coordinator> {
+        *self.reports.get(&report)?
+    }
+
+    /// Checks a successful operation whose coordinator claims to have responses from `replicas` replicas. Returns a
+    /// finding if fewer replicas were allowed to respond.
+    pub fn check_answer(&self, operation: &Operation, replicas: u8, by: Coordinator) -> Option<Finding> {
+        let Coordinator { host, at } = by;
+        let (since, Some(own)) = self.used[host].iter().rfind(|(since, _)| *since <= at)? else {
+            return None;
+        };
+        // If the node changed its placement in that very step, it may have counted replicas under the previous one.
+        if own.id().version == self.newest || *since == at {
             return None;
         }
         let (slot, version) = (slot_of(&operation.key), own.id().version);
@@ -99,7 +127,7 @@ impl Adoptions {
                  had already adopted a layout that moves the key",
                 all.len()
             );
-            Finding::new("outdated-quorum", text).by(operation).on_host(host).at(now)
+            Finding::new("outdated-quorum", text).by(operation).on_host(host).at(at)
         })
     }
 
@@ -131,6 +159,7 @@ pub fn check_vote(world: &World, host: usize, next: LayoutId, ballot: Ballot) ->
 mod tests {
     use super::*;
     use crate::base::id::Zone;
+    use crate::causal::dot::Actor;
     use crate::ring::layout::Member;
     use crate::sim::world::operation::{End, Kind};
 
@@ -176,6 +205,22 @@ mod tests {
     }
 
     #[test]
+    fn a_forwarded_write_is_judged_by_the_layout_that_its_coordinator_had_at_the_time() {
+        let (old, new, mut adoptions) =
+            (placement(1, &[2, 3, 4]), placement(2, &[3, 4, 5]), Adoptions::new(4));
+        for (host, placement, at) in [(1, &old, 1), (0, &new, 2), (2, &new, 2), (3, &new, 2), (1, &new, 20)] {
+            assert!(adoptions.note(host, Some(placement), Instant(at)).is_none());
+        }
+        let report = (0, OpId(7), Dot { actor: Actor::default(), counter: 1 });
+        for at in [10, 30] {
+            adoptions.note_report(report, Some(Coordinator { host: 1, at: Instant(at) }));
+        }
+        let write = Operation { kind: Kind::Put, ..read_through_n1(Instant(5)) };
+        let by = adoptions.coordinator(report).expect("the report is on record");
+        assert!(adoptions.check_answer(&write, 2, by).is_some());
+    }
+
+    #[test]
     fn a_quorum_of_old_replicas_is_reported_once_a_majority_of_them_has_moved_on() {
         let (old, new, mut adoptions) =
             (placement(1, &[1, 2, 3]), placement(2, &[2, 3, 4]), Adoptions::new(4));
@@ -184,7 +229,8 @@ mod tests {
             assert!(adoptions.note(host, Some(placement), Instant(at)).is_none());
         }
         let is_reported = |adoptions: &Adoptions, start, replicas| {
-            adoptions.check_answer(&read_through_n1(Instant(start)), replicas, Instant(40)).is_some()
+            let by = Coordinator { host: 0, at: Instant(40) };
+            adoptions.check_answer(&read_through_n1(Instant(start)), replicas, by).is_some()
         };
         assert!(is_reported(&adoptions, 25, 2));
         assert!(!is_reported(&adoptions, 25, 1), "the coordinator is itself a replica");

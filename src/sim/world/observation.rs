@@ -42,8 +42,10 @@ pub enum Observation {
         /// The number of replicas that contributed to the result, according to the coordinator.
         replicas: u8,
     },
-    /// A node is about to process the outcome of a write that another node coordinated.
-    Relays { host: usize },
+    /// A node sent the acknowledgement of the write `op` to the node that had forwarded it.
+    Reported { host: usize, to: usize, op: OpId, dot: Dot },
+    /// A node is about to process the outcome of the write `op`, which another node coordinated.
+    Relays { host: usize, op: OpId },
     /// A proposer sent a replica a request for the register `key`.
     RegisterAsked { proposer: usize, op: OpId, key: Bytes, ask: RegisterAsk },
     /// A replica replied to a proposer's request. `op` identifies the request.

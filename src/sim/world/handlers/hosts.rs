@@ -92,8 +92,8 @@ impl World {
         if self.dies(node, Moment::Event) {
             return self.strike(node);
         }
-        if matches!(input, Input::Peer { message: Message::Forwarded { .. }, .. }) {
-            self.observations.push(Observation::Relays { host: node });
+        if let Input::Peer { message: Message::Forwarded { op, .. }, .. } = input {
+            self.observations.push(Observation::Relays { host: node, op });
         }
         let stale = self.before_stale(node, &input);
         let drops = self.facts[Fact::HintDropped as usize];

@@ -33,6 +33,12 @@ impl World {
                 let answer = (**answer).clone();
                 Observation::RegisterAnswered { replica: from, proposer: to, op: *op, answer }
             }
+            Message::Forwarded { op, outcome: Some(outcome) } => match **outcome {
+                Outcome::Written { dot, .. } | Outcome::Swapped { dot, .. } => {
+                    Observation::Reported { host: from, to, op: *op, dot }
+                }
+                _ => return,
+            },
             Message::Stored { ack: Some(Ack::OnNewDisk), .. } => Observation::BlindAck,
             Message::Decision(decision) => match decision.step {
                 DecisionStep::Ask(_) | DecisionStep::Answer(Answer::Refused(_)) => return,
