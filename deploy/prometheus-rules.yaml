@@ -26,7 +26,7 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "A node has been down for 30 minutes. Restart it or remove it with `kvnode cluster remove`."
+          summary: "Slots have been short of copies for 30 minutes. `kvnode cluster status` shows why."
       - alert: KvnodeDiskFull
         expr: rate(kvnode_facts_total{fact="disk_full"}[5m]) > 0
         labels: { severity: critical }

@@ -15,6 +15,7 @@ use crate::node::look::Look;
 use crate::node::repair::tombstones::{self, SweepWait};
 use crate::node::wire;
 use crate::ring::layout::{Layout, LayoutError};
+use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Status {
@@ -24,7 +25,7 @@ pub struct Status {
     pub layout: u32,
     /// Every member, every former member whose data is still needed, and every other node that is up.
     pub members: Vec<MemberStatus>,
-    /// The number of slots with at least one replica that is not up.
+    /// The number of slots with a replica that is not up, or with fewer [complete copies](Look::copies) than replicas.
     pub slots_short: u32,
     /// The number of hints that this node keeps for other nodes.
     pub hints: u64,
@@ -148,15 +149,14 @@ impl Look<'_> {
         }
     }
 
-    /// Returns the number of slots each member holds under the newest layout, and the number of slots with at least one
-    /// replica that is not up.
+    /// Returns the number of slots each member holds under the newest layout, and [`Status::slots_short`].
     fn count_slots(self) -> (BTreeMap<NodeId, u32>, u32) {
         let (mut owned, mut short) = (BTreeMap::new(), 0);
         let Some(placement) = self.placement() else { return (owned, short) };
         for run in placement.runs() {
             let (slot, length) = (Slot(run.start), run.len() as u32);
             let kept = placement.replicas(slot).iter().filter(|&&node| placement.keeps(node, slot));
-            let mut is_short = false;
+            let mut is_short = self.copies(slot) < kept.clone().count();
             for &node in kept {
                 *owned.entry(node).or_default() += length;
                 is_short |= !self.is_usable(node);
@@ -164,6 +164,22 @@ impl Look<'_> {
             short += if is_short { length } else { 0 };
         }
         (owned, short)
+    }
+
+    /// Returns how many responsive nodes have all the data of `slot`, as far as gossip shows.
+    pub fn copies(self, slot: Slot) -> usize {
+        let Some(placement) = self.placement() else { return 0 };
+        let has_data = |node| {
+            let standing = self.cluster.view().standing(node);
+            match placement.gains(node, slot) {
+                true => placement.fetches(node, slot) && standing.whole == placement.id(),
+                // A node that fetches data although it has gained no slot is rebuilding a lost disk.
+                false => standing.transfer.is_none() || placement.slots_to_fetch(node) > 0,
+            }
+        };
+        let counts =
+            |&&node: &&NodeId| self.is_usable(node) && !placement.layout().is_lost(node) && has_data(node);
+        placement.replicas(slot).iter().filter(counts).count()
     }
 
     fn mean_load(self) -> Load {
@@ -188,6 +204,14 @@ impl Look<'_> {
     /// Returns whether the cluster has reached its limit of layouts in force, which blocks every further change.
     pub fn has_no_room(self) -> bool {
         self.placement().is_some_and(|placement| !plan::has_room(placement.history(), self.cluster.view()))
+    }
+
+    /// Returns whether this node has voted for a layout that cannot take effect until the older layouts are retired,
+    /// because a slot would have too many replicas. That layout blocks every further change.
+    pub fn has_too_many_replicas(self) -> bool {
+        let (Some(placement), Some(next)) = (self.placement(), self.cluster.accepted()) else { return false };
+        let history = placement.history().followed_by(next.clone());
+        history.is_some_and(|history| Placement::during(&history, Some(placement)).is_none())
     }
 
     /// Returns the responsive members whose descriptions in the layout are out of date.

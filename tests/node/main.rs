@@ -8,6 +8,7 @@ mod costs;
 mod damage;
 mod duplicates;
 mod formats;
+mod forming;
 mod hints;
 mod knobs;
 mod lifetime;
@@ -24,6 +25,8 @@ mod scaling;
 mod siblings;
 mod silence;
 mod stand_in;
+#[cfg(feature = "real")]
+mod status;
 mod strong;
 mod sweep;
 mod table;

@@ -490,6 +490,11 @@ impl Cluster {
         self.orders != Orders::default()
     }
 
+    /// Returns the layout that this node has accepted as the next one, if any.
+    pub fn accepted(&self) -> Option<&Layout> {
+        self.notes.vote.accepted().filter(|next| next.id().is_next_of(self.layout()))
+    }
+
     /// Returns the layouts forced by an operator, if such an order is pending and still justified.
     pub fn forced(&mut self, me: NodeId) -> Option<History> {
         let is_current = !self.layout_heard.is_newer_than(self.layout());

@@ -108,7 +108,7 @@ fn state(out: &mut Metrics, now: &Snapshot) {
         "The version of the newest layout, or 0 while the cluster is forming.",
         status.layout,
     );
-    out.gauge("slots_short", "The number of slots with an unresponsive replica.", status.slots_short);
+    out.gauge("slots_short", "The number of slots that are short of copies.", status.slots_short);
     let unserved = u32::from(SLOTS) - report.slots_served;
     out.gauge(
         "slots_unserved",

@@ -91,6 +91,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "rebuilding": status.rebuilding,
         "pending": look.has_orders(),
         "layouts_full": look.has_no_room(),
+        "replicas_full": look.has_too_many_replicas(),
         "nodes_wanted": status.nodes_wanted,
         "hot_slots": status.hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),
         "scaling_paused_seconds": status.scaling_pause.as_millis() / 1000,
@@ -105,6 +106,18 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
 
 fn names(nodes: &[NodeId]) -> Vec<String> {
     nodes.iter().map(ToString::to_string).collect()
+}
+
+/// Returns the first and last slot of each run of consecutive `wanted` slots.
+fn ranges(wanted: impl Fn(Slot) -> bool) -> Vec<[u16; 2]> {
+    let mut ranges: Vec<[u16; 2]> = Vec::new();
+    for slot in (0..SLOTS).filter(|&slot| wanted(Slot(slot))) {
+        match ranges.last_mut() {
+            Some([_, last]) if *last + 1 == slot => *last = slot,
+            _ => ranges.push([slot, slot]),
+        }
+    }
+    ranges
 }
 
 /// Returns what each node would gain and lose if the changes in `orders` were applied. The sizes assume that all slots
@@ -124,12 +137,19 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         let loses = count(&|slot| before.keeps(node, slot) && !after.keeps(node, slot));
         let slots = count(&|slot| after.keeps(node, slot));
         (moved, most) = (moved + gains, gains.max(most));
-        let (node, bytes) = (node.to_string(), bytes(slots));
-        moves.push(json!({ "node": node, "gains": gains, "loses": loses, "slots": slots, "bytes": bytes }));
+        moves.push(json!({
+            "node": node.to_string(),
+            "gains": gains,
+            "loses": loses,
+            "slots": slots,
+            "bytes": bytes(slots),
+            "capacity": after.layout().member(node).map(|member| member.capacity),
+        }));
     }
     let up = |set: &[NodeId]| set.iter().filter(|&&node| look.is_usable(node)).count();
     let holders = |slot| before.older_sets(slot).next().unwrap_or(before.replicas(slot));
     let pace = status.members.iter().map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
+    let short = ranges(|slot| look.copies(slot) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,
         "replicas_before": before.layout().copies(),
@@ -137,6 +157,8 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "moved": moved,
         "bytes": bytes(moved),
         "seconds": pace.map(|pace| bytes(most).div_ceil(pace)),
+        "slots_short": short.iter().map(|[first, last]| last - first + 1).sum::<u16>(),
+        "slots_short_ranges": short,
         "slots_without_majority": count(&|slot| 2 * up(holders(slot)) <= holders(slot).len()),
         "slots_without_replica": count(&|slot| up(holders(slot)) == 0),
         "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),

@@ -10,6 +10,7 @@ use std::vec::Vec;
 
 use serde_json::Value;
 
+use crate::base::limits::SEATS_MAX;
 use crate::real::tools::inquiry::ask;
 use crate::real::tools::remote::Remote;
 
@@ -48,15 +49,19 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
         }
         thread::sleep(DECISION / 50);
     }
-    Ok(match task {
-        _ if json => reply.to_string(),
-        Task::Status => status(&reply),
+    Ok(if json { reply.to_string() } else { render(task, &reply) })
+}
+
+/// Puts a node's reply to `task` into words.
+pub fn render(task: &Task, reply: &Value) -> String {
+    match task {
+        Task::Status => status(reply),
         _ if reply["withdraws"] == true => {
             "`abort` withdraws the pending change, unless members have already voted for it.".into()
         }
-        Task::Plan(_) => plan(&reply),
-        Task::Change(_) => format!("{}\nRun `kvnode cluster status` to see progress.", plan(&reply)),
-    })
+        Task::Plan(_) => plan(reply),
+        Task::Change(_) => format!("{}\nRun `kvnode cluster status` to see progress.", plan(reply)),
+    }
 }
 
 fn text(value: &Value) -> String {
@@ -151,8 +156,7 @@ fn status(reply: &Value) -> String {
     out += &doubts(members);
     out += &sweep(reply);
     if number("slots_short") > 0 {
-        let _infallible =
-            writeln!(out, "{} of 16384 slots have an unresponsive replica", number("slots_short"));
+        let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
     }
     if let Some(nodes) = spaced(&reply["changed_members"]) {
         let _infallible = writeln!(out, "the layout is out of date for {nodes}: see `kvnode cluster plan`");
@@ -161,7 +165,7 @@ fn status(reply: &Value) -> String {
         let _infallible = writeln!(out, "pending: {PENDING}");
     }
     if reply["changing"] == true {
-        out += &change(members, reply["layouts_full"] == true);
+        out += &change(reply);
     }
     if let Some(missing) = spaced(&reply["missing_majority"]) {
         let _infallible = writeln!(
@@ -214,16 +218,25 @@ fn doubts(members: &[Value]) -> String {
     silent.into_iter().chain(accused).collect()
 }
 
+/// Describes the limit that keeps another layout from taking effect, if there is one.
+fn limit(reply: &Value) -> Option<String> {
+    if reply["replicas_full"] == true {
+        return Some(format!("the next layout would give a slot more than {SEATS_MAX} replicas at once"));
+    }
+    (reply["layouts_full"] == true).then(|| "no more layouts can be in force at once".into())
+}
+
 /// Describes the change in progress and the nodes that may be blocking it. If the layouts in force leave no room for
-/// another (`is_full`), the members can neither remove a node nor abort the change.
-fn change(members: &[Value], is_full: bool) -> String {
+/// another, the members can neither remove a node nor abort the change.
+fn change(reply: &Value) -> String {
+    let (members, limit) = (list(&reply["members"]), limit(reply));
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
     let mut out = format!("changing: data is moving to {}\n", names.join(", "));
     for member in members.iter().filter(|member| member["state"] != "up") {
         let node = text(&member["node"]);
         out += &match () {
-            () if is_full => format!(
+            () if limit.is_some() => format!(
                 "{node} is unresponsive and cannot be removed until this change ends: restart it. If its disk is \
                  lost, stop any other node at {}, wait until that node is no longer listed here, and start it \
                  with an empty data directory and the setting\n    node = \"{node}\"\n",
@@ -242,7 +255,10 @@ fn change(members: &[Value], is_full: bool) -> String {
             }
         };
     }
-    out + if is_full { "" } else { "`kvnode cluster abort` restores the previous membership\n" }
+    out + &match limit {
+        Some(limit) => format!("further changes must wait until this one ends: {limit}\n"),
+        None => "`kvnode cluster abort` restores the previous membership\n".into(),
+    }
 }
 
 fn plan(reply: &Value) -> String {
@@ -256,13 +272,18 @@ fn plan(reply: &Value) -> String {
     }
     let (layout, moved, bytes) = (&reply["layout"], &reply["moved"], size(&reply["bytes"]));
     out += &format!("\nlayout {layout}: {moved} slot copies to move, about {bytes}");
-    out.extend(
-        reply["seconds"]
-            .as_u64()
-            .map(|seconds| format!(" ({} at the previous transfer rate)", span(seconds))),
-    );
-    let fullest = nodes.iter().max_by_key(|node| node["slots"].as_u64());
-    out.extend(fullest.map(|node| format!("\nnode with the most slots afterwards: {}", text(&node["node"]))));
+    out += &match reply["seconds"].as_u64() {
+        Some(seconds) => format!(" ({} at the previous transfer rate)", span(seconds)),
+        None if *moved == 0 => String::new(),
+        None => " (duration unknown: no running node has received a transfer of 1 MiB or more)".into(),
+    };
+    let load = |node: &Value| node["slots"].as_u64()?.checked_div(node["capacity"].as_u64().unwrap_or(1));
+    if let Some((load, node)) = nodes.iter().filter_map(|it| Some((load(it)?, text(&it["node"])))).max() {
+        out += &format!("\nmost loaded node afterwards: {node} ({load} slots per unit of capacity)");
+    }
+    if let Some(short) = reply["slots_short"].as_u64().filter(|&short| short > 0) {
+        out += &format!("\n{short} slots are short of copies in the meantime (--json lists them)");
+    }
     let [before, after] = ["replicas_before", "replicas"].map(|name| reply[name].as_u64().unwrap_or(0));
     if after != before {
         let warning = if after < before { "WARNING: " } else { "" };

@@ -194,7 +194,7 @@ fn text(report: &Value) -> String {
     out += &format!("\nlayout {}, replicas per key: {}", report["layout"], report["replicas"]);
     out += if report["changing"] == true { ", data is moving" } else { "" };
     if report["slots_short"].as_u64() > Some(0) {
-        out += &format!(", {} of 16384 slots have an unresponsive replica", report["slots_short"]);
+        out += &format!(", {} of 16384 slots are short of copies", report["slots_short"]);
     }
     let heads = ["slots", "req/s", "failed", "p50 ms", "p99 ms", "open", "queue", "hints"].map(String::from);
     out += &format!("\n\n{}  repair\n", line("node", "clients", "state", heads));

@@ -1,0 +1,159 @@
+//! Tests for what `kvnode cluster status` and `kvnode cluster plan` tell an operator.
+
+use kvsim::base::id::{NodeId, Slot, Zone};
+use kvsim::base::limits::SLOTS;
+use kvsim::base::time::Duration;
+use kvsim::member::gossip::Join;
+use kvsim::node::cluster::decision::{Decision, DecisionStep};
+use kvsim::node::cluster::plan::{Order, Orders};
+use kvsim::node::config::Config;
+use kvsim::node::input::Input;
+use kvsim::node::message::Message;
+use kvsim::node::wire::Sender;
+use kvsim::quorum::ballot::{self, Ballot};
+use kvsim::real::host::cluster::{Ask, answer};
+use kvsim::real::host::orders::Change;
+use kvsim::real::tools::cluster::{Task, render};
+use kvsim::ring::history::History;
+use kvsim::ring::layout::{Layout, Member};
+use kvsim::sim::world::disk::SimDisk;
+use serde_json::Value;
+
+use crate::table::{Table, config};
+
+const A_WHILE: Duration = Duration::from_secs(12);
+
+/// Returns the reply of node 1 as JSON and as text.
+fn ask(table: &Table, ask: &Ask, task: &Task) -> (Value, String) {
+    let (reply, _) = answer(table.nodes[&1].look(), ask, table.now).expect("the node answers");
+    let reply = serde_json::from_str(&reply).expect("JSON");
+    let text = render(task, &reply);
+    (reply, text)
+}
+
+fn status(table: &Table) -> (Value, String) {
+    ask(table, &Ask::Status, &Task::Status)
+}
+
+fn plan(table: &Table, order: Order, node: &str) -> (Value, String) {
+    ask(table, &Ask::Plan(vec![Change::Member(order, node.into())]), &Task::Plan(String::new()))
+}
+
+#[test]
+fn a_transfer_shows_its_progress_and_gives_later_plans_a_duration() {
+    let mut table = Table::with(2, |config| config.join = Join::Manual);
+    table.fill(120, &"v".repeat(10_000));
+    table.add(3);
+    table.disks.insert(4, SimDisk::new());
+    table.boot(Config { capacity: 4, join: Join::Manual, ..config(4, 2) }).expect("a new node starts");
+    table.advance(Duration::from_secs(4));
+    let (_, text) = plan(&table, Order::Join, "n3");
+    assert!(text.contains("duration unknown") && text.contains("16384 slots are short"), "{text}");
+
+    // The transfer stalls halfway, because it needs both old replicas.
+    table.cut.insert((2, 3));
+    table.step(1, Input::Order(Orders::of(NodeId(3), Order::Join)));
+    let (member, text) = (0..10)
+        .find_map(|_| {
+            table.advance(Duration::from_millis(500));
+            let (reply, text) = status(&table);
+            reply["members"][2]["seconds_left"].is_u64().then(|| (reply["members"][2].clone(), text))
+        })
+        .expect("the status estimates the remaining time");
+    let (percent, left) = (member["fetched_percent"].as_u64().expect("a number"), &member["seconds_left"]);
+    assert!((1..100).contains(&percent), "{text}");
+    assert!(text.contains(&format!("fetching data: {percent}%, {left} s left")), "{text}");
+    table.heal();
+    table.advance(A_WHILE);
+
+    let (reply, text) = plan(&table, Order::Join, "n4");
+    let pace = table.nodes[&3].look().status().members[2].standing.pace;
+    let seconds = reply["bytes"].as_u64().expect("a number").div_ceil(pace);
+    assert!(seconds > 0 && text.contains(&format!("({seconds} s at the previous transfer rate)")), "{text}");
+    assert_eq!(reply["slots_short"], 0);
+    let slots = |node: usize| reply["nodes"][node - 1]["slots"].as_u64();
+    let fullest = (1..=3).max_by_key(|&node| slots(node)).expect("there are members");
+    assert!(slots(4) > slots(fullest), "n4 should have the most slots, but not for its capacity: {text}");
+    assert!(text.contains(&format!("most loaded node afterwards: n{fullest} ")), "{text}");
+}
+
+#[test]
+fn a_dead_member_leaves_its_slots_short_of_copies_until_they_have_moved() {
+    let mut table = Table::new(4);
+    table.crash(4);
+    table.advance(A_WHILE);
+    table.fill(20, "v");
+    let look = table.nodes[&1].look();
+    let short: Vec<u16> = (0..SLOTS).filter(|&at| look.replicas_of(Slot(at)).contains(&NodeId(4))).collect();
+    let (_, text) = status(&table);
+    assert!(text.contains(&format!("{} of 16384 slots are short of copies", short.len())), "{text}");
+    assert!(
+        look.hints() > 0 && text.contains(&format!("held on this node for n4: {}", look.hints())),
+        "{text}"
+    );
+
+    let (reply, _) = plan(&table, Order::Leave, "n4");
+    let ranges: Vec<[u16; 2]> = serde_json::from_value(reply["slots_short_ranges"].clone()).expect("ranges");
+    assert!(ranges.iter().flat_map(|&[first, last]| first..=last).eq(short.iter().copied()));
+    assert_eq!(reply["slots_short"], short.len());
+
+    table.slow_disks.extend(1..=3);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(Duration::from_secs(3));
+    let (reply, _) = status(&table);
+    assert_eq!((&reply["changing"], &reply["slots_short"]), (&true.into(), &short.len().into()));
+    (1..=3).for_each(|node| table.release_syncs(node, Ok(())));
+    table.advance(Duration::from_secs(4));
+    assert_eq!(status(&table).0["slots_short"], 0);
+}
+
+#[test]
+fn a_wiped_replica_counts_as_a_copy_only_once_it_has_its_data_back() {
+    let mut table = Table::new(3);
+    table.fill(5, "v");
+    table.crash(3);
+    table.slow_disks.insert(3);
+    table.add(3);
+    table.advance(A_WHILE);
+    let (reply, text) = status(&table);
+    assert!(reply["members"][2]["state"] == "up" && reply["slots_short"] == SLOTS, "{text}");
+    table.release_syncs(3, Ok(()));
+    table.advance(Duration::from_secs(4));
+    assert_eq!(status(&table).0["slots_short"], 0);
+}
+
+#[test]
+fn the_status_names_a_departed_node_whose_data_is_missing() {
+    let mut table = Table::new(4);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.cut.extend((1..=3).map(|node| (node, 4)));
+    table.advance(Duration::from_secs(1));
+    table.crash(4);
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert!(text.contains("waiting for data from n4") && text.contains("remove n4 --force"), "{text}");
+}
+
+/// Node 1 learns of a change that replaces all seven replicas. It then votes for a layout with a fifteenth node.
+#[test]
+fn the_status_explains_a_layout_that_would_give_a_slot_too_many_replicas() {
+    let mut table = Table::new(1);
+    let first = table.nodes[&1].look().placement().expect("the cluster has formed").layout().clone();
+    let next = |layout: &Layout, own: &[Member], others: std::ops::RangeInclusive<u64>| {
+        let others = others.map(|node| Member::new(NodeId(node), Zone("z".into()), 1, node));
+        layout.next(7, own.iter().cloned().chain(others).collect(), Vec::new()).expect("a valid layout")
+    };
+    let second = next(&first, &[], 2..=8);
+    let third = next(&second, first.members(), 9..=14);
+    let fourth = next(&third, first.members(), 10..=15);
+    let from = Sender { node: NodeId(9), ..table.nodes[&1].sender() };
+    let history = History::from(second).followed_by(third).expect("there is room");
+    table.step(1, Input::Peer { from, message: Message::Layouts(Box::new(history)) });
+    assert!(status(&table).1.contains("cluster abort"));
+
+    let (next, ballot) = (fourth.id(), Ballot { round: 1, node: from.node });
+    let decision = Decision { next, ballot, step: DecisionStep::Ask(ballot::Ask::Accept(fourth)) };
+    table.step(1, Input::Peer { from, message: Message::Decision(Box::new(decision)) });
+    let (_, text) = status(&table);
+    assert!(text.contains("more than 14 replicas") && !text.contains("cluster abort"), "{text}");
+}
