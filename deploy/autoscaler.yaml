@@ -8,7 +8,8 @@
 #
 #     kubectl apply -f deploy/autoscaler.yaml
 #
-# The autoscaler never scales down, because a member has to hand off its data before it is removed. See kubernetes.yaml.
+# The autoscaler never scales down, because a member has to hand off its data before its pod is deleted.
+# shrink.yaml takes those steps in order.
 
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

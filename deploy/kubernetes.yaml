@@ -5,7 +5,8 @@
 #     kubectl exec kvnode-0 -- kvnode cluster status
 #
 # To add nodes, increase `replicas`. To scale down, remove the highest-numbered node with `kvnode cluster remove`, wait
-# for the change to complete, and then decrease `replicas`.
+# for the change to complete, and then decrease `replicas` and delete the pod's volume. autoscaler.yaml and shrink.yaml
+# automate both directions.
 
 apiVersion: v1
 kind: Service
