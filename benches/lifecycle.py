@@ -138,16 +138,17 @@ def join(keys=300_000, value_bytes=1000):
         if has_clients:
             print("before:", p99([result(bench(*load)) for _ in range(10)]))
         start(number)
-        until(lambda: len(members(status())) == len(running))
+        until(lambda: len(members(status(number))) == len(running), 0.01)
         during, began = [], time.monotonic()
-        while status()["changing"]:
-            during.append(result(bench(*load)) if has_clients else time.sleep(0.1))
+        while status(number)["changing"]:
+            during.append(result(bench(*load)) if has_clients else time.sleep(0.05))
         seconds = time.monotonic() - began
         slots = next(it["slots"] for it in members(status()) if it["clients"] == address(number))
         least = keys * (len("bench:000000000000") + value_bytes) * slots / 16384
         print(f"{least / 1e6:.0f} MB of keys and values in {seconds:.1f} s ({least / 1e6 / seconds:.0f} MB/s),",
               f"{received(number) / least:.2f} times as many bytes received;",
               p99(during) if has_clients and during else "no clients", flush=True)
+    print("while the moved data is removed:", p99([result(bench(*load)) for _ in range(5)]))
 
 
 def info(number, name):

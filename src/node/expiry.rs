@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
 use crate::base::time::{Instant, WallTime};
+use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -19,7 +20,7 @@ use crate::node::replica::{Replica, keyspace};
 use crate::node::request::{Command, Options, Outcome, Request};
 use crate::node::timer::Timer;
 use crate::ring::token::slot_of;
-use crate::storage::{OnDamage, ReadError};
+use crate::storage::OnDamage;
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
@@ -36,6 +37,10 @@ struct ExpiryPass {
     next: (WallTime, Bytes),
     /// The pass covers the keys that expired before this time.
     due: WallTime,
+    /// The time since which the pass has kept removing keys or index entries.
+    began: Instant,
+    /// The time of the latest removal.
+    advanced: Instant,
 }
 
 impl ExpiredKeys {
@@ -50,14 +55,15 @@ impl ExpiredKeys {
         let mut pass = self.pass.take().unwrap_or_else(|| {
             // The pass lowers the bound again for each entry that it leaves in the index.
             let from = core::mem::replace(&mut replica.store.expires_from, due);
-            ExpiryPass { next: (from.min(due), Bytes::default()), due }
+            ExpiryPass {
+                next: (from.min(due), Bytes::default()),
+                due,
+                began: ctx.now.mono,
+                advanced: ctx.now.mono,
+            }
         });
         let max = room.min(ctx.config.limits.expiries_examined);
-        let Ok(entries) = pass.entries(max, replica, ctx) else {
-            replica.store.expires_from = replica.store.expires_from.min(pass.next.0);
-            ctx.fact(Fact::DamageRefused);
-            return Vec::new();
-        };
+        let entries = pass.entries(max, replica, ctx);
         let (mut reads, mut done) = (Vec::new(), 0);
         for (until, key) in entries {
             let (is_expired, bytes) = examine(&key, until, pass.due, replica, ctx);
@@ -65,11 +71,13 @@ impl ExpiredKeys {
             if is_expired && is_first(&key, ctx) && !self.open.values().any(|(open, _)| *open == key) {
                 reads.push(self.begin(key.clone(), Command::Get { context: None }, ctx));
             }
+            if !is_expired {
+                pass.advanced = ctx.now.mono;
+            }
             done += weight(bytes);
             if done >= max {
                 pass.next = (until, [&key[..], &[0]].concat().into());
-                self.pass = Some(pass);
-                replica.continue_cleanup(Timer::Expiry, max, ctx);
+                self.pass.insert(pass).resume_later(max, replica, ctx);
                 break;
             }
         }
@@ -96,38 +104,47 @@ impl ExpiredKeys {
         replica: &Replica,
         ctx: &mut Context,
     ) -> Option<(OpId, Request)> {
-        let is_waiting = self.pass.is_some() && self.open.len() >= ctx.config.limits.expired_deleted;
+        let is_full = self.open.len() >= ctx.config.limits.expired_deleted;
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
         match outcome {
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
-                return Some(self.begin(key, Command::Delete { context: Some(context) }, ctx));
+                self.pass.iter_mut().for_each(|pass| pass.advanced = ctx.now.mono);
+                Some(self.begin(key, Command::Delete { context: Some(context) }, ctx))
             }
-            _ if is_waiting => replica.continue_cleanup(Timer::Expiry, 1, ctx),
-            _ => {}
+            _ => {
+                self.pass.iter_mut().filter(|_| is_full).for_each(|pass| pass.resume_later(1, replica, ctx));
+                None
+            }
         }
-        None
     }
 }
 
 impl ExpiryPass {
-    /// Returns up to `max` of the remaining index entries, earliest first.
-    fn entries(
-        &self,
-        max: usize,
-        replica: &mut Replica,
-        ctx: &mut Context,
-    ) -> Result<Vec<(WallTime, Bytes)>, ReadError> {
+    fn resume_later(&mut self, writes: usize, replica: &Replica, ctx: &mut Context) {
+        // Hurrying does not help a pass that removes nothing, for example because no quorum is available.
+        if ctx.now.mono.since(self.advanced) > ctx.config.gossip_every {
+            self.began = ctx.now.mono;
+        }
+        cleanup::resume_later(Timer::Expiry, ctx.now.mono.since(self.began), writes, replica, ctx);
+    }
+
+    /// Returns up to `max` of the remaining index entries, earliest first. Stops early at a damaged block.
+    fn entries(&self, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
         let (from, to) =
             (keyspace::expiry_key(self.next.0, &self.next.1), keyspace::expiry_key(self.due, b""));
         let mut keys = Vec::new();
-        replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
+        let scanned = replica.store.scan_with(OnDamage::Fail, &from, &to, ctx.disk, |_, engine_key, _| {
             keys.extend(keyspace::parse_expiry_key(engine_key).map(|(until, key)| (until, Bytes::new(key))));
             keys.len() < max
-        })?;
-        Ok(keys)
+        });
+        if scanned.is_err() {
+            replica.store.expires_from = replica.store.expires_from.min(self.next.0);
+            ctx.fact(Fact::DamageRefused);
+        }
+        keys
     }
 }
 

@@ -15,8 +15,11 @@
 //! Three procedures span several mechanisms. After a layout change, [`layouts`] adapts the mechanisms to the new
 //! layout. If the disk has lost writes, [`life`] starts a new incarnation of the node. If the node's cluster yields to
 //! another cluster, [`dissolve`] prepares the node's data for hand-over.
+//!
+//! [`cleanup`] sets the pace for the mechanisms that remove data.
 
 pub mod arrivals;
+pub mod cleanup;
 pub mod cluster;
 pub mod config;
 pub mod consistency;

@@ -104,7 +104,7 @@ impl Timers {
         timers
     }
 
-    /// Re-arms a periodic timer after it has fired, unless its mechanism has already set an earlier deadline.
+    /// Re-arms a periodic timer after it has fired, unless its mechanism has already set a deadline.
     pub fn repeat(&mut self, timer: Timer, config: &Config, now: Instant) {
         if let Some(period) = timer.period(config)
             && !self.queue(timer).keys().any(|entry| entry.1 == timer)

@@ -17,8 +17,8 @@ pub const LIVE_MAX: usize = 6;
 pub const ORDINARY_MAX: usize = 3;
 /// A forced layout's version is a multiple of this number. Forcing a layout skips at least this many versions.
 const ERA: u32 = 1000;
-/// The number of consecutive versions from which forcing always leads to different versions. A higher number would use
-/// up the versions faster.
+/// Forcing gives different results for any two versions that are less than this far apart. A higher number would use up
+/// the versions faster.
 const ORIGINS: u32 = 100;
 
 /// The layouts in force, oldest first. Their versions are consecutive unless a layout was forced.
@@ -78,7 +78,7 @@ impl History {
 
     /// Returns the history that results when member `by` forces `next` without a majority. The new version encodes
     /// the last digits of the current version and the rank of `by` among the current members. The two sides of a
-    /// partition therefore force different versions, even if one side has missed some layouts.
+    /// partition therefore force different versions, unless they start a multiple of [`ORIGINS`] versions apart.
     pub fn forced(&self, mut next: Layout, by: NodeId) -> Option<History> {
         let (version, rank) = (self.newest().version, self.newest().nodes().position(|node| node == by)?);
         let era = (version / ERA / ORIGINS + 2 + rank as u32) * ORIGINS + version % ORIGINS;
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sides_of_a_partition_never_force_the_same_version() {
+    fn the_sides_of_a_partition_force_different_versions() {
         let mut seen = alloc::collections::BTreeSet::new();
         // The members' IDs have the same last digits, and their ranks change from one layout to the next.
         for version in (1..=100).chain(999_950..1_000_050) {

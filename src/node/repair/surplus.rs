@@ -7,8 +7,10 @@
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
+use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::replica::store::StoreError;
@@ -72,7 +74,14 @@ impl SurplusRemoval {
                 self.next = (Slot(slot.0 + 1), Bytes::default());
             }
         }
-        replica.continue_cleanup(Timer::Surplus, ctx.config.limits.surplus_removed, ctx);
+        // Clients do not add to the surplus, so its removal never needs to hurry.
+        cleanup::resume_later(
+            Timer::Surplus,
+            Duration::ZERO,
+            ctx.config.limits.surplus_removed,
+            replica,
+            ctx,
+        );
         false
     }
 
@@ -115,7 +124,6 @@ impl SurplusRemoval {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::time::Duration;
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
     use alloc::vec::Vec;

@@ -38,6 +38,7 @@ use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::types::part::TypedPart;
 use crate::member::gossip::SweepProgress;
 use crate::member::view::ClusterView;
+use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
@@ -65,6 +66,8 @@ pub struct Sweep {
     recorded: Option<(Floor, Position)>,
     /// The series below which this node removes tombstones.
     removes: u32,
+    /// The time at which `removes` last rose.
+    removes_since: Instant,
     /// The series below which this node also removes the tombstones of counters.
     removes_counters: u32,
     /// The next value of `removes_counters`, and this node's series when the sweep for that value ended. Every node
@@ -110,6 +113,7 @@ impl Sweep {
             comparison: None,
             recorded: None,
             removes: 0,
+            removes_since: now,
             removes_counters: 0,
             first_sweep: None,
             next: None,
@@ -186,7 +190,7 @@ impl Sweep {
         }
         if least.known > self.removes {
             (self.removes, self.next) = (least.known, Some(Vec::new()));
-            self.waits_since = ctx.now.mono;
+            (self.removes_since, self.waits_since) = (ctx.now.mono, ctx.now.mono);
             if let Some((swept, _)) = self.first_sweep.take_if(|(_, series)| *series < least.known) {
                 self.removes_counters = swept;
             }
@@ -304,7 +308,8 @@ impl Sweep {
                 keyspace::deleted_key(key, &mut next);
                 next.push(0);
                 self.next = Some(next);
-                return replica.continue_cleanup(Timer::Tombstones, max, ctx);
+                let age = ctx.now.mono.since(self.removes_since);
+                return cleanup::resume_later(Timer::Tombstones, age, max, replica, ctx);
             }
         }
     }

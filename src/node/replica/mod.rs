@@ -345,14 +345,6 @@ impl Replica {
         assert!(engine.appended() >= engine.durable(), "only appended data should be durable");
     }
 
-    /// Sets `timer` for the next step of a cleanup that has just written about `writes` entries. Cleanups work in short
-    /// steps, because clients wait during each step, and they slow down if compactions fall behind.
-    pub fn continue_cleanup(&self, timer: Timer, writes: usize, ctx: &mut Context) {
-        let pause = Duration::from_micros(ctx.config.limits.cleanup_pause_micros);
-        let pause = pause.max(self.store.engine.delay().saturating_mul(writes as u64));
-        ctx.timers.replace(ctx.now.mono + pause.min(ctx.config.gossip_every), timer);
-    }
-
     /// Checks whether a full disk has space again. Without this check, the disk would be treated as full until the node
     /// had rejected one write for each chunk of the reserved space.
     pub fn restore_reserve(&mut self, ctx: &mut Context) {

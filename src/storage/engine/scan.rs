@@ -22,7 +22,7 @@ pub enum OnDamage {
     /// Skips every key whose newest entry may be in the block. An entry that is newer than the damaged table is safe.
     SkipKeys,
     /// Skips only the block. If the block holds a key's newest entry, the scan may return an older entry instead.
-    /// Such a scan reads data for another replica, so it adds no data blocks to the cache.
+    /// Such a scan reads data for a transfer or a repair, so it adds no data blocks to the cache.
     SkipBlocks,
 }
 

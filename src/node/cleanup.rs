@@ -1,0 +1,37 @@
+//! The pace of cleanups: the removal of moved data, expired keys and tombstones. A cleanup works in short steps,
+//! because clients wait during each step.
+
+use crate::base::time::Duration;
+use crate::node::context::Context;
+use crate::node::replica::Replica;
+use crate::node::timer::Timer;
+
+/// The factor by which a pause grows while the node has clients.
+const YIELD: u64 = 16;
+/// A cleanup that has lasted this long yields half as much, and keeps accelerating. Otherwise, clients could create
+/// garbage faster than the node removes it.
+const HURRIES_AFTER: Duration = Duration::from_secs(4);
+
+/// Sets `timer` for the next step of a cleanup that has been running for `age`, and whose latest step wrote about
+/// `writes` entries.
+pub fn resume_later(timer: Timer, age: Duration, writes: usize, replica: &Replica, ctx: &mut Context) {
+    let factor = if ctx.clients.usual().is_some() { YIELD } else { 1 };
+    let pause = pause(Duration::from_micros(ctx.config.limits.cleanup_pause_micros), factor, age);
+    let backlog = replica.store.engine.delay().saturating_mul(writes as u64);
+    ctx.timers.replace(ctx.now.mono + pause.max(backlog).min(ctx.config.gossip_every), timer);
+}
+
+fn pause(least: Duration, factor: u64, age: Duration) -> Duration {
+    least.saturating_mul(factor).divided(1 + age.as_nanos() / HURRIES_AFTER.as_nanos()).max(least)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cleanup_that_falls_behind_stops_yielding_to_clients() {
+        let millis = |age| pause(Duration::from_millis(1), YIELD, Duration::from_secs(age)).as_millis();
+        assert_eq!([0, 4, 12, 60, 3600].map(millis), [16, 8, 4, 1, 1]);
+    }
+}
