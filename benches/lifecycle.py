@@ -4,7 +4,7 @@
     benches/lifecycle.py restart [KEYS]    the time until a restarted node answers a read
     benches/lifecycle.py join [KEYS BYTES] the time and traffic needed for a join, and its effect on clients
     benches/lifecycle.py repair [KEYS]     the time and traffic needed for a replica to catch up on missed writes
-    benches/lifecycle.py expire [KEYS]     the time needed to delete keys that expire together, and its effect on clients
+    benches/lifecycle.py expire [KEYS]     the time to remove keys that expire together, and the effect on clients
     benches/lifecycle.py stop [STOPS]      the number of requests to one node that fail while its peers restart
     benches/lifecycle.py stalls [SECONDS]  the slowest reads and writes of one node, with an idle and with a busy disk
 
@@ -20,6 +20,7 @@ import sys
 import tempfile
 import threading
 import time
+from collections import Counter
 
 KVNODE = os.environ.get("KVNODE", "target/dist/kvnode")
 PORT = int(os.environ.get("KVNODE_TEST_PORT", 7600))
@@ -95,7 +96,7 @@ def result(process):
 
 def p99(seconds):
     values = sorted(second["latency_ns"]["read"]["p99"] / 1e6 for second in seconds)
-    errors = sum(sum(second["errors"].values()) for second in seconds)
+    errors = dict(sum((Counter(second["errors"]) for second in seconds), Counter())) or "no"
     median = values[len(values) // 2]
     return f"read p99 per 1 s interval: median {median:.1f} ms, worst {values[-1]:.1f} ms, {errors} errors"
 
@@ -199,7 +200,8 @@ def expire(keys=200_000):
     print("before:", p99([result(bench(*load)) for _ in range(10)]))
     until(lambda: info(0, "fact_expired_deleted") > 0, 0.02)
     began = time.monotonic()
-    for fact, count in [("expired_deleted", keys), ("tombstone_removed", 3 * keys)]:
+    # Repair may remove a few tombstones before the sweep reaches them.
+    for fact, count in [("expired_deleted", keys), ("tombstone_removed", 0.99 * 3 * keys)]:
         during = []
         while not during or sum(info(number, f"fact_{fact}") for number in running) < count:
             during.append(result(bench(*load)))

@@ -6,7 +6,7 @@ use crate::node::context::Context;
 use crate::node::replica::Replica;
 use crate::node::timer::Timer;
 
-/// The factor by which a pause grows while the node has clients.
+/// The factor by which a pause grows while the node is serving requests.
 const YIELD: u64 = 16;
 /// A cleanup that has lasted this long yields half as much, and keeps accelerating. Otherwise, clients could create
 /// garbage faster than the node removes it.
@@ -15,7 +15,7 @@ const HURRIES_AFTER: Duration = Duration::from_secs(4);
 /// Sets `timer` for the next step of a cleanup that has been running for `age`, and whose latest step wrote about
 /// `writes` entries.
 pub fn resume_later(timer: Timer, age: Duration, writes: usize, replica: &Replica, ctx: &mut Context) {
-    let factor = if ctx.clients.usual().is_some() { YIELD } else { 1 };
+    let factor = if ctx.clients.is_active() { YIELD } else { 1 };
     let pause = pause(Duration::from_micros(ctx.config.limits.cleanup_pause_micros), factor, age);
     let backlog = replica.store.engine.delay().saturating_mul(writes as u64);
     ctx.timers.replace(ctx.now.mono + pause.max(backlog).min(ctx.config.gossip_every), timer);

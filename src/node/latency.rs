@@ -46,7 +46,11 @@ impl Latencies {
     pub fn note(&mut self, span: Duration) {
         self.counts[class(span)] += 1;
         self.seen += 1;
-        if self.seen == HALVED_AT {
+        self.halve_at(HALVED_AT);
+    }
+
+    fn halve_at(&mut self, samples: u32) {
+        if self.seen >= samples {
             self.counts.iter_mut().for_each(|count| *count /= 2);
             self.seen = self.counts.iter().map(|&count| u32::from(count)).sum();
         }
@@ -98,6 +102,8 @@ pub struct Foreground {
     had_transferred: bool,
     /// The number of requests in the previous round.
     previous: u32,
+    /// The number of requests that this node has received as a replica, in the previous and the current round.
+    served: [u32; 2],
 }
 
 /// The factor by which latencies must exceed the quiet-period baseline before clients are considered to be affected.
@@ -106,6 +112,9 @@ const STRAIN: u64 = 2;
 const OUTLIERS: u32 = 10;
 /// A node counts as having clients if it has served this many requests in the current and the previous round.
 const ACTIVE: u32 = 8;
+/// The baseline forgets half of its samples in each quiet round in which it has this many. Otherwise, the latencies of
+/// a past burst would count as usual for a long time, and a transfer would not notice the strain that it causes.
+const FORGETS_AT: u32 = 512;
 
 impl Foreground {
     /// Records a successful request with latency `span`.
@@ -140,6 +149,17 @@ impl Foreground {
         self.quiet.p99().filter(|_| self.previous + self.recent.seen >= ACTIVE)
     }
 
+    /// Records a coordinator's request to this node's replica.
+    pub fn note_served(&mut self) {
+        self.served[1] = self.served[1].saturating_add(1);
+    }
+
+    /// Returns whether this node is working on requests, either as a coordinator or as a replica.
+    pub fn is_active(&self) -> bool {
+        self.served.iter().fold(self.previous + self.recent.seen, |sum, &count| sum.saturating_add(count))
+            >= ACTIVE
+    }
+
     fn is_strained(&self) -> bool {
         let (Some(quiet), Some(recent)) =
             (self.quiet.within_all_but(OUTLIERS), self.recent.within_all_but(OUTLIERS))
@@ -154,6 +174,10 @@ impl Foreground {
         self.previous = core::mem::take(&mut self.recent).seen;
         self.had_transferred = core::mem::take(&mut self.has_transferred);
         self.is_busy = is_busy || self.had_transferred;
+        self.served = [self.served[1], 0];
+        if !self.is_busy && self.previous > 0 {
+            self.quiet.halve_at(FORGETS_AT);
+        }
     }
 }
 
@@ -181,6 +205,28 @@ mod tests {
         foreground.begin_round(false);
         (0..40).for_each(|_| note(&mut foreground, 9, 100));
         assert!(!foreground.is_strained(), "sustained quiet-period latencies must become the baseline");
+    }
+
+    #[test]
+    fn the_baseline_forgets_a_burst_within_ten_rounds() {
+        let mut foreground = Foreground::default();
+        (0..2000).for_each(|_| foreground.note(Duration::from_millis(50)));
+        for _ in 0..10 {
+            (0..300).for_each(|_| foreground.note(Duration::from_millis(1)));
+            foreground.begin_round(false);
+        }
+        assert!(foreground.usual().expect("the node has clients") < Duration::from_millis(2));
+    }
+
+    #[test]
+    fn a_replica_without_clients_stays_active_for_a_round_after_its_last_requests() {
+        let mut foreground = Foreground::default();
+        (0..ACTIVE).for_each(|_| foreground.note_served());
+        let is_active = [(); 2].map(|()| {
+            foreground.begin_round(false);
+            foreground.is_active()
+        });
+        assert_eq!(is_active, [true, false]);
     }
 
     #[test]

@@ -48,7 +48,7 @@ chosen_limits! {
     expired_deleted: usize = 1_024, 1 to 1 << 16;
     /// Tombstones that a sweep examines per step.
     tombstones_swept: usize = 64, 1 to 1 << 20;
-    /// Microseconds between the steps that remove moved data, expired keys or tombstones. A node with clients pauses
+    /// Microseconds between the steps that remove moved data, expired keys or tombstones. A busy node pauses
     /// up to 16 times as long. A pause lasts at most one gossip round.
     cleanup_pause_micros: u64 = 1_000, 100 to 1_000_000;
     /// Entries restored to the Merkle trees per round after a table has been repaired. Each 4 KiB of a value counts as

@@ -277,6 +277,7 @@ fn observe(sender: Sender, message: &Message, ctx: &mut Context) {
         ctx.responses.heard(sender.node, sender.generation, ctx.now.mono);
     } else if let Some(key) = message.for_quorum() {
         ctx.meter.slots.note(key);
+        ctx.clients.note_served();
     }
 }
 

@@ -107,7 +107,7 @@ impl Repair {
         self.logged = replica.store.appended();
         let ended = self.recount.round(replica, ctx);
         self.table.round(replica, ctx);
-        if self.compares_trees(replica) && !self.is_lagging {
+        if self.compares_trees(replica, ctx) && !self.is_lagging {
             self.merkle.round(replica, ctx);
         }
         ended
@@ -120,9 +120,11 @@ impl Repair {
     }
 
     /// Returns whether this node is currently taking part in Merkle comparisons. During a copy, nearly all leaves
-    /// differ, and a comparison would only send the same data a second time.
-    fn compares_trees(&self, replica: &Replica) -> bool {
-        !replica.store.is_counting() && !self.rebuild.is_copying() && !replica.store.ingestion.is_pending()
+    /// differ, and a comparison would only send the same data a second time. During the removal of tombstones, it would
+    /// exchange the tombstones that some replicas have not removed yet.
+    fn compares_trees(&self, replica: &Replica, ctx: &Context) -> bool {
+        let is_copying = self.rebuild.is_copying() || replica.store.ingestion.is_pending();
+        !replica.store.is_counting() && !is_copying && !self.sweep.is_removing(ctx)
     }
 
     /// Handles a Merkle comparison or refetch message from a peer.
@@ -137,7 +139,7 @@ impl Repair {
         let (from, me, layout) = (sender.node, ctx.me(), placement.id().number());
         let shared = |slot: Slot| placement.owns(from, slot) && placement.owns(me, slot);
         let (is_opening, received) = (matches!(exchange, Exchange::Groups { .. }), exchange.last_slot());
-        if exchange.needs_trees() && !self.compares_trees(replica) || is_opening && self.is_lagging {
+        if exchange.needs_trees() && !self.compares_trees(replica, ctx) || is_opening && self.is_lagging {
             return;
         }
         let slots_max = ctx.config.limits.exchange_slots;

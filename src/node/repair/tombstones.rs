@@ -295,10 +295,15 @@ impl Sweep {
         }
     }
 
+    /// Returns whether the node is removing tombstones. The removal rests during a layout change.
+    pub fn is_removing(&self, ctx: &Context) -> bool {
+        self.next.is_some() && ctx.placement.is_some_and(|placement| !placement.history().is_changing())
+    }
+
     /// Processes the next batch of tombstones and long clocks.
     pub fn remove(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let is_steady = ctx.placement.is_some_and(|placement| !placement.history().is_changing());
-        let Some(from) = self.next.take_if(|_| is_steady) else { return };
+        let is_removing = self.is_removing(ctx);
+        let Some(from) = self.next.take_if(|_| is_removing) else { return };
         let (max, mut done) = (ctx.config.limits.tombstones_swept, 0);
         for key in &deleted(Some(from), max, replica, ctx) {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
