@@ -106,8 +106,6 @@ pub struct World {
     coverage: Coverage,
     /// The observations from the last event. Cleared by the next event.
     observations: Vec<Observation>,
-    /// The versions of the newest and oldest layouts in the placement shared by all hosts.
-    placed: (u32, u32),
     trace: Trace,
     /// Whether the clients have stopped and all faults have ended.
     calm: bool,
@@ -201,7 +199,6 @@ impl World {
             facts: vec![0; Fact::ALL.len()],
             coverage: Coverage::default(),
             observations: Vec::new(),
-            placed: (0, 0),
             trace: Trace::default(),
             calm: false,
             scratch: Scratch::default(),
@@ -398,7 +395,7 @@ impl World {
         #[rustfmt::skip]
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
-            swapped, waiting_aims, troubled, facts, coverage, observations, trace, calm, placed, timing,
+            swapped, waiting_aims, troubled, facts, coverage, observations, trace, calm, timing,
             scratch: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
@@ -407,7 +404,7 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 21] = [
+        let named: [(&str, &dyn Part); 20] = [
             ("network", network),
             ("timing", timing),
             ("history", history),
@@ -426,7 +423,6 @@ impl World {
             ("trace", trace),
             ("faults", faults),
             ("drawn", drawn),
-            ("placed", placed),
             ("seed", seed),
             ("scenario", scenario),
         ];

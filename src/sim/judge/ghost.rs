@@ -31,7 +31,7 @@ use crate::sim::judge::remains::{self, Remains};
 use crate::sim::judge::steady::SteadyPeriods;
 use crate::sim::world::World;
 use crate::sim::world::disk::SimDisk;
-use crate::sim::world::host::host_of;
+use crate::sim::world::host::{host_of, supersedes};
 use crate::sim::world::operation::{End, Operation};
 
 pub type Version = (Bytes, Dot);
@@ -406,10 +406,7 @@ fn hints(
 /// Returns the placement under the newest layouts known to any running node.
 pub fn newest_placement(world: &World) -> Option<&Placement> {
     let placements = world.hosts().iter().filter_map(|host| host.node.as_ref()?.placement());
-    placements.max_by_key(|placement| {
-        let oldest = placement.history().layouts().first().map(|layout| layout.version);
-        (placement.layout().version, oldest)
-    })
+    placements.reduce(|newest, other| if supersedes(newest, other) { newest } else { other })
 }
 
 /// What clients have learned about a key from responses.

@@ -48,6 +48,16 @@ pub fn host_of(node: NodeId) -> Option<usize> {
     Some((node.0.checked_sub(1)? % u64::from(HOSTS_MAX)) as usize)
 }
 
+/// Returns whether a node with the `other` placement would adopt `placement`. Versions count only within one cluster: a
+/// cluster that was founded by mistake yields however many changes it has made.
+pub fn supersedes(placement: &Placement, other: &Placement) -> bool {
+    if placement.layout().founding == other.layout().founding {
+        placement.history().versions() > other.history().versions()
+    } else {
+        other.history().yields_to(placement.history())
+    }
+}
+
 /// The size and the sync latency of the disks in a scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct DiskPlan {

@@ -12,7 +12,7 @@ use crate::ring::placement::Placement;
 use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Moment;
-use crate::sim::world::host::Then;
+use crate::sim::world::host::{Then, supersedes};
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::Subject;
 use crate::storage::JobId;
@@ -112,8 +112,8 @@ impl World {
     /// Shares a new placement among all nodes, because placements are slow to compute and separate copies would waste
     /// memory.
     pub fn share_placement(&mut self, placement: &Placement) {
-        if stage(placement) > self.placed {
-            self.placed = stage(placement);
+        let shared = self.hosts.first().and_then(|host| host.placement.as_ref());
+        if shared.is_none_or(|shared| supersedes(placement, shared)) {
             self.hosts.iter_mut().for_each(|host| host.placement = Some(placement.clone()));
         }
     }
@@ -253,11 +253,4 @@ impl World {
             }
         }
     }
-}
-
-/// Returns how far a placement has advanced in the sequence of layout changes: the versions of the newest and oldest
-/// layouts in effect.
-fn stage(placement: &Placement) -> (u32, u32) {
-    let layouts = placement.history().layouts();
-    (placement.layout().version, layouts.first().map_or(0, |oldest| oldest.version))
 }
