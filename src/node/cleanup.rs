@@ -8,8 +8,8 @@ use crate::node::timer::Timer;
 
 /// The factor by which a pause grows while the node is serving requests.
 const YIELD: u64 = 16;
-/// A cleanup that has lasted this long yields half as much, and keeps accelerating. Otherwise, clients could create
-/// garbage faster than the node removes it.
+/// Once a cleanup has lasted this long, its pause is half as long, and it keeps shrinking until it reaches the minimum.
+/// Otherwise, clients could create garbage faster than the node removes it.
 const HURRIES_AFTER: Duration = Duration::from_secs(4);
 
 /// Sets `timer` for the next step of a cleanup that has been running for `age`, and whose latest step wrote about
@@ -19,6 +19,12 @@ pub fn resume_later(timer: Timer, age: Duration, writes: usize, replica: &Replic
     let pause = pause(Duration::from_micros(ctx.config.limits.cleanup_pause_micros), factor, age);
     let backlog = replica.store.engine.delay().saturating_mul(writes as u64);
     ctx.timers.replace(ctx.now.mono + pause.max(backlog).min(ctx.config.gossip_every), timer);
+}
+
+/// Sets `timer` for the next step of a cleanup that has stopped making progress.
+pub fn resume_slowly(timer: Timer, ctx: &mut Context) {
+    let pause = Duration::from_micros(ctx.config.limits.cleanup_pause_micros).saturating_mul(YIELD);
+    ctx.timers.replace(ctx.now.mono + pause.min(ctx.config.gossip_every), timer);
 }
 
 fn pause(least: Duration, factor: u64, age: Duration) -> Duration {

@@ -29,6 +29,8 @@ pub struct ExpiredKeys {
     /// The keys that are being read or deleted, each with the deadline of its operation.
     open: BTreeMap<OpId, (Bytes, Instant)>,
     pass: Option<ExpiryPass>,
+    /// The time at which this node last removed a key or an index entry.
+    advanced: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -39,8 +41,6 @@ struct ExpiryPass {
     due: WallTime,
     /// The time since which the pass has kept removing keys or index entries.
     began: Instant,
-    /// The time of the latest removal.
-    advanced: Instant,
 }
 
 impl ExpiredKeys {
@@ -55,12 +55,7 @@ impl ExpiredKeys {
         let mut pass = self.pass.take().unwrap_or_else(|| {
             // The pass lowers the bound again for each entry that it leaves in the index.
             let from = core::mem::replace(&mut replica.store.expires_from, due);
-            ExpiryPass {
-                next: (from.min(due), Bytes::default()),
-                due,
-                began: ctx.now.mono,
-                advanced: ctx.now.mono,
-            }
+            ExpiryPass { next: (from.min(due), Bytes::default()), due, began: ctx.now.mono }
         });
         let max = room.min(ctx.config.limits.expiries_examined);
         let entries = pass.entries(max, replica, ctx);
@@ -72,12 +67,13 @@ impl ExpiredKeys {
                 reads.push(self.begin(key.clone(), Command::Get { context: None }, ctx));
             }
             if !is_expired {
-                pass.advanced = ctx.now.mono;
+                self.advanced = ctx.now.mono;
             }
             done += weight(bytes);
             if done >= max {
                 pass.next = (until, [&key[..], &[0]].concat().into());
-                self.pass.insert(pass).resume_later(max, replica, ctx);
+                self.pass = Some(pass);
+                self.resume_later(max, replica, ctx);
                 break;
             }
         }
@@ -111,26 +107,30 @@ impl ExpiredKeys {
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
                 ctx.fact(Fact::ExpiredDeleted);
-                self.pass.iter_mut().for_each(|pass| pass.advanced = ctx.now.mono);
+                self.advanced = ctx.now.mono;
                 Some(self.begin(key, Command::Delete { context: Some(context) }, ctx))
             }
             _ => {
-                self.pass.iter_mut().filter(|_| is_full).for_each(|pass| pass.resume_later(1, replica, ctx));
+                if is_full {
+                    self.resume_later(1, replica, ctx);
+                }
                 None
             }
         }
     }
+
+    fn resume_later(&mut self, writes: usize, replica: &Replica, ctx: &mut Context) {
+        let Some(pass) = &mut self.pass else { return };
+        // Hurrying does not help a pass that removes nothing, for example because no quorum is available.
+        if ctx.now.mono.since(self.advanced) > ctx.config.gossip_every {
+            pass.began = ctx.now.mono;
+            return cleanup::resume_slowly(Timer::Expiry, ctx);
+        }
+        cleanup::resume_later(Timer::Expiry, ctx.now.mono.since(pass.began), writes, replica, ctx);
+    }
 }
 
 impl ExpiryPass {
-    fn resume_later(&mut self, writes: usize, replica: &Replica, ctx: &mut Context) {
-        // Hurrying does not help a pass that removes nothing, for example because no quorum is available.
-        if ctx.now.mono.since(self.advanced) > ctx.config.gossip_every {
-            self.began = ctx.now.mono;
-        }
-        cleanup::resume_later(Timer::Expiry, ctx.now.mono.since(self.began), writes, replica, ctx);
-    }
-
     /// Returns up to `max` of the remaining index entries, earliest first. Stops early at a damaged block.
     fn entries(&self, max: usize, replica: &mut Replica, ctx: &mut Context) -> Vec<(WallTime, Bytes)> {
         let (from, to) =

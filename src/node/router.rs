@@ -49,7 +49,7 @@ impl Node {
         let mut stepped = self.take(input, env);
         while stepped.is_ok()
             && !self.halted
-            && let Some(timer) = self.shared.timers.pop_due(env.now.mono)
+            && let Some(timer) = self.shared.timers.pop_due(env.now.mono, env.is_followed)
         {
             self.on_timer(timer, env);
         }

@@ -68,6 +68,11 @@ impl Timer {
         )
     }
 
+    /// Returns whether the timer starts a step of a [cleanup](crate::node::cleanup).
+    fn is_cleanup(self) -> bool {
+        matches!(self, Timer::Surplus | Timer::Expiry | Timer::Tombstones)
+    }
+
     /// Returns the interval of a periodic timer.
     fn period(self, config: &Config) -> Option<Duration> {
         match self {
@@ -163,9 +168,12 @@ impl Timers {
         self.fronts().min().map(|entry| entry.1)
     }
 
-    /// Removes and returns the earliest timer that is due at `now`.
-    pub fn pop_due(&mut self, now: Instant) -> Option<Timer> {
-        let &(at, timer) = self.fronts().filter(|entry| entry.0 <= now).min()?;
+    /// Removes and returns the earliest timer that is due at `now`. Cleanups wait if another input follows: on a slow
+    /// disk, a step of a cleanup outlasts its pause, so every input would otherwise have to wait for another step.
+    pub fn pop_due(&mut self, now: Instant, is_followed: bool) -> Option<Timer> {
+        let is_ready = |entry: &&(Instant, Timer)| !(is_followed && entry.1.is_cleanup());
+        let fronts = self.queues.iter().filter_map(|queue| queue.keys().find(is_ready));
+        let &(at, timer) = fronts.filter(|entry| entry.0 <= now).min()?;
         self.cancel(at, timer);
         Some(timer)
     }
@@ -183,10 +191,19 @@ mod tests {
         timers.set(Instant(10), Timer::Op(OpId(2)));
         timers.cancel(Instant(10), Timer::Op(OpId(2)));
         assert_eq!(timers.next(), Some(Instant(10)));
-        assert_eq!(timers.pop_due(Instant(9)), None);
-        assert_eq!(timers.pop_due(Instant(15)), Some(Timer::Op(OpId(1))));
-        assert_eq!(timers.pop_due(Instant(15)), None);
-        assert_eq!(timers.pop_due(Instant(20)), Some(Timer::Gossip));
+        assert_eq!(timers.pop_due(Instant(9), false), None);
+        assert_eq!(timers.pop_due(Instant(15), false), Some(Timer::Op(OpId(1))));
+        assert_eq!(timers.pop_due(Instant(15), false), None);
+        assert_eq!(timers.pop_due(Instant(20), false), Some(Timer::Gossip));
         assert_eq!(timers.next(), None);
+    }
+
+    #[test]
+    fn a_cleanup_waits_for_the_end_of_a_batch() {
+        let mut timers = Timers::default();
+        timers.set(Instant(1), Timer::Expiry);
+        timers.set(Instant(2), Timer::Gossip);
+        let fired = [true, true, false].map(|is_followed| timers.pop_due(Instant(2), is_followed));
+        assert_eq!(fired, [Some(Timer::Gossip), None, Some(Timer::Expiry)]);
     }
 }

@@ -163,7 +163,7 @@ mod tests {
             .act(|replica, ctx| removal.round(Surplus::Known, &mut |_, _, _, _, _| false, replica, ctx))
         {
             bench.pass(step);
-            let mut due = core::iter::from_fn(|| bench.shared.timers.pop_due(bench.now.mono));
+            let mut due = core::iter::from_fn(|| bench.shared.timers.pop_due(bench.now.mono, false));
             assert!(due.any(|timer| timer == Timer::Surplus));
             steps += 1;
         }

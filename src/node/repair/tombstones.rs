@@ -75,6 +75,8 @@ pub struct Sweep {
     first_sweep: Option<(u32, u32)>,
     /// The engine key at which tombstone removal resumes; `None` if no removal is in progress.
     next: Option<Vec<u8>>,
+    /// Whether the latest removal has changed anything. After a restart, a node may find only recent tombstones.
+    has_removed: bool,
     /// The last time at which a sweep completed or none was in progress.
     waits_since: Instant,
     wait: SweepWait,
@@ -117,6 +119,7 @@ impl Sweep {
             removes_counters: 0,
             first_sweep: None,
             next: None,
+            has_removed: false,
             waits_since: now,
             wait: SweepWait::default(),
         }
@@ -189,7 +192,7 @@ impl Sweep {
             self.raise_floor(least.compared.max(replica.store.floor.series()), replica, ctx);
         }
         if least.known > self.removes {
-            (self.removes, self.next) = (least.known, Some(Vec::new()));
+            (self.removes, self.next, self.has_removed) = (least.known, Some(Vec::new()), false);
             (self.removes_since, self.waits_since) = (ctx.now.mono, ctx.now.mono);
             if let Some((swept, _)) = self.first_sweep.take_if(|(_, series)| *series < least.known) {
                 self.removes_counters = swept;
@@ -295,19 +298,25 @@ impl Sweep {
         }
     }
 
-    /// Returns whether the node is removing tombstones. The removal rests during a layout change.
+    /// Returns whether the node has removed some of its tombstones and is working on the rest.
     pub fn is_removing(&self, ctx: &Context) -> bool {
+        self.has_removed && self.can_remove(ctx)
+    }
+
+    /// The removal pauses during a layout change.
+    fn can_remove(&self, ctx: &Context) -> bool {
         self.next.is_some() && ctx.placement.is_some_and(|placement| !placement.history().is_changing())
     }
 
     /// Processes the next batch of tombstones and long clocks.
     pub fn remove(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let is_removing = self.is_removing(ctx);
-        let Some(from) = self.next.take_if(|_| is_removing) else { return };
-        let (max, mut done) = (ctx.config.limits.tombstones_swept, 0);
+        let can_remove = self.can_remove(ctx);
+        let Some(from) = self.next.take_if(|_| can_remove) else { return };
+        let (max, mut done, before) = (ctx.config.limits.tombstones_swept, 0, replica.store.appended());
         for key in &deleted(Some(from), max, replica, ctx) {
             // If the disk is full or damaged, the key stays as it is until the next sweep.
             done += weight(sweep_key(key, self, replica, ctx).unwrap_or(0));
+            self.has_removed |= replica.store.appended() > before;
             if done >= max {
                 let mut next = Vec::new();
                 keyspace::deleted_key(key, &mut next);

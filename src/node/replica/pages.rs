@@ -134,8 +134,8 @@ mod tests {
     #[test]
     fn a_page_ends_after_a_limited_number_of_seeks() {
         let Bench { mut replica, mut disk, shared, .. } = Bench::new(1);
-        let end = 2 * JUMPS_MAX as u16;
-        for slot in (0..=end).step_by(2).map(Slot) {
+        let end = 2 * (JUMPS_MAX as u16 + 1);
+        for slot in (2..=end).step_by(2).map(Slot) {
             for number in 0..JUMP_AFTER as u8 {
                 let mut key = Vec::new();
                 keyspace::data_key(slot, &[number], &mut key);
