@@ -201,6 +201,18 @@ impl Look<'_> {
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
     }
 
+    /// Returns the members that are up but have no vote on the next layout.
+    pub fn without_vote(self) -> Vec<NodeId> {
+        let (Some(placement), view) = (self.placement(), self.cluster.view()) else { return Vec::new() };
+        let cards = view.members().into_iter().map(|(card, _)| card);
+        let members =
+            cards.filter(|card| self.is_usable(card.node) && placement.layout().member(card.node).is_some());
+        members
+            .filter(|card| !force::has_vote(card, placement.layout(), view))
+            .map(|card| card.node)
+            .collect()
+    }
+
     /// Returns whether the cluster has reached its limit of layouts in force, which blocks every further change.
     pub fn has_no_room(self) -> bool {
         self.placement().is_some_and(|placement| !plan::has_room(placement.history(), self.cluster.view()))

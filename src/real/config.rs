@@ -44,7 +44,7 @@ use crate::ring::strong::StrongPrefixes;
 const CLUSTER: &str = "kvnode";
 const DATA: &str = "kvnode-data";
 const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6379);
-const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7379);
+pub const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7379);
 const VALUE_USUAL_MAX: u32 = 128 << 10;
 
 /// A node's configuration: the settings for the core and the driver.

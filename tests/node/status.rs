@@ -107,6 +107,63 @@ fn a_dead_member_leaves_its_slots_short_of_copies_until_they_have_moved() {
     assert_eq!(status(&table).0["slots_short"], 0);
 }
 
+/// Returns the error with which node 1 refuses a change.
+fn refusal(table: &Table, change: Change) -> Option<String> {
+    answer(table.nodes[&1].look(), &Ask::Order(vec![change]), table.now).err()
+}
+
+#[test]
+fn a_change_is_refused_if_it_would_leave_keys_without_a_responsive_majority() {
+    let mut table = Table::new(3);
+    table.crash(3);
+    table.advance(A_WHILE);
+    for change in [Change::Member(Order::Leave, "n2".into()), Change::Replicas(2)] {
+        let error = refusal(&table, change).expect("the change is refused");
+        assert!(error.contains("would become unavailable") && error.ends_with("remove n3"), "{error}");
+    }
+    assert_eq!(refusal(&table, Change::Member(Order::Leave, "n3".into())), None);
+    assert_eq!(refusal(&table, Change::Replicas(4)), None);
+}
+
+#[test]
+fn the_status_suggests_force_if_a_plain_removal_would_be_refused() {
+    let mut table = Table::new(5);
+    table.crash(4);
+    table.crash(5);
+    table.advance(A_WHILE);
+    table.step(1, Input::Order(Orders::of(NodeId(4), Order::Leave)));
+    table.advance(Duration::from_secs(3));
+    assert!(refusal(&table, Change::Member(Order::Leave, "n5".into())).is_some());
+    let (_, text) = status(&table);
+    assert!(text.contains("kvnode cluster remove n5 --force"), "{text}");
+    assert_eq!(refusal(&table, Change::Member(Order::ForceLeave, "n5".into())), None);
+}
+
+#[test]
+fn the_status_tells_how_to_admit_the_successor_of_a_member_in_a_manual_cluster() {
+    let mut table = Table::with(3, |config| config.join = Join::Manual);
+    let config = table.crash(3);
+    table.disks.insert(3, SimDisk::new());
+    table.boot(Config { node: Some(NodeId(9)), ..config }).expect("a new node starts");
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert!(text.contains("n9 has the address of n3") && text.contains("kvnode cluster add n9"), "{text}");
+    table.step(1, Input::Order(Orders::of(NodeId(9), Order::Join)));
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1), Some(vec![1, 2, 9]));
+}
+
+#[test]
+fn the_status_explains_why_a_member_with_a_new_disk_does_not_count_towards_a_majority() {
+    let mut table = Table::new(3);
+    table.crash(3);
+    table.crash(2);
+    table.add(2);
+    table.advance(A_WHILE);
+    let (_, text) = status(&table);
+    assert!(text.contains("restored their disks: n2.") && text.contains("cluster force n3"), "{text}");
+}
+
 #[test]
 fn a_wiped_replica_counts_as_a_copy_only_once_it_has_its_data_back() {
     let mut table = Table::new(3);

@@ -158,6 +158,13 @@ impl Drop for Node {
     }
 }
 
+/// Replaces text in a node's configuration file.
+pub fn configure(node: &Node, old: &str, new: &str) {
+    let path = node.folder.join("node.toml");
+    let text = fs::read_to_string(&path).expect("the file should be readable");
+    fs::write(path, text.replace(old, new)).expect("the file should be writable");
+}
+
 /// Returns a `kvnode` command with `args`.
 pub fn kvnode(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));

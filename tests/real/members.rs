@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::kit::{Client, Node, Scratch, Value, eventually, free_ports, held, kvnode};
+use crate::kit::{Client, Node, Scratch, Value, configure, eventually, free_ports, held, kvnode};
 
 /// Serialises these tests. In a debug build, each test needs a whole CPU core to compute its layouts.
 static TURN: Mutex<()> = Mutex::new(());
@@ -309,7 +309,10 @@ fn the_command_suggested_by_status_restores_a_cluster_that_lost_its_majority() {
     nodes[0].kill();
     let force = eventually("advice", || {
         thread::sleep(Duration::from_millis(100));
-        Some(cluster(&nodes[1], "status").split_once("    kvnode cluster ")?.1.trim().to_owned())
+        let status = cluster(&nodes[1], "status");
+        let (force, node) = status.split_once("    kvnode cluster ")?.1.split_once(" --node ")?;
+        assert_eq!(node.trim(), nodes[1].client.to_string());
+        Some(force.to_owned())
     });
     for refused in ["force", "force n1", "replicas 1"] {
         assert!(cluster(&nodes[1], refused).contains(&force), "{refused}");
@@ -317,6 +320,30 @@ fn the_command_suggested_by_status_restores_a_cluster_that_lost_its_majority() {
     assert!(cluster(&nodes[1], &force).contains("may be lost"));
     await_settled(&nodes[1], 1);
     assert_eq!(nodes[1].connect().insist(&["GETSET", "key", "2"]), Value::from("1"));
+}
+
+/// The founder calls itself by another name here, as it does if `seeds` holds host names and `peer` an IP address.
+#[test]
+fn a_wiped_founder_answers_no_client_before_the_running_members_have_found_it() {
+    let (_turn, scratch) = (turn(), Scratch::new());
+    let mut nodes = nodes(&scratch, 3);
+    configure(&nodes[0], "seeds = ['127.0.0.1", "seeds = ['localhost");
+    nodes.iter_mut().for_each(Node::start);
+    await_settled(&nodes[0], 3);
+    assert_eq!(nodes[1].connect().insist(&["SET", "strong:lock", "first", "NX"]), Value::from("OK"));
+
+    nodes[0].kill();
+    fs::remove_dir_all(nodes[0].data()).expect("it exists");
+    configure(&nodes[0], "gossip_every = '100ms'\nsuspect_after = '1s'", "");
+    // The other members are late, but within a gossip round of the founder.
+    nodes[1..].iter().for_each(|node| node.signal("-STOP"));
+    nodes[0].start();
+    let mut client = nodes[0].connect();
+    client.send(&["SET", "strong:lock", "second", "NX"]);
+    thread::sleep(Duration::from_millis(300));
+    nodes[1..].iter().for_each(|node| node.signal("-CONT"));
+    assert_ne!(client.receive().expect("the node should reply"), Value::from("OK"));
+    assert_eq!(client.insist(&["GET", "strong:lock"]), Value::from("first"));
 }
 
 /// The founder loses its disk while the other members are unreachable, so it founds a second cluster with the same

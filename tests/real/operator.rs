@@ -1,4 +1,3 @@
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
-use crate::kit::{Node, Scratch, Value, eventually, free_ports};
+use crate::kit::{Node, Scratch, Value, configure, eventually, free_ports};
 use crate::members::{await_settled, cluster, turn, write_on};
 
 /// Returns `count` nodes with the settings in `more`. The first three are the founders, and only they are running.
@@ -22,13 +21,6 @@ fn three_of(count: usize, scratch: &Scratch, more: &str) -> Vec<Node> {
     nodes[..3].iter_mut().for_each(Node::start);
     nodes[..3].iter().for_each(|node| node.await_members(3));
     nodes
-}
-
-/// Replaces text in a node's configuration file.
-fn configure(node: &Node, old: &str, new: &str) {
-    let path = node.folder.join("node.toml");
-    let text = fs::read_to_string(&path).expect("the file should be readable");
-    fs::write(path, text.replace(old, new)).expect("the file should be writable");
 }
 
 /// Runs `kvnode cluster --json` until the command succeeds and its output satisfies `is_wanted`.

@@ -11,24 +11,28 @@
 use alloc::vec::Vec;
 
 use crate::base::id::NodeId;
+use crate::member::gossip::Card;
 use crate::member::view::ClusterView;
 use crate::ring::history::History;
+use crate::ring::layout::Layout;
 use crate::ring::placement::Placement;
 
 /// Returns the sorted list of nodes that `me` may exclude by forcing a layout. The list is empty if the live members
 /// can decide on a layout in the usual way.
 pub fn missing(me: NodeId, history: &History, view: &ClusterView) -> Vec<NodeId> {
     let (layout, is_up) = (history.newest(), |node| node == me || view.usable(node));
-    // A member that has forgotten its votes does not count towards a majority.
-    let voters = view.members().into_iter().filter(|(card, _)| {
-        is_up(card.node)
-            && !view.standing(card.node).has_lost_vote
-            && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
-    });
+    let voters =
+        view.members().into_iter().filter(|(card, _)| is_up(card.node) && has_vote(card, layout, view));
     if 2 * voters.count() > layout.members().len() || layout.nodes().all(is_up) {
         return Vec::new();
     }
     history.nodes().into_iter().filter(|&node| !is_up(node) && !layout.is_lost(node)).collect()
+}
+
+/// Returns whether a node counts towards a majority. A member that may have forgotten its votes does not.
+pub fn has_vote(card: &Card, layout: &Layout, view: &ClusterView) -> bool {
+    !view.standing(card.node).has_lost_vote
+        && layout.member(card.node).is_some_and(|member| member.birth == card.birth)
 }
 
 /// Returns the layouts with the `gone` nodes removed, or `None` if `gone` differs from the [`missing`] nodes.

@@ -147,6 +147,12 @@ pub fn load(
     Ok(Arc::new(hint?.unwrap_or_default().siblings))
 }
 
+/// Returns whether there is a hint for `target` and `key` that the node never drops.
+pub fn is_lasting(store: &mut Store, target: NodeId, key: &[u8], disk: &mut dyn Disk) -> bool {
+    let hint = store.with_key(hint_key(target, key), |store, engine_key| read(store, engine_key, disk));
+    hint.is_ok_and(|hint| hint.is_some_and(|hint| hint.since == LASTING))
+}
+
 /// Returns the merged siblings of all hints that this node keeps for `key` on behalf of any of the `targets`.
 pub fn load_all(
     store: &mut Store,

@@ -13,7 +13,7 @@ use crate::base::time::Instant;
 use crate::node::cluster::plan::{Order, Orders};
 use crate::node::input::Input;
 use crate::node::look::Look;
-use crate::node::status::Status;
+use crate::node::status::{Reachability, Status};
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
 
@@ -43,6 +43,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
         orders::check_authority(&orders, look, placement, &status)?;
     }
     let after = Placement::of(&orders::outcome(&orders, look, &status)?);
+    orders::check_availability(&orders, look, placement, &after)?;
     let plan = plan(&orders, look, (placement, &after), &status);
     Ok((plan.to_string(), is_order.then_some(Input::Order(orders))))
 }
@@ -66,6 +67,8 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "slots": member.slots,
                 "moving": member.is_fetching,
                 "awaited": member.is_awaited,
+                "needs_force": member.state != Reachability::Up
+                    && placement.is_some_and(|it| it.loses_majority(&[it.layout().lost(), &[member.node]].concat())),
                 "join": member.standing.join.name(),
                 "old_data": member.standing.has_old_data,
                 "busy_percent": member.standing.load.busy,
@@ -97,6 +100,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "scaling_paused_seconds": status.scaling_pause.as_millis() / 1000,
         "repair_age_seconds": look.repair_age(now).map(|age| age.as_millis() / 1000),
         "missing_majority": names(&look.missing_majority()),
+        "without_vote": names(&look.without_vote()),
         "changed_members": names(&look.changed_members()),
         "sweep_waits_for": names(&look.sweep_waits_for()),
         "sweep_wait_seconds": status.sweep_wait.span.as_millis() / 1000,
@@ -154,6 +158,7 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "layout": after.layout().version,
         "replicas_before": before.layout().copies(),
         "replicas": after.layout().copies(),
+        "replicas_wanted": after.layout().n,
         "moved": moved,
         "bytes": bytes(moved),
         "seconds": pace.map(|pace| bytes(most).div_ceil(pace)),

@@ -1,6 +1,7 @@
 //! [`Member`]: a node running in a process, with its ports and threads.
 
 use std::io;
+use std::time::Duration;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
@@ -78,7 +79,8 @@ impl Member {
                 config.trust.clone(),
                 config.node.value_max,
                 seat.runtime.clone(),
-            ),
+            )
+            .retrying_every(Duration::from_nanos(config.node.gossip_every.as_nanos())),
             syncs: Syncs::new(disk.clone(), inbox.clone(), seat.clone())?,
             jobs: jobs::spawn(&disk, &inbox)?,
             node,

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod descriptors;
 pub mod disk;
 pub mod error;
+pub mod first_seed;
 pub mod folder;
 pub mod histogram;
 pub mod inbox;

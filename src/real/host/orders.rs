@@ -4,11 +4,12 @@ use std::format;
 use std::string::{String, ToString};
 use std::vec::Vec;
 
-use crate::base::id::NodeId;
+use crate::base::id::{NodeId, Slot};
+use crate::base::limits::SLOTS;
 use crate::node::cluster::plan::{Order, Orders};
 use crate::node::look::Look;
 use crate::node::status::{MemberStatus, Status};
-use crate::ring::layout::Layout;
+use crate::ring::layout::{Layout, LayoutError};
 use crate::ring::placement::Placement;
 
 /// A change requested by an operator. Nodes are specified by identifier or address.
@@ -61,7 +62,7 @@ fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> 
     let named = status.members.iter().filter(|member| is_named(member, name));
     let Some(found) = named.max_by_key(|member| member.slots.is_some() == order.leaves()) else {
         return Err(format!(
-            "ERR unknown node {name}: KV.CLUSTER STATUS lists the nodes and their addresses"
+            "ERR unknown node {name}: give its ID or its peer address, as listed by `kvnode cluster status`"
         ));
     };
     match (order, found.slots) {
@@ -113,25 +114,65 @@ pub fn check_authority(
                     KV.CLUSTER STATUS shows which nodes have slots"
             .into());
     }
-    let missing = spaced(&look.missing_majority());
-    if missing.is_empty() || !orders.gone.is_empty() {
-        return Ok(());
-    }
-    Err(format!(
-        "ERR a majority of the members must agree on a change, but too few are up: restart the missing nodes \
+    lost_majority(look).filter(|_| orders.gone.is_empty()).map_or(Ok(()), Err)
+}
+
+/// Returns the error for a cluster whose members cannot agree on any change, or `None` if they can.
+fn lost_majority(look: Look) -> Option<String> {
+    let missing = Some(spaced(&look.missing_majority())).filter(|missing| !missing.is_empty())?;
+    Some(format!(
+        "ERR a majority of the members must agree on a change, but too few can vote: restart the missing nodes \
          or, if they are gone for good, run `kvnode cluster force {missing}`"
     ))
 }
 
 /// Returns the layout that the orders would produce, or an error if any order cannot currently be executed.
 pub fn outcome(orders: &Orders, look: Look, status: &Status) -> Result<Layout, String> {
-    let next = look.after_orders(orders).transpose().map_err(|error| format!("ERR {error}"))?;
+    let next = look.after_orders(orders).transpose().map_err(|error| match error {
+        LayoutError::NoMembers => "ERR a cluster needs at least one member".into(),
+        error => format!("ERR {error}"),
+    })?;
     for (&node, &order) in &orders.nodes {
         if next.as_ref().is_none_or(|next| next.member(node).is_some() == order.leaves()) {
             return Err(obstacle(node, order, look, status));
         }
     }
-    next.ok_or_else(|| BUSY.into())
+    next.ok_or_else(|| lost_majority(look).unwrap_or_else(|| BUSY.into()))
+}
+
+/// Returns an error if slots that have a responsive majority would lose it, because their keys would become
+/// unavailable. The members might then be unable to undo the change, too. Removing a dead member is always allowed.
+pub fn check_availability(
+    orders: &Orders,
+    look: Look,
+    before: &Placement,
+    after: &Placement,
+) -> Result<(), String> {
+    let is_repair = |(&node, &order): (&NodeId, &Order)| {
+        order == Order::ForceLeave || order == Order::Leave && !look.is_usable(node)
+    };
+    if !orders.gone.is_empty() || orders.n.is_none() && !orders.updates && orders.nodes.iter().all(is_repair)
+    {
+        return Ok(());
+    }
+    let has_majority =
+        |set: &[NodeId]| 2 * set.iter().filter(|&&node| look.is_usable(node)).count() > set.len();
+    let is_available = |slot| {
+        let newest: Vec<NodeId> =
+            before.replicas(slot).iter().copied().filter(|&node| before.keeps(node, slot)).collect();
+        has_majority(&newest) && before.older_sets(slot).all(has_majority)
+    };
+    let slots =
+        (0..SLOTS).map(Slot).filter(|&slot| !has_majority(after.replicas(slot)) && is_available(slot));
+    let silent: Vec<NodeId> = after.layout().nodes().filter(|&node| !look.is_usable(node)).collect();
+    match slots.count() {
+        0 => Ok(()),
+        slots => Err(format!(
+            "ERR the keys in {slots} slots would become unavailable, because too few of their replicas would be up: \
+             first restart or remove {}",
+            spaced(&silent)
+        )),
+    }
 }
 
 const BUSY: &str =

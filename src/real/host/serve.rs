@@ -21,7 +21,7 @@ use crate::real::host::member::{Member, Ports};
 use crate::real::host::owner::Ended;
 use crate::real::host::seat::Seat;
 use crate::real::host::socket::Listener;
-use crate::real::host::{descriptors, folder};
+use crate::real::host::{descriptors, first_seed, folder};
 use crate::real::peers::peer::Peers;
 use crate::real::redis::client::Clients;
 use crate::real::redis::dealer::Dealer;
@@ -63,12 +63,14 @@ struct Process {
 impl Process {
     async fn start(config: &NodeConfig) -> Result<Process, ServeError> {
         let clients_max = descriptors::reserve(config.redis.clients_max, config.members);
-        let config = &NodeConfig { redis: Settings { clients_max, ..config.redis }, ..config.clone() };
+        let (node, redis) = (first_seed::recognised(config).await, Settings { clients_max, ..config.redis });
+        let config = &NodeConfig { node, redis, ..config.clone() };
         let listener = Listener::open("clients", config.client).await.map_err(ServeError::Listen)?;
         let (seats, ports) = open_ports(config).await?;
         let members = open_members(config, &seats)?;
         let port = listener.address().map_or(config.client.port(), |address| address.port());
         let server = server(config, &members, port);
+        let delay = first_seed::client_delay(config, members[0].owner.node.look());
         let traffic = server.traffic.clone();
         tokio::spawn(async move { traffic.measure().await });
 
@@ -92,7 +94,8 @@ impl Process {
             dealt.push((runtime.clone(), Clients(server)));
             inboxes.push(inbox);
         }
-        let serving = tokio::spawn(accept(listener, Dealer::new(dealt), stop_clients.subscribe()));
+        let serving =
+            tokio::spawn(serve_clients(listener, Dealer::new(dealt), delay, stop_clients.subscribe()));
         Ok(Process { _seats: seats, inboxes, owners, serving, stop_clients, stop_peers })
     }
 
@@ -119,6 +122,20 @@ impl Process {
         info!("stopped");
         Ok(())
     }
+}
+
+/// Accepts clients after `delay`. Until then, the operating system queues their connections.
+async fn serve_clients(
+    listener: Listener,
+    dealer: Dealer,
+    delay: Option<Duration>,
+    mut stop: watch::Receiver<bool>,
+) {
+    if let Some(delay) = delay {
+        info!("founding a cluster; clients wait for {delay:?} in case the cluster already exists");
+        let _not_stopped = tokio::time::timeout(delay, stop.wait_for(|&stop| stop)).await;
+    }
+    accept(listener, dealer, stop).await;
 }
 
 /// Returns the reason why an owner task exited. A task that returned no reason must have panicked.

@@ -47,6 +47,7 @@ pub struct Links {
     trust: Trust,
     /// Once this many bytes are queued for one peer, further frames are dropped.
     queue_max: usize,
+    backoff_max: Duration,
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
@@ -103,7 +104,12 @@ impl Links {
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, runtime: Handle) -> Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         let queue_max = QUEUED_MAX * frame_max(value_max as usize);
-        Links { cluster, trust, queue_max, runtime, nodes, links, fresh: Vec::new() }
+        Links { cluster, trust, queue_max, backoff_max: BACKOFF.1, runtime, nodes, links, fresh: Vec::new() }
+    }
+
+    /// Shortens the backoff so that a link with queued frames tries to connect at least once per `interval`.
+    pub fn retrying_every(self, interval: Duration) -> Links {
+        Links { backoff_max: interval.clamp(BACKOFF.0, BACKOFF.1), ..self }
     }
 
     /// Sets the address of `node`. Closes the link to its previous address unless another node uses that address.
@@ -142,7 +148,7 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let link = Link::new(&self.runtime, address.clone(), self.trust.clone());
+            let link = Link::new(&self.runtime, address.clone(), self.trust.clone(), self.backoff_max);
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
@@ -167,15 +173,15 @@ impl Links {
 }
 
 impl Link {
-    fn new(runtime: &Handle, address: Address, trust: Trust) -> Link {
+    fn new(runtime: &Handle, address: Address, trust: Trust, backoff_max: Duration) -> Link {
         let queue = Arc::new(Queue::default());
-        let task = runtime.spawn(drive(address, trust, queue.clone())).abort_handle();
+        let task = runtime.spawn(drive(address, trust, backoff_max, queue.clone())).abort_handle();
         Link { queue, task }
     }
 }
 
 /// Waits until frames are queued, then connects to `address` and sends them.
-async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
+async fn drive(address: Address, trust: Trust, backoff_max: Duration, queue: Arc<Queue>) {
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
@@ -203,7 +209,7 @@ async fn drive(address: Address, trust: Trust, queue: Arc<Queue>) {
                     false => debug!("cannot connect to {address}: {error}"),
                 }
                 let _early = tokio::time::timeout(pause, queue.retry.notified()).await;
-                pause = (pause * 2).min(BACKOFF.1);
+                pause = (pause * 2).min(backoff_max);
                 // Frames queued during the backoff are still fresh enough to send on the next attempt.
             }
         }

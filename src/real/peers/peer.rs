@@ -103,7 +103,7 @@ impl From<WireError> for Refused {
 impl From<Refused> for io::Error {
     fn from(why: Refused) -> io::Error {
         match why {
-            Refused::Wire(WireError::Version(_)) => {
+            Refused::Wire(WireError::Version(_) | WireError::Cluster) => {
                 io::Error::new(io::ErrorKind::Unsupported, why.to_string())
             }
             _ => io::Error::other(why.to_string()),
@@ -114,6 +114,9 @@ impl From<Refused> for io::Error {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Refused::Wire(error @ WireError::Cluster) => {
+                write!(f, "{error}: check that both nodes have the same `cluster` setting")
+            }
             Refused::Wire(error) => error.fmt(f),
             Refused::Sender { first, then } => write!(f, "{then} sent a frame on {first}'s connection"),
         }

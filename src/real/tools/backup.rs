@@ -59,11 +59,11 @@ pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
     })?;
     fs::rename(&partial, target).map_err(|cause| error(cause.kind(), target, cause))?;
     sync_folder(target.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new(".")))?;
-    report(target, as_json)
+    report(target, true, as_json)
 }
 
 /// Returns the summary to print for a verified copy.
-pub fn report(target: &Path, as_json: bool) -> io::Result<String> {
+pub fn report(target: &Path, is_backup: bool, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
     for member in folder::of_members(target) {
         found.extend(look(&member, false)?.files);
@@ -82,6 +82,7 @@ pub fn report(target: &Path, as_json: bool) -> io::Result<String> {
             "WARNING: data was moving between nodes, so do not use this backup to restore a whole cluster"
                 .into()
         }
+        false if !is_backup => "Start the node to complete the restore".into(),
         false => {
             format!("To restore a whole cluster, pass `--layout {layout}` to `kvnode restore` on every node")
         }

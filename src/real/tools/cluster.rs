@@ -49,7 +49,16 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
         }
         thread::sleep(DECISION / 50);
     }
-    Ok(if json { reply.to_string() } else { render(task, &reply) })
+    Ok(if json { reply.to_string() } else { addressed(&render(task, &reply), node) })
+}
+
+/// Adds `--node` to each suggested command, so that the operator can paste it.
+fn addressed(text: &str, node: &Remote) -> String {
+    let lines = text.split('\n').map(|line| match line.starts_with("    kvnode cluster ") {
+        true => format!("{line} --node {node}"),
+        false => line.into(),
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// Puts a node's reply to `task` into words.
@@ -129,7 +138,8 @@ fn status(reply: &Value) -> String {
     let mut out = table(members);
     if number("layout") == 0 {
         out += "\nThis node has not found a cluster yet. Start one of its seeds, and check that `seeds` contains the \
-                peer addresses of other nodes.\n";
+                peer addresses\nof other nodes, that all nodes have the same `cluster`, and that one node comes first \
+                in its own `seeds`.\n";
         return out;
     }
     let (now, n) = (number("replicas_now"), number("replicas"));
@@ -167,15 +177,39 @@ fn status(reply: &Value) -> String {
     if reply["changing"] == true {
         out += &change(reply);
     }
-    if let Some(missing) = spaced(&reply["missing_majority"]) {
-        let _infallible = writeln!(
-            out,
-            "\nToo few members are up to agree on a change. Restart the missing nodes.\n\
-             If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
-             (--plan shows how many slots this affects):\n    kvnode cluster force {missing}"
-        );
-    }
-    out
+    out + &lost_majority(reply).unwrap_or_else(|| successors(members))
+}
+
+/// Describes why the members cannot agree on a change, and the way out. Returns `None` if they can agree.
+fn lost_majority(reply: &Value) -> Option<String> {
+    let missing = spaced(&reply["missing_majority"])?;
+    let reason = match spaced(&reply["without_vote"]) {
+        Some(nodes) => format!(
+            "The members cannot agree on a change while any of them is missing, because these members have lost\n\
+             or restored their disks: {nodes}.\n"
+        ),
+        None => "Too few members are up to agree on a change. ".into(),
+    };
+    Some(format!(
+        "\n{reason}Restart the missing nodes.\n\
+         If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
+         (--plan shows how many slots this affects):\n    kvnode cluster force {missing}\n"
+    ))
+}
+
+/// Describes the nodes that are waiting to replace the member whose address they have taken.
+fn successors(members: &[Value]) -> String {
+    let newcomers =
+        members.iter().filter(|it| it["state"] == "up" && it["slots"].is_null() && it["old_data"] != true);
+    let advice = newcomers.filter_map(|new| {
+        let old = members.iter().find(|old| old["address"] == new["address"] && !old["slots"].is_null())?;
+        let (old, new) = (text(&old["node"]), text(&new["node"]));
+        Some(format!(
+            "{new} has the address of {old}. If it does not take that member's place by itself, run\n    \
+             kvnode cluster add {new}\n"
+        ))
+    });
+    advice.collect()
 }
 
 /// Describes the desired cluster size and anything that keeps it from following the load.
@@ -246,6 +280,10 @@ fn change(reply: &Value) -> String {
                 "waiting for data from {node}, which has left but is unresponsive: restart it, or abandon its \
                  data with\n    kvnode cluster remove {node} --force\n"
             ),
+            () if member["moving"] == true && member["needs_force"] == true => format!(
+                "waiting for {node}, which must fetch data but is unresponsive: restart it, or abandon the writes \
+                 that only it may have with\n    kvnode cluster remove {node} --force\n"
+            ),
             () if member["moving"] == true => format!(
                 "waiting for {node}, which must fetch data but is unresponsive: restart it, or run\n    \
                  kvnode cluster remove {node}\n"
@@ -288,6 +326,10 @@ fn plan(reply: &Value) -> String {
     if after != before {
         let warning = if after < before { "WARNING: " } else { "" };
         out += &format!("\n{warning}replicas per key: {after} instead of {before}");
+    }
+    if let Some(wanted) = reply["replicas_wanted"].as_u64().filter(|&wanted| wanted > after) {
+        out +=
+            &format!("\nkeys will have {wanted} replicas once there are {wanted} members on distinct hosts");
     }
     let is_forced = reply["forced"] == true;
     if reply["slots_without_majority"].as_u64() > Some(0) {

@@ -43,7 +43,7 @@ pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: boo
     for (backup, target) in targets().rev() {
         copy(backup, target, |file| file.kind == FileKind::Identity)?;
     }
-    report(&config.data, as_json)
+    report(&config.data, false, as_json)
 }
 
 /// If a slot moved between two nodes' backups, each backup may lack the slot's data.

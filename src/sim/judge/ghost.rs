@@ -24,6 +24,8 @@ use crate::base::time::{Duration, Instant};
 use crate::causal::clock::Clock;
 use crate::causal::context;
 use crate::causal::dot::Dot;
+use crate::node::config::Config;
+use crate::node::limits::Limits;
 use crate::ring::placement::Placement;
 use crate::ring::token::slot_of;
 use crate::sim::judge::inspect::Inspect;
@@ -278,7 +280,8 @@ impl Ghost {
         });
         let mut remains: Vec<(usize, Remains)> = remains.collect();
         let (leavers, mut live) = (leavers(world), damaged_stores(world, instead));
-        let hinted = hints(&mut remains, &mut live);
+        let may_drop = |host: usize| instead.is_some() && has_little_hint_space(world.hosts()[host].config());
+        let hinted = hints(&mut remains, &mut live, may_drop);
         let mut lost = Losses::default();
         let placement = newest_placement(world);
         for (key, Told { writes, seen }) in self.told(world) {
@@ -382,11 +385,17 @@ fn damaged_stores(world: &World, instead: Option<(usize, &SimDisk)>) -> BTreeMap
     stores.collect()
 }
 
+/// Returns whether a node's hints may fill their space within a run. No run comes near the default limit.
+fn has_little_hint_space(config: &Config) -> bool {
+    config.limits.hints_bytes_max < Limits::default().hints_bytes_max
+}
+
 /// Returns the clocks of the hints for each key. A hint on a damaged disk counts only if that disk's `live` store also
-/// has it.
+/// has it. On a host that `may_drop` hints, only those count that the node must keep.
 fn hints(
     remains: &mut [(usize, Remains)],
     live: &mut BTreeMap<usize, Option<Remains>>,
+    may_drop: impl Fn(usize) -> bool,
 ) -> BTreeMap<Bytes, Vec<Clock>> {
     let mut hinted: BTreeMap<Bytes, Vec<Clock>> = BTreeMap::new();
     for (number, remains) in remains {
@@ -395,7 +404,8 @@ fn hints(
             let is_same = |(to, of, held): &(NodeId, Bytes, Clock)| {
                 (*to, of) == (target, &key) && held.descends(&clock)
             };
-            if readable.as_ref().is_none_or(|readable| readable.iter().any(is_same)) {
+            let is_kept = !may_drop(*number) || remains.is_lasting(target, &key);
+            if is_kept && readable.as_ref().is_none_or(|readable| readable.iter().any(is_same)) {
                 hinted.entry(key).or_default().push(clock);
             }
         }

@@ -102,6 +102,11 @@ impl Remains {
         hint_store::load_readable(&mut self.store, key, targets, &mut self.disk)
     }
 
+    /// Returns whether the node never drops its hint for `target` and `key`.
+    pub fn is_lasting(&mut self, target: NodeId, key: &[u8]) -> bool {
+        hint_store::is_lasting(&mut self.store, target, key, &mut self.disk)
+    }
+
     /// Returns the target, key and clock of each hint.
     pub fn hints(&mut self) -> Vec<(NodeId, Bytes, Clock)> {
         let mut hints = Vec::new();

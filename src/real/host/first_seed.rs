@@ -1,0 +1,51 @@
+//! The start of a *first seed*: a node that comes first in its own `seeds`, and therefore founds a cluster if its data
+//! directory is empty.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+use std::vec::Vec;
+
+use tokio::net::lookup_host;
+
+use crate::base::id::Address;
+use crate::node::config::Config;
+use crate::node::look::Look;
+use crate::real::config::{NodeConfig, PEER};
+
+const LOOKUP: Duration = Duration::from_secs(2);
+
+/// Returns the node's settings. If the first seed is another name for the node's address, it is replaced by that
+/// address, because the core compares addresses as text.
+pub async fn recognised(config: &NodeConfig) -> Config {
+    let mut node = config.node.clone();
+    let port = |address: &Address| address.0.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    if let Some(first) = node.seeds.first_mut()
+        && *first != node.address
+        && port(first) == port(&node.address)
+    {
+        let (named, own) = tokio::join!(resolve(first, config.peer), resolve(&node.address, config.peer));
+        // A name that also stands for other machines would make each of them found a cluster.
+        if !named.is_empty() && named.iter().all(|address| own.contains(address)) {
+            *first = node.address.clone();
+        }
+    }
+    node
+}
+
+/// Returns the sockets that `address` stands for in the address family of `like`.
+async fn resolve(address: &Address, like: SocketAddr) -> Vec<SocketAddr> {
+    let found = tokio::time::timeout(LOOKUP, lookup_host(&*address.0)).await;
+    found.into_iter().flatten().flatten().filter(|found| found.is_ipv4() == like.is_ipv4()).collect()
+}
+
+/// Returns how long a node that has just been opened keeps its clients waiting. An empty directory does not tell a
+/// first seed whether it is new or has lost its disk. In the second case, it would report existing keys as missing and
+/// grant locks that are held, until a member of its cluster contacts it. The members try once per gossip round.
+///
+/// A node with the default `peer` does not wait, because no other machine can reach it.
+pub fn client_delay(config: &NodeConfig, look: Look) -> Option<Duration> {
+    let node = &config.node;
+    let founds =
+        look.placement().is_none() && node.seeds.first() == Some(&node.address) && node.founders == 1;
+    (founds && config.peer != PEER).then(|| Duration::from_nanos(node.gossip_every.as_nanos()) * 3 / 2)
+}
