@@ -133,8 +133,13 @@ impl Transfer {
                 .iter()
                 .copied()
                 .filter(|&node| node != me && !placement.history().disowns(node));
-            let able = others.clone().filter(|&node| ctx.usable(node) && !placement.gains(node, first));
-            let chosen = choose(able.map(|node| (node, ctx.view.standing(node).load.busy)).collect(), first);
+            let among = |is_able: &dyn Fn(NodeId) -> bool| {
+                let able = others.clone().filter(|&node| is_able(node) && !placement.gains(node, first));
+                choose(able.map(|node| (node, ctx.view.standing(node).load.busy)).collect(), first)
+            };
+            // A new node may not have heard of a slot's sources yet. If the copy left the slot out, all of them would
+            // send it during the comparison.
+            let chosen = among(&|node| ctx.usable(node)).or_else(|| among(&|node| !ctx.view.is_down(node)));
             for slot in run.map(Slot).filter(|&slot| is_wanted(slot)) {
                 borders.extend((core::mem::replace(&mut previous, chosen) != chosen).then_some(slot));
                 chosen.into_iter().for_each(|node| one.entry(node).or_default().slots.insert(slot));
