@@ -22,6 +22,11 @@ use crate::node::timer::Timer;
 use crate::ring::token::slot_of;
 use crate::storage::OnDamage;
 
+/// The number of keys that a node deletes concurrently even if its operations are slow.
+const WINDOW_MIN: usize = 16;
+/// An operation is slow if it takes more than this fraction of its timeout.
+const SLOW: u64 = 8;
+
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
 #[derive(Clone, Debug, Default, Hash)]
@@ -31,6 +36,9 @@ pub struct ExpiredKeys {
     pass: Option<ExpiryPass>,
     /// The time at which this node last removed a key or an index entry.
     advanced: Instant,
+    /// The limit on `open`. It grows with each quick success and shrinks otherwise, because operations that time out in
+    /// the queues of slow nodes would keep those nodes saturated for ever.
+    window: usize,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -47,7 +55,7 @@ impl ExpiredKeys {
     /// Examines the next batch of index entries and returns read requests for the keys that this node should delete.
     /// The outcomes of these reads must be passed to [`ExpiredKeys::on_outcome`].
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) -> Vec<(OpId, Request)> {
-        let room = ctx.config.limits.expired_deleted.saturating_sub(self.open.len());
+        let room = self.window(ctx).saturating_sub(self.open.len());
         if room == 0 || self.pass.is_none() && !self.open.is_empty() || replica.store.engine.is_full() {
             return Vec::new();
         }
@@ -80,6 +88,10 @@ impl ExpiredKeys {
         reads
     }
 
+    fn window(&self, ctx: &Context) -> usize {
+        self.window.max(WINDOW_MIN).min(ctx.config.limits.expired_deleted)
+    }
+
     fn begin(&mut self, key: Bytes, command: Command, ctx: &mut Context) -> (OpId, Request) {
         let deadline = ctx.now.mono + ctx.config.consistency.timeout;
         let op = ctx.begin_op(deadline);
@@ -100,9 +112,14 @@ impl ExpiredKeys {
         replica: &Replica,
         ctx: &mut Context,
     ) -> Option<(OpId, Request)> {
-        let is_full = self.open.len() >= ctx.config.limits.expired_deleted;
+        let is_full = self.open.len() >= self.window(ctx);
         let (key, deadline) = self.open.remove(&op)?;
         ctx.end_op(op, deadline);
+        let timeout = ctx.config.consistency.timeout;
+        let is_quick = (ctx.now.mono + timeout).since(deadline) <= timeout.divided(SLOW);
+        let is_success = matches!(outcome, Some(Outcome::Found { .. } | Outcome::Written { .. }));
+        self.window =
+            if is_quick && is_success { self.window(ctx) + 1 } else { self.window(ctx).saturating_sub(1) };
         match outcome {
             // A register needs no delete request, because the read itself deletes an expired value.
             Some(Outcome::Found { values, context, .. }) if values.is_empty() && !ctx.is_strong(&key) => {
@@ -243,6 +260,23 @@ mod tests {
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty());
         bench.act(|replica, ctx| expiry.on_outcome(delete.expect("a delete").0, None, replica, ctx));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx))[0].1.key, "d".into());
+    }
+
+    #[test]
+    fn the_window_grows_with_quick_successes_and_shrinks_with_slow_ones() {
+        let ((mut bench, live), mut expiry) = (expiring(), ExpiredKeys::default());
+        bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
+        let slow = bench.shared.config.consistency.timeout.divided(2);
+        let windows = [false, false, true].map(|is_slow| {
+            let (op, _) = bench.act(|replica, ctx| expiry.round(replica, ctx)).remove(0);
+            if is_slow {
+                bench.pass(slow);
+            }
+            bench
+                .act(|replica, ctx| expiry.on_outcome(op, found(core::slice::from_ref(&live)), replica, ctx));
+            expiry.window - WINDOW_MIN
+        });
+        assert_eq!(windows, [1, 2, 1]);
     }
 
     #[test]

@@ -126,7 +126,7 @@ facts! {
     /// A frame was rejected because its sender's generation was stale.
     StaleFrame = "stale_frame",
     /// A forwarded write was addressed to an earlier incarnation of this node, which might already have coordinated the
-    /// write.
+    /// write, or the write arrived just after the node had been suspended for longer than the write's timeout.
     StaleForward = "stale_forward",
     /// A node ignored gossip about a stale generation of a member.
     StaleGeneration = "stale_generation",

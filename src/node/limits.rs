@@ -44,7 +44,7 @@ chosen_limits! {
     surplus_removed: usize = 64, 1 to 1 << 20;
     /// Entries of the expiry index that a node examines per step.
     expiries_examined: usize = 64, 1 to 1 << 16;
-    /// Expired keys that a node deletes concurrently.
+    /// Expired keys that a node deletes concurrently, provided that the deletes are quick.
     expired_deleted: usize = 1_024, 1 to 1 << 16;
     /// Tombstones that a sweep examines per step.
     tombstones_swept: usize = 64, 1 to 1 << 20;

@@ -316,7 +316,7 @@ impl fmt::Display for Rejection {
                 f.write_str("this node's copy of the key is damaged; try again, or try another node")
             }
             Rejection::Rebuilding => {
-                f.write_str("this node is rebuilding its lost data; try again, or try another node")
+                f.write_str("this node is still fetching the key's data; try again, or try another node")
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
             Rejection::DiskFull => {

@@ -49,6 +49,14 @@ pub struct Status {
     pub sweep_wait: SweepWait,
 }
 
+impl Status {
+    /// Returns the number of members in `state`. While the cluster is forming, every known node counts.
+    pub fn count(&self, state: Reachability) -> usize {
+        let members = self.members.iter().filter(|member| member.slots.is_some() || self.layout == 0);
+        members.filter(|member| member.state == state).count()
+    }
+}
+
 /// The state of one node, as seen by the reporting node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MemberStatus {
@@ -244,9 +252,19 @@ impl Look<'_> {
         node == self.shared.identity.node || self.cluster.view().usable(node)
     }
 
+    /// Returns whether this node has been removed from the cluster.
+    pub fn has_left(self) -> bool {
+        self.cluster.has_left()
+    }
+
     /// Returns whether this node has orders that are still awaiting the members' decision.
     pub fn has_orders(self) -> bool {
         self.cluster.has_orders()
+    }
+
+    /// See [`Cluster::has_plan`](crate::node::cluster::Cluster::has_plan).
+    pub fn has_plan(self) -> bool {
+        self.cluster.has_plan()
     }
 
     /// Returns the orders that roll back the change in progress, or `None` if there is nothing to roll back.

@@ -6,6 +6,11 @@ use crate::base::sorted_queue::SortedQueue;
 use crate::base::time::{Duration, Instant};
 use crate::node::config::Config;
 
+/// How long a node needs to work through the inputs that have queued up while its process was suspended.
+const CATCH_UP: Duration = Duration::from_millis(250);
+/// The delay of a heartbeat from which the process counts as having been suspended, rather than busy.
+const SUSPENDED: Duration = Duration::from_secs(1);
+
 /// The work that is due at a deadline. Each timer belongs to one mechanism. Timers with the same deadline fire in
 /// declaration order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -89,6 +94,10 @@ impl Timer {
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Timers {
     queues: [SortedQueue<(Instant, Timer), ()>; 4],
+    /// Whether the first heartbeat has fired. That heartbeat is late by as long as the node took to open.
+    is_beating: bool,
+    /// When the process last resumed, and for how long it had been suspended.
+    resumed: Option<(Instant, Duration)>,
 }
 
 impl Timers {
@@ -175,7 +184,21 @@ impl Timers {
         let fronts = self.queues.iter().filter_map(|queue| queue.keys().find(is_ready));
         let &(at, timer) = fronts.filter(|entry| entry.0 <= now).min()?;
         self.cancel(at, timer);
+        if timer == Timer::Heartbeat
+            && core::mem::replace(&mut self.is_beating, true)
+            && now.since(at) > SUSPENDED
+        {
+            self.resumed = Some((now, now.since(at)));
+        }
         Some(timer)
+    }
+
+    /// If the process has just resumed, returns for at least how long it was suspended.
+    pub fn suspension(&self, now: Instant) -> Option<Duration> {
+        let [.., others] = &self.queues;
+        let beat = others.keys().find(|entry| entry.1 == Timer::Heartbeat).filter(|_| self.is_beating);
+        let ongoing = beat.map(|entry| now.since(entry.0)).filter(|&late| late > SUSPENDED);
+        ongoing.or(self.resumed.filter(|&(at, _)| now.since(at) < CATCH_UP).map(|(_, span)| span))
     }
 }
 
@@ -196,6 +219,21 @@ mod tests {
         assert_eq!(timers.pop_due(Instant(15), false), None);
         assert_eq!(timers.pop_due(Instant(20), false), Some(Timer::Gossip));
         assert_eq!(timers.next(), None);
+    }
+
+    #[test]
+    fn only_a_long_delay_after_the_start_counts_as_a_suspension() {
+        let (mut timers, at) = (Timers::default(), |millis| Instant::ZERO + Duration::from_millis(millis));
+        let mut beat = |due, fired| {
+            timers.set(at(due), Timer::Heartbeat);
+            let before = timers.suspension(at(fired));
+            timers.pop_due(at(fired), false);
+            [before, timers.suspension(at(fired + 100)), timers.suspension(at(fired + 300))]
+        };
+        assert_eq!(beat(0, 5_000), [None; 3], "a slow start");
+        assert_eq!(beat(6_000, 6_500), [None; 3], "a busy node");
+        let span = Some(Duration::from_secs(3));
+        assert_eq!(beat(7_000, 10_000), [span, span, None]);
     }
 
     #[test]

@@ -174,3 +174,33 @@ fn a_read_waits_for_briefly_paused_replicas_if_no_node_can_stand_in() {
     replicas[1..].iter().for_each(|&node| table.wake(node));
     assert_eq!(values(table.replies.get(&read)), Some(vec![&b"value"[..]]));
 }
+
+#[test]
+fn a_node_that_resumes_does_not_coordinate_the_writes_that_timed_out_meanwhile() {
+    let mut table = Table::new(4);
+    let mut keys = table.fill(20, "first");
+    keys.retain(|key| !table.replicas(key).0.contains(&1));
+    table.put_to_sleep(3);
+    keys.iter().for_each(|key| _ = table.ask(1, put(key, "timed out")));
+    table.advance(Duration::from_secs(20));
+    keys.iter().for_each(|key| assert!(matches!(table.put(2, key, "last"), Some(Outcome::Written { .. }))));
+    table.wake(3);
+    table.advance(Duration::from_secs(10));
+    assert!(table.count(Fact::StaleForward) > 0, "no write was forwarded to the suspended node");
+    keys.iter().for_each(|key| assert_eq!(table.get(2, key).0, ["last"]));
+}
+
+#[test]
+fn forwarded_writes_succeed_right_after_all_nodes_have_restarted() {
+    let mut table = Table::new(8);
+    let keys = table.fill(10, "first");
+    table.advance(Duration::from_secs(3));
+    (1..=8).for_each(|node| table.end_syncs(node));
+    let configs: Vec<_> = (1..=8).map(|node| table.crash(node)).collect();
+    configs.into_iter().for_each(|config| table.boot(config).expect("the node restarts"));
+    table.advance(Duration::from_millis(100));
+    for (node, key) in (1..=8).flat_map(|node| keys.iter().map(move |key| (node, key))) {
+        let outcome = table.put(node, key, "second");
+        assert!(matches!(outcome, Some(Outcome::Written { .. })), "n{node}, {key}: {outcome:?}");
+    }
+}

@@ -13,7 +13,7 @@ use kvsim::node::wire::Sender;
 use kvsim::quorum::ballot::{self, Ballot};
 use kvsim::real::host::cluster::{Ask, answer};
 use kvsim::real::host::orders::Change;
-use kvsim::real::tools::cluster::{Task, render};
+use kvsim::real::tools::cluster::{Task, is_carried_out, render};
 use kvsim::ring::history::History;
 use kvsim::ring::layout::{Layout, Member};
 use kvsim::sim::world::disk::SimDisk;
@@ -126,6 +126,33 @@ fn a_change_is_refused_if_it_would_leave_keys_without_a_responsive_majority() {
 }
 
 #[test]
+fn of_two_changes_that_were_planned_at_the_same_time_only_one_takes_effect() {
+    let mut table = Table::new(5);
+    let plans = [(1, "n4"), (2, "n5")].map(|(by, node)| {
+        let ask = Ask::Order(vec![Change::Member(Order::Leave, node.into())]);
+        let (plan, input) = answer(table.nodes[&by].look(), &ask, table.now).expect("the order is accepted");
+        table.step(by, input.expect("an order is an input"));
+        serde_json::from_str::<Value>(&plan).expect("JSON")
+    });
+    table.advance(A_WHILE);
+    assert_eq!(table.members(1).map(|members| members.len()), Some(4));
+    assert!(table.nodes.values().all(|node| !node.look().has_orders()));
+    let (status, _) = status(&table);
+    assert_ne!(is_carried_out(&plans[0], &status), is_carried_out(&plans[1], &status));
+}
+
+#[test]
+fn a_forced_removal_completes_even_if_the_node_was_not_yet_known_to_be_dead() {
+    let mut table = Table::new(4);
+    table.crash(4);
+    let ask = Ask::Order(vec![Change::Member(Order::ForceLeave, "n4".into())]);
+    let (_, input) = answer(table.nodes[&1].look(), &ask, table.now).expect("the order is accepted");
+    table.step(1, input.expect("an order is an input"));
+    table.advance(A_WHILE.saturating_mul(2));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+}
+
+#[test]
 fn the_status_suggests_force_if_a_plain_removal_would_be_refused() {
     let mut table = Table::new(5);
     table.crash(4);
@@ -189,6 +216,7 @@ fn the_status_names_a_departed_node_whose_data_is_missing() {
     table.advance(A_WHILE);
     let (_, text) = status(&table);
     assert!(text.contains("waiting for data from n4") && text.contains("remove n4 --force"), "{text}");
+    assert!(!text.contains("abort"), "a dead node cannot rejoin: {text}");
 }
 
 /// Node 1 learns of a change that replaces all seven replicas. It then votes for a layout with a fifteenth node.
@@ -206,7 +234,7 @@ fn the_status_explains_a_layout_that_would_give_a_slot_too_many_replicas() {
     let from = Sender { node: NodeId(9), ..table.nodes[&1].sender() };
     let history = History::from(second).followed_by(third).expect("there is room");
     table.step(1, Input::Peer { from, message: Message::Layouts(Box::new(history)) });
-    assert!(status(&table).1.contains("cluster abort"));
+    assert!(!status(&table).1.contains("more than 14 replicas"));
 
     let (next, ballot) = (fourth.id(), Ballot { round: 1, node: from.node });
     let decision = Decision { next, ballot, step: DecisionStep::Ask(ballot::Ask::Accept(fourth)) };

@@ -100,7 +100,7 @@ fn a_join_waits_while_the_disk_hangs() {
     fs::write(scratch.0.join("hang"), "").expect("a new file");
     let mut second = Node::new(scratch.0.join("second"), ports[0], ports[1], &[first.peer.port()], "");
     second.start();
-    second.await_members(2);
+    second.await_members(1);
     keeps_reading(&mut client, "old");
     assert_eq!(first.info("fact_layout_decided"), 0);
     fs::remove_file(scratch.0.join("hang")).expect("it exists");

@@ -92,6 +92,9 @@ struct Edits {
     /// Remove this member. Can be repeated.
     #[arg(long, value_name = "NODE")]
     remove: Vec<String>,
+    /// Remove the members even if they are down and hold data that no other member has. That data will be lost.
+    #[arg(long, requires = "remove")]
+    force: bool,
     /// Change the number of replicas per key.
     #[arg(long, value_name = "N")]
     replicas: Option<u8>,
@@ -100,7 +103,8 @@ struct Edits {
 impl Edits {
     fn words(&self) -> String {
         let added = self.add.iter().map(|node| format!("ADD {node}"));
-        let removed = self.remove.iter().map(|node| format!("REMOVE {node}"));
+        let force = if self.force { " FORCE" } else { "" };
+        let removed = self.remove.iter().map(|node| format!("REMOVE {node}{force}"));
         let words: Vec<_> =
             added.chain(removed).chain(self.replicas.map(|n| format!("REPLICAS {n}"))).collect();
         if words.is_empty() { "UPDATE".into() } else { words.join(" ") }

@@ -53,6 +53,9 @@ use crate::ring::placement::Placement;
 
 /// The number of random members contacted per gossip round. Each of them replies.
 const FANOUT: usize = 2;
+/// The number of members contacted in the first round after a restart. Until a member has heard of the new generation,
+/// the writes that it forwards to this node fail.
+const FIRST_FANOUT: usize = 16;
 /// The number of watchers (members that watch this node) that receive this node's heartbeat in each gossip round. In a
 /// small cluster, all members watch each other, so the random contacts suffice.
 const WATCHERS: usize = 2;
@@ -79,6 +82,8 @@ pub struct Cluster {
     met: Vec<Card>,
     /// The number of gossip rounds that this node has spent without a layout.
     forming: u32,
+    /// Whether this node has restarted with a layout and has not gossiped yet.
+    is_returning: bool,
 }
 
 /// The result of [`Cluster::adopt`].
@@ -125,6 +130,7 @@ impl Cluster {
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
             layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
             ignored: LayoutId::default(),
+            is_returning: notes.history.is_some(),
             notes,
             proposer: Proposer::default(),
             orders: Orders::default(),
@@ -194,7 +200,8 @@ impl Cluster {
     /// does not match a known member. Contacting such seeds in every round lets a cluster form. It also reconnects two
     /// halves of a cluster that have forgotten each other.
     pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
-        for node in self.view.targets(rng, FANOUT) {
+        let fanout = if core::mem::take(&mut self.is_returning) { FIRST_FANOUT } else { FANOUT };
+        for node in self.view.targets(rng, fanout) {
             self.gossip_to(node, Audience::Anybody, rng, out);
         }
         for node in self.view.watchers(WATCHERS) {
@@ -432,7 +439,7 @@ impl Cluster {
         self.view.expect(placement.history().nodes().into_iter());
         let pending = self.orders.clone();
         self.orders.forget_done(&placement);
-        self.scaling.is_overruled |= self.orders != pending;
+        self.scaling.is_overruled |= !pending.is_empty() && self.orders != pending;
         env.out.facts.push(match placement.id() == self.layout() {
             true => Fact::LayoutsEnded,
             false => Fact::LayoutAdopted,
@@ -487,7 +494,12 @@ impl Cluster {
 
     /// Returns whether this node has orders that are still awaiting the members' decision.
     pub fn has_orders(&self) -> bool {
-        self.orders != Orders::default()
+        !self.orders.is_empty()
+    }
+
+    /// Returns whether an operator's orders are waiting for the next layout, and will lapse once it is decided.
+    pub fn has_plan(&self) -> bool {
+        self.has_orders() && self.orders.basis.is_some()
     }
 
     /// Returns the layout that this node has accepted as the next one, if any.

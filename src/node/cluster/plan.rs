@@ -54,6 +54,8 @@ pub struct Orders {
     pub updates: bool,
     /// Whether these orders cancel all earlier pending orders.
     pub withdraws: bool,
+    /// The layout on which the operator has based these orders. They lapse if another layout takes effect first.
+    pub basis: Option<LayoutId>,
 }
 
 impl Orders {
@@ -82,11 +84,20 @@ impl Orders {
         self.nodes.extend(newer.nodes);
         self.n = newer.n.or(self.n);
         self.updates |= newer.updates;
-        self.gone = newer.gone;
+        (self.gone, self.basis) = (newer.gone, newer.basis);
     }
 
-    /// Removes orders that are already satisfied by the layouts in force.
+    pub fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.n.is_none() && self.gone.is_empty() && !self.updates
+    }
+
+    /// Removes orders that are already satisfied by the layouts in force, or that have lapsed.
     pub fn forget_done(&mut self, placement: &Placement) {
+        if self.basis.is_some_and(|basis| basis != placement.id()) {
+            // A node that has left may yet have to be given up.
+            self.nodes.retain(|&node, order| *order == Order::ForceLeave && is_awaited(node, placement));
+            *self = Orders { nodes: core::mem::take(&mut self.nodes), ..Orders::default() };
+        }
         let layout = placement.layout();
         self.nodes.retain(|&node, order| {
             layout.member(node).is_some() == order.leaves()

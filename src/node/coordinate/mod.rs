@@ -208,6 +208,11 @@ impl Coordinator {
         ctx: &mut Context,
     ) {
         match ctx.arrivals.insert(sender, op, ctx.config.limits.forwards_remembered) {
+            // The sender has probably given up long ago, and the write could undo those that have followed it.
+            Arrival::New if ctx.timers.suspension(ctx.now.mono) > request.options.timeout => {
+                ctx.fact(Fact::StaleForward);
+                answer(Asker::Peer { node: sender.node, op }, Outcome::Rejected(Rejection::Overloaded), ctx);
+            }
             Arrival::New => {
                 self.begin(Asker::Peer { node: sender.node, op }, hops, zone, request, replica, ctx);
             }

@@ -92,9 +92,9 @@ fn state(out: &mut Metrics, now: &Snapshot) {
     out.gauge("uptime_seconds", "The time since the node started.", report.uptime.as_millis() / 1000);
     let ready = u8::from(report.is_ready());
     out.gauge("ready", "Whether the node can serve at least half of the slots at its default level.", ready);
-    out.describe("members", "gauge", "The number of nodes in each state, as seen by this node.");
+    out.describe("members", "gauge", "The number of members in each state, as seen by this node.");
     for state in [Reachability::Up, Reachability::Unreachable, Reachability::Down] {
-        let count = status.members.iter().filter(|member| member.state == state).count();
+        let count = status.count(state);
         out.value("members", &std::format!("{{state=\"{}\"}}", state.name()), count);
     }
     let moving = status.members.iter().filter(|member| member.is_fetching).count();

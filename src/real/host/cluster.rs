@@ -39,12 +39,19 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     }
     let placement = look.placement().ok_or("ERR the cluster is still forming")?;
     let (orders, is_order) = (orders::of(changes, look, placement, &status)?, matches!(ask, Ask::Order(_)));
+    if is_order && look.has_plan() && orders.gone.is_empty() {
+        return Err(
+            "ERR another change is pending on this node: wait for it, or run `kvnode cluster abort`".into()
+        );
+    }
     if is_order || !orders.gone.is_empty() {
         orders::check_authority(&orders, look, placement, &status)?;
     }
     let after = Placement::of(&orders::outcome(&orders, look, &status)?);
     orders::check_availability(&orders, look, placement, &after)?;
     let plan = plan(&orders, look, (placement, &after), &status);
+    // Two changes that are each harmless could add up to one that neither operator has seen.
+    let orders = Orders { basis: Some(placement.id()), ..orders };
     Ok((plan.to_string(), is_order.then_some(Input::Order(orders))))
 }
 
@@ -93,6 +100,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
         "hints": status.hints,
         "rebuilding": status.rebuilding,
         "pending": look.has_orders(),
+        "abortable": look.abort().is_some_and(|abort| orders::outcome(&abort, look, status).is_ok()),
         "layouts_full": look.has_no_room(),
         "replicas_full": look.has_too_many_replicas(),
         "nodes_wanted": status.nodes_wanted,
@@ -153,6 +161,10 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
     let up = |set: &[NodeId]| set.iter().filter(|&&node| look.is_usable(node)).count();
     let holders = |slot| before.older_sets(slot).next().unwrap_or(before.replicas(slot));
     let pace = status.members.iter().map(|member| member.standing.pace).filter(|&pace| pace > 0).min();
+    let ordered = |leaves: bool| {
+        let nodes = orders.nodes.iter().filter(|(_, order)| order.leaves() == leaves);
+        nodes.map(|(node, _)| node.to_string()).collect::<Vec<_>>()
+    };
     let short = ranges(|slot| look.copies(slot) < after.replicas(slot).len());
     json!({
         "layout": after.layout().version,
@@ -167,6 +179,8 @@ fn plan(orders: &Orders, look: Look, (before, after): (&Placement, &Placement), 
         "slots_without_majority": count(&|slot| 2 * up(holders(slot)) <= holders(slot).len()),
         "slots_without_replica": count(&|slot| up(holders(slot)) == 0),
         "forced": !orders.gone.is_empty() || orders.nodes.values().any(|order| *order == Order::ForceLeave),
+        "added": ordered(false),
+        "removed": ([ordered(true), names(&orders.gone)].concat()),
         "nodes": moves,
     })
 }

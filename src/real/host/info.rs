@@ -123,7 +123,6 @@ pub struct Queue {
 
 /// Returns the `INFO` output for a process that has been running for `uptime`.
 pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue) -> String {
-    let in_state = |state| status.members.iter().filter(|member| member.state == state).count();
     let mut out = String::new();
     section(&mut out, "Server");
     line(&mut out, "kvnode_version", env!("CARGO_PKG_VERSION"));
@@ -142,9 +141,9 @@ pub fn text(status: &Status, counters: &Counters, uptime: Duration, queue: Queue
     line(&mut out, "refusing_percent", status.signals.refusing);
     section(&mut out, "Cluster");
     line(&mut out, "layout", status.layout);
-    line(&mut out, "members_up", in_state(Reachability::Up));
-    line(&mut out, "members_unreachable", in_state(Reachability::Unreachable));
-    line(&mut out, "members_down", in_state(Reachability::Down));
+    line(&mut out, "members_up", status.count(Reachability::Up));
+    line(&mut out, "members_unreachable", status.count(Reachability::Unreachable));
+    line(&mut out, "members_down", status.count(Reachability::Down));
     line(&mut out, "slots_short", status.slots_short);
     line(&mut out, "nodes_wanted", status.nodes_wanted);
     line(&mut out, "mean_busy_percent", status.load.busy);

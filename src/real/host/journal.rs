@@ -1,12 +1,15 @@
 //! Log messages for facts that an operator should know about.
 
-use std::string::ToString;
+use std::string::{String, ToString};
 use std::vec::Vec;
 
 use tracing::{info, warn};
 
+use crate::base::id::NodeId;
+use crate::member::gossip::Join;
 use crate::node::fact::Fact;
 use crate::node::look::Look;
+use crate::ring::layout::Layout;
 
 /// Logs the notable facts from one step. `generation` is the node's generation number after the step.
 pub fn log(facts: &[Fact], generation: u32, look: Look) {
@@ -17,11 +20,20 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
             "dropping values that two clusters cannot merge: strong keys written in both, or strong in only one"
         );
     }
+    if facts.iter().any(|fact| matches!(fact, Fact::MemberDown | Fact::MemberUp)) {
+        let is_member = |node: &NodeId| look.placement().is_some_and(|it| it.member(*node).is_some());
+        let down: Vec<String> = look.down().filter(is_member).map(|node| node.to_string()).collect();
+        match down.is_empty() {
+            true => info!("no member is down"),
+            false => warn!(nodes = %down.join(" "), "members are down"),
+        }
+    }
     for fact in facts {
         match fact {
             Fact::ClusterYielded => info!(
                 "this node's cluster is being dissolved: joining the surviving cluster and handing over data"
             ),
+            Fact::LayoutsEnded => info!("the data has moved, and the layout change is complete"),
             Fact::LayoutForced => {
                 warn!("an operator has forced a new layout without a majority of the members");
             }
@@ -56,5 +68,28 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
             Fact::DamageRepaired => info!("a damaged table has been repaired"),
             _ => {}
         }
+    }
+}
+
+/// Logs the layout with which the node has started, or which it has just adopted.
+pub fn log_layout(look: Look) {
+    let Some(placement) = look.placement() else { return };
+    let (layout, oldest) = (placement.layout(), &placement.history().layouts()[0]);
+    let only_in = |one: &Layout, other: &Layout| {
+        let nodes = one.nodes().filter(|&node| other.member(node).is_none());
+        nodes.map(|node| node.to_string()).collect::<Vec<_>>()
+    };
+    info!(
+        members = layout.members().len(),
+        replicas = layout.copies(),
+        joining = ?only_in(layout, oldest),
+        leaving = ?only_in(oldest, layout),
+        "layout {} is in force",
+        layout.version
+    );
+    if look.has_left() && look.config().join != Join::Spare {
+        warn!(
+            "this node has been removed from the cluster: stop it once `kvnode cluster status` shows no change"
+        );
     }
 }

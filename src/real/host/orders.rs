@@ -44,8 +44,8 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
             }
             Change::Update => Orders { updates: true, ..Orders::default() },
             Change::Abort => look.abort().ok_or(
-                "ERR there is no change to abort: the last change has already finished or been aborted; to undo \
-                 it, make the reverse change",
+                "ERR there is no change to abort: to undo a change that has finished, make the reverse change; \
+                 to undo a new zone or capacity, revert the node's configuration",
             )?,
             Change::Force(names) => Orders { gone: confirmed(names, look, status)?, ..Orders::default() },
         });

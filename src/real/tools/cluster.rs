@@ -19,6 +19,8 @@ const STATUS: &str = "KV.CLUSTER STATUS";
 const DECISION: Duration = Duration::from_secs(10);
 const PENDING: &str = "the members have not agreed on the requested change yet; this node keeps trying until it stops, \
                        or until you send it `kvnode cluster abort`";
+const OVERTAKEN: &str = "another change took effect first, so the requested change was withdrawn: check \
+                         `kvnode cluster status`, and repeat the command if the change is still needed";
 
 /// A `kvnode cluster` subcommand.
 #[derive(Clone, Debug)]
@@ -42,14 +44,30 @@ pub fn run(node: &Remote, task: &Task, json: bool) -> io::Result<String> {
         let reply = runtime.block_on(ask(node, line))?;
         serde_json::from_str(&reply).map_err(io::Error::other)
     };
-    let (reply, began) = (ask(&line)?, Instant::now());
-    while matches!(task, Task::Change(_)) && ask(STATUS)?["pending"] == true {
-        if began.elapsed() > DECISION {
-            return Err(io::Error::other(format!("{node}: {PENDING}")));
+    let reply = ask(&line)?;
+    if matches!(task, Task::Change(_)) {
+        let began = Instant::now();
+        let mut status = ask(STATUS)?;
+        while status["pending"] == true && began.elapsed() < DECISION {
+            thread::sleep(DECISION / 50);
+            status = ask(STATUS)?;
         }
-        thread::sleep(DECISION / 50);
+        if status["pending"] == true || !is_carried_out(&reply, &status) {
+            let why = if status["pending"] == true { PENDING } else { OVERTAKEN };
+            return Err(io::Error::other(format!("{node}: {why}")));
+        }
     }
     Ok(if json { reply.to_string() } else { addressed(&render(task, &reply), node) })
+}
+
+/// Returns whether the members and the number of replicas in `status` are those that `plan` has ordered.
+pub fn is_carried_out(plan: &Value, status: &Value) -> bool {
+    let is_member = |node: &Value| {
+        list(&status["members"]).iter().any(|it| it["node"] == *node && !it["slots"].is_null())
+    };
+    list(&plan["added"]).iter().all(is_member)
+        && !list(&plan["removed"]).iter().any(is_member)
+        && (plan["replicas_wanted"].is_null() || plan["replicas_wanted"] == status["replicas"])
 }
 
 /// Adds `--node` to each suggested command, so that the operator can paste it.
@@ -112,7 +130,7 @@ fn table(members: &[Value]) -> String {
             () if member["awaited"] == true => "leaving".into(),
             () if !member["slots"].is_null() => text(&member["slots"]),
             () if member["join"] == "spare" => "spare".into(),
-            () if member["old_data"] == true => "removed; can rejoin with an empty directory".into(),
+            () if member["old_data"] == true => "removed".into(),
             () => "not a member".into(),
         };
         let is_up = member["state"] == "up";
@@ -162,6 +180,12 @@ fn status(reply: &Value) -> String {
     for member in members.iter().filter(|member| member["hints"].as_u64() > Some(0)) {
         let _infallible =
             writeln!(out, "writes held on this node for {}: {}", text(&member["node"]), member["hints"]);
+    }
+    if members
+        .iter()
+        .any(|member| member["old_data"] == true && member["slots"].is_null() && member["join"] != "spare")
+    {
+        out += "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`\n";
     }
     out += &doubts(members);
     out += &sweep(reply);
@@ -267,6 +291,9 @@ fn change(reply: &Value) -> String {
     let fetching = members.iter().filter(|member| member["moving"] == true);
     let names: Vec<String> = fetching.map(|member| text(&member["node"])).collect();
     let mut out = format!("changing: data is moving to {}\n", names.join(", "));
+    if spaced(&reply["missing_majority"]).is_some() && limit.is_none() {
+        return out;
+    }
     for member in members.iter().filter(|member| member["state"] != "up") {
         let node = text(&member["node"]);
         out += &match () {
@@ -280,22 +307,22 @@ fn change(reply: &Value) -> String {
                 "waiting for data from {node}, which has left but is unresponsive: restart it, or abandon its \
                  data with\n    kvnode cluster remove {node} --force\n"
             ),
-            () if member["moving"] == true && member["needs_force"] == true => format!(
-                "waiting for {node}, which must fetch data but is unresponsive: restart it, or abandon the writes \
-                 that only it may have with\n    kvnode cluster remove {node} --force\n"
+            () if member["needs_force"] == true => format!(
+                "{node} is unresponsive and may be holding up the change: restart it, or abandon the writes that only \
+                 it may have with\n    kvnode cluster remove {node} --force\n"
             ),
-            () if member["moving"] == true => format!(
-                "waiting for {node}, which must fetch data but is unresponsive: restart it, or run\n    \
+            () => format!(
+                "{node} is unresponsive and may be holding up the change: restart it, or run\n    \
                  kvnode cluster remove {node}\n"
             ),
-            () => {
-                format!("{node} is unresponsive; a slot moves only if a majority of its replicas respond\n")
-            }
         };
     }
     out + &match limit {
         Some(limit) => format!("further changes must wait until this one ends: {limit}\n"),
-        None => "`kvnode cluster abort` restores the previous membership\n".into(),
+        None if reply["abortable"] == true => {
+            "to restore the previous membership, run\n    kvnode cluster abort\n".into()
+        }
+        None => String::new(),
     }
 }
 
@@ -356,7 +383,7 @@ mod tests {
         let advice = |is_full: bool| {
             let dead = serde_json::json!({ "node": "n5", "state": "down", "moving": true });
             let reply = serde_json::json!({
-                "layout": 6, "changing": true, "layouts_full": is_full, "members": [dead],
+                "layout": 6, "changing": true, "layouts_full": is_full, "abortable": true, "members": [dead],
             });
             ["cluster remove n5", "cluster abort", "node = \"n5\""].map(|part| status(&reply).contains(part))
         };
