@@ -70,7 +70,8 @@ pub struct Standing {
     pub load: Load,
     /// The size of the node's tables and log, in KiB (1,024 bytes).
     pub stored_kib: u64,
-    /// The progress of the node's incoming transfer, or `None` if it is not missing any slots.
+    /// The progress of the node's incoming transfer, or `None` if it is not missing any data. A node with a damaged
+    /// table reports a transfer that has not advanced.
     pub transfer: Option<TransferProgress>,
     /// The throughput of the node's most recent large incoming transfer, in bytes per second, or zero if no such
     /// transfer has occurred.
@@ -101,7 +102,7 @@ impl Join {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct TransferProgress {
     pub percent: u8,
     /// The estimated time remaining, based on the rate so far; `None` while the transfer is stalled.

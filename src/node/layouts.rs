@@ -72,13 +72,14 @@ pub fn look_after(
     let ctx = &mut shared.context(cluster.view(), cluster.placement(), env);
     let is_whole = at.replica.is_whole(ctx) && !at.repair.verification.needs_others(&mut at.replica, ctx);
     let (before, store) = (cluster.view().own_standing(), &at.replica.store);
+    let transfer = at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole);
     let standing = Standing {
         whole: if is_whole { cluster.layout() } else { before.whole },
         has_old_data: cluster.has_left()
             && store.exact_forest().is_none_or(|forest| forest.slots().next().is_some()),
         sweep: at.repair.sweep.progress(),
         stored_kib: store.engine.size() >> 10,
-        transfer: at.repair.rebuild.progress(env.now.mono).filter(|_| !is_whole),
+        transfer: transfer.or(store.engine.is_damaged().then(Default::default)),
         pace: at.repair.rebuild.pace,
         ..before
     };

@@ -209,6 +209,12 @@ impl Look<'_> {
         self.placement().map(|placement| force::missing(me, placement.history(), view)).unwrap_or_default()
     }
 
+    /// Returns whether `node` is unresponsive and may have the only copy of a write that a majority acknowledged.
+    pub fn needs_force(self, node: NodeId) -> bool {
+        let Some(placement) = self.placement().filter(|_| !self.is_usable(node)) else { return false };
+        placement.loses_majority(&[plan::incomplete(placement, self.cluster.view()), [node].into()].concat())
+    }
+
     /// Returns the members that are up but have no vote on the next layout.
     pub fn without_vote(self) -> Vec<NodeId> {
         let (Some(placement), view) = (self.placement(), self.cluster.view()) else { return Vec::new() };

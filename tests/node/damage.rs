@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use kvsim::base::id::NodeId;
 use kvsim::base::rng::{Ppm, Stream};
 use kvsim::base::time::Duration;
 use kvsim::disk::{Disk, DiskError, FileKind, FileName};
-use kvsim::node::cluster::plan::Orders;
+use kvsim::node::cluster::plan::{Order, Orders};
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
@@ -388,4 +389,24 @@ fn a_damaged_source_does_not_count_towards_the_majority_that_a_new_member_needs(
         table.advance(Duration::from_secs(60));
         assert_eq!(table.members(1), Some(vec![1, 2, 3, 4]));
     }
+}
+
+/// A write that only the damaged replica and the missing one had acknowledged would be lost.
+#[test]
+fn a_member_that_is_down_is_not_removed_while_another_replica_is_damaged() {
+    let mut table = table(1 << 20);
+    restart(&mut table, 2);
+    let (damaged, missing) = (table.crash(2), table.crash(3));
+    let disk = table.disks.get_mut(&2).expect("a disk");
+    for file in disk.list().expect("the disk works").into_iter().filter(|file| file.kind == FileKind::Table) {
+        disk.truncate(file, 10).expect("the file exists");
+    }
+    table.boot(damaged).expect("a node starts despite damaged tables");
+    table.advance(Duration::from_secs(15));
+    table.step(1, Input::Order(Orders::of(NodeId(3), Order::Leave)));
+    table.advance(Duration::from_secs(5));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3]));
+    table.boot(missing).expect("the disk is intact");
+    table.advance(Duration::from_secs(20));
+    assert_eq!(table.members(1), Some(vec![1, 2]));
 }

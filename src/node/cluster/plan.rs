@@ -158,7 +158,7 @@ pub fn next(
     let (mut n, mut updates) = (orders.n.unwrap_or(current.n), orders.updates);
     let mut orders = orders.nodes.clone();
     orders.retain(|&node, &mut order| order != Order::Leave || usable(node) || view.is_down(node));
-    let mut orders = ready(orders, placement, usable);
+    let mut orders = ready(orders, placement, incomplete(placement, view), usable);
     let mut lost = given_up(me, &orders, placement, view, is_silent);
     if lost.is_empty() && history.is_crowded() {
         (n, updates) = (current.n, false);
@@ -310,14 +310,24 @@ fn given_up(
     placement.history().nodes().into_iter().filter(is_given_up).collect()
 }
 
+/// Returns the nodes that may lack writes that they have acknowledged: those whose data has been abandoned, and those
+/// that are repairing a lost or damaged disk.
+pub fn incomplete(placement: &Placement, view: &ClusterView) -> Vec<NodeId> {
+    let is_repairing =
+        |&node: &NodeId| view.standing(node).transfer.is_some() && placement.slots_to_fetch(node) == 0;
+    let repairing = placement.layout().nodes().filter(is_repairing);
+    repairing.chain(placement.layout().lost().iter().copied()).collect()
+}
+
 /// Returns the orders that can be carried out now. A member that is down cannot leave if a slot would then lose a
-/// majority of its replicas, because the remaining replicas may lack acknowledged writes.
+/// majority of its replicas, because the remaining replicas may lack acknowledged writes. `lost` lists the
+/// [`incomplete`] nodes.
 fn ready(
     mut orders: BTreeMap<NodeId, Order>,
     placement: &Placement,
+    mut lost: Vec<NodeId>,
     usable: impl Fn(NodeId) -> bool,
 ) -> BTreeMap<NodeId, Order> {
-    let mut lost = placement.layout().lost().to_vec();
     orders.retain(|&node, &mut order| {
         let has_left = order.leaves() && placement.layout().member(node).is_none();
         if has_left || order != Order::Leave || usable(node) {
@@ -401,7 +411,8 @@ mod tests {
         };
         let leaves = |placement: &Placement, order, down: &[u64]| {
             let orders = BTreeMap::from([(NodeId(3), order)]);
-            !ready(orders, placement, |node| !down.contains(&node.0)).is_empty()
+            !ready(orders, placement, placement.layout().lost().to_vec(), |node| !down.contains(&node.0))
+                .is_empty()
         };
         assert!(leaves(&placement(3, &[]), Order::Leave, &[3]));
         assert!(leaves(&placement(1, &[]), Order::Leave, &[]));

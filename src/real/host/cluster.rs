@@ -13,7 +13,7 @@ use crate::base::time::Instant;
 use crate::node::cluster::plan::{Order, Orders};
 use crate::node::input::Input;
 use crate::node::look::Look;
-use crate::node::status::{Reachability, Status};
+use crate::node::status::Status;
 use crate::real::host::orders::{self, Change};
 use crate::ring::placement::Placement;
 
@@ -74,8 +74,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "slots": member.slots,
                 "moving": member.is_fetching,
                 "awaited": member.is_awaited,
-                "needs_force": member.state != Reachability::Up
-                    && placement.is_some_and(|it| it.loses_majority(&[it.layout().lost(), &[member.node]].concat())),
+                "needs_force": look.needs_force(member.node),
                 "join": member.standing.join.name(),
                 "old_data": member.standing.has_old_data,
                 "busy_percent": member.standing.load.busy,
