@@ -24,7 +24,7 @@ use crate::storage::OnDamage;
 
 /// The number of keys that a node deletes concurrently even if its operations are slow.
 const WINDOW_MIN: usize = 16;
-/// An operation is slow if it takes more than this fraction of its timeout.
+/// An operation is slow if it takes longer than its timeout divided by this number.
 const SLOW: u64 = 8;
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,

@@ -8,7 +8,7 @@ mod access;
 pub mod environment;
 pub mod explain;
 mod field;
-mod members;
+pub mod members;
 pub mod memtable;
 mod tls;
 

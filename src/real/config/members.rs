@@ -54,7 +54,7 @@ fn collide(one: SocketAddr, other: SocketAddr) -> bool {
     one.port() == other.port() && is_same_interface
 }
 
-fn port_of(address: &Address) -> Option<u16> {
+pub fn port_of(address: &Address) -> Option<u16> {
     address.0.rsplit_once(':')?.1.parse().ok()
 }
 

@@ -10,6 +10,7 @@ use tokio::net::lookup_host;
 use crate::base::id::Address;
 use crate::node::config::Config;
 use crate::node::look::Look;
+use crate::real::config::members::port_of;
 use crate::real::config::{NodeConfig, PEER};
 
 const LOOKUP: Duration = Duration::from_secs(2);
@@ -18,10 +19,9 @@ const LOOKUP: Duration = Duration::from_secs(2);
 /// address, because the core compares addresses as text.
 pub async fn recognised(config: &NodeConfig) -> Config {
     let mut node = config.node.clone();
-    let port = |address: &Address| address.0.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     if let Some(first) = node.seeds.first_mut()
         && *first != node.address
-        && port(first) == port(&node.address)
+        && port_of(first) == port_of(&node.address)
     {
         let (named, own) = tokio::join!(resolve(first, config.peer), resolve(&node.address, config.peer));
         // A name that also stands for other machines would make each of them found a cluster.

@@ -6,10 +6,10 @@
 //! Without a budget, the ghost records the lost versions, and the judge merely counts them as missing at the end of the
 //! run. If any other acknowledged version is missing, a promise has been broken.
 //!
-//! A hint counts as a copy, just as a replica's data does. Even within the budget, a fault can therefore make the
-//! replicas forget a version: if the version survives only in a hint, no replica has it until the hint is delivered.
-//! The replicas can also forget a version that has been read but never acknowledged, because the budget does not
-//! protect such versions. In both cases, the ghost records the version's key.
+//! A hint counts as a copy, just as a replica's data does, unless its node may drop it to make room. Even within the
+//! budget, a fault can therefore make the replicas forget a version: if the version survives only in a hint, no replica
+//! has it until the hint is delivered. The replicas can also forget a version that has been read but never
+//! acknowledged, because the budget does not protect such versions. In both cases, the ghost records the version's key.
 //!
 //! The ghost also records the other events that weaken a promise: table repairs, acknowledgements from replicas with
 //! incomplete data, and the founding of a second cluster.
