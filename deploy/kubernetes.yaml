@@ -74,6 +74,8 @@ spec:
             - { name: KVNODE_PEER, value: "0.0.0.0:7379" }
             - { name: KVNODE_HTTP, value: "0.0.0.0:9379" }
             - { name: KVNODE_ADVERTISE, value: "$(POD).kvnode-peers:7379" }
+            # Once the cluster has formed, keep kvnode-0 from founding another one if it loses its volume: before you
+            # start it with an empty volume, put another member first in this list.
             - { name: KVNODE_SEEDS, value: "kvnode-0.kvnode-peers:7379,kvnode-1.kvnode-peers:7379" }
             - name: KVNODE_SECRET
               valueFrom: { secretKeyRef: { name: kvnode, key: secret } }

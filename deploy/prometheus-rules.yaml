@@ -58,7 +58,7 @@ groups:
       - alert: KvnodeOutcomesUnknown
         expr: >
           rate(kvnode_requests_total{result="unknown"}[5m])
-          > 0.01 * sum without (result) (rate(kvnode_requests_total[5m]))
+          > ignoring (result) 0.01 * sum without (result) (rate(kvnode_requests_total[5m]))
         for: 5m
         labels: { severity: warning }
         annotations:

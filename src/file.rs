@@ -36,6 +36,7 @@ impl Problem {
     /// Formats the error like a compiler diagnostic, with the file name, the position, a caret and the allowed values.
     /// The result has no trailing newline. `text` is the file's contents.
     pub fn render(&self, path: &str, text: &str) -> String {
+        let text = &*text.split_inclusive('\n').map(masked).collect::<String>();
         let title = Level::ERROR.primary_title(&*self.message);
         let allowed = self.allowed.as_ref().map(|allowed| format!("allowed: {allowed}"));
         let report: Group = match &self.span {
@@ -50,6 +51,15 @@ impl Problem {
         };
         Renderer::plain().render(&[report])
     }
+}
+
+/// Hides whatever follows a password or a secret in a line, because diagnostics end up in logs. Keeps the length.
+fn masked(line: &str) -> String {
+    let name = ["password", "secret"].iter().filter_map(|name| line.find(name)).min();
+    let value = name.and_then(|name| Some(name + line[name..].find('=')? + 1));
+    let (shown, hidden) = line.split_at(value.unwrap_or(line.len()));
+    let hide = |byte: u8| if byte.is_ascii_whitespace() { char::from(byte) } else { '*' };
+    shown.chars().chain(hidden.bytes().map(hide)).collect()
 }
 
 /// Parses `text`, the contents of a TOML file.
@@ -84,7 +94,7 @@ fn split_expected(message: &str) -> (String, Option<String>) {
         "u32" => "a whole number up to 4294967295",
         "u64" | "usize" => "a whole number",
         "i32" => "a whole number from -2147483648 to 2147483647",
-        "a sequence" => "a list; put the table name in double brackets, as in [[fault]]",
+        "a sequence" => "a list in square brackets; a list of tables needs double brackets, as in [[fault]]",
         "a string" => "a quoted string",
         "a boolean" => "true or false",
         other if other.starts_with("struct ") => "a table",
@@ -96,6 +106,12 @@ fn split_expected(message: &str) -> (String, Option<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_diagnostic_does_not_reveal_a_password() {
+        let shown = Problem::at(0..5, "wrong", "other").render("f", "users.x = { password = \"hünter\" }\n");
+        assert!(shown.contains("users.x = { password = *") && !shown.contains("nter"), "{shown}");
+    }
 
     #[test]
     fn a_parser_error_describes_the_allowed_values() {

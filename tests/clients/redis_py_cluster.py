@@ -20,6 +20,17 @@ check("incr", lambda: [rc.incr(k("n")) for _ in range(5)], [1, 2, 3, 4, 5])
 check("mset_nonatomic", lambda: bool(rc.mset_nonatomic({k("a"): "1", k("b"): "2"})), True)
 check("mget_nonatomic", lambda: rc.mget_nonatomic(k("a"), k("b")), ["1", "2"])
 check("multi-key delete", lambda: rc.delete(k("a"), k("b")), 2)
+check("every node is a primary", lambda: len(rc.get_primaries()), len(rc.get_nodes()))
+
+
+def locks():
+    for i in range(20):
+        with rc.lock(f"strong:{k(i)}", timeout=30):
+            pass
+    return True
+
+
+check("locks", locks, True)
 
 
 def pipe():
@@ -32,7 +43,9 @@ def pipe():
 check("pipeline", pipe, [str(i) for i in range(20)])
 want = sorted([k(i) for i in range(N)] + [k("n")])
 listed("scan_iter returns every key", lambda: sorted(set(rc.scan_iter(k("*")))), want)
-listed("scan_iter returns each key once", lambda: len(list(rc.scan_iter(k("*")))), N + 1)
+# By default, the client scans every primary, and each of them lists the whole cluster.
+listed("scan_iter through one node returns each key once",
+       lambda: len(list(rc.scan_iter(k("*"), target_nodes=rc.get_default_node()))), N + 1)
 listed("keys on all primaries", lambda: len(set(rc.keys(k("*"), target_nodes=RedisCluster.PRIMARIES))), N + 1)
 check("ping all nodes", lambda: rc.ping(target_nodes=RedisCluster.ALL_NODES), True)
 check("reads from replicas", lambda: RedisCluster(host=HOST, port=PORT, load_balancing_strategy=LoadBalancingStrategy.ROUND_ROBIN,

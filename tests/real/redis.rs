@@ -96,6 +96,9 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
     a.insist(&["SET", "first", "v"]);
     check(&mut a, AS_IN_REDIS);
 
+    rejected_commands_change_nothing(&mut a);
+    transactions_on_a_strong_key_are_isolated(&mut a, &mut b);
+
     // Key expiry takes effect on every node.
     check(&mut a, &[("SET brief v PX 300", "OK")]);
     assert_eq!(say(&mut b, "GET brief"), "v");
@@ -115,6 +118,34 @@ fn replies_match_redis_and_cluster_clients_fail_over() {
         };
         ranges.iter().all(|range| !first(range).contains(&format!(":{} ", ports[2]))).then_some(())
     });
+}
+
+fn rejected_commands_change_nothing(client: &mut Client) {
+    let large = "x".repeat(100_000);
+    for name in ["a", "b", "c"] {
+        check(client, &[(&format!("SADD {name} {name}{large}"), ":1")]);
+    }
+    check(client, &[("MSET strong:kept 1 kept 2", "OK")]);
+    for line in ["RENAME a strong:kept", "SUNIONSTORE kept a b c"] {
+        assert!(say(client, line).starts_with("-REJECTED"), "{line}");
+    }
+    for line in ["SELECT 1", "DEL kept", "FLUSHDB"] {
+        assert!(say(client, line).contains("only one database"), "{line}");
+    }
+    check(client, &[("SELECT 0", "OK"), ("MGET strong:kept kept", "[1 2]")]);
+    // The members need several requests, and only the first ones fit.
+    let members: Vec<String> = (0..600).map(|number| format!("{number:0500}")).collect();
+    assert!(say(client, &format!("SADD d {}", members.join(" "))).starts_with("-UNKNOWN"));
+    check(client, &[("FLUSHALL", "OK")]);
+}
+
+fn transactions_on_a_strong_key_are_isolated(a: &mut Client, b: &mut Client) {
+    // A transaction with `WATCH` fails unless it runs as a single update.
+    check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK"), ("INCR strong:n", "QUEUED")]);
+    check(a, &[("EXPIRE strong:n 100 NX", "QUEUED"), ("EXEC", "[:1 :1]")]);
+    check(a, &[("WATCH strong:n", "OK"), ("MULTI", "OK"), ("PING", "QUEUED")]);
+    check(b, &[("DEL strong:n", ":1")]);
+    assert!(!say(a, "EXEC").contains("PONG"), "the watched key has changed");
 }
 
 fn every_node_lists_all_keys(a: &mut Client, b: &mut Client) {

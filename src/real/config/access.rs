@@ -131,7 +131,8 @@ pub fn guard(
 
 /// Returns the confidential value that `field` contains or refers to.
 fn confidential(field: &Field) -> Result<String, Problem> {
-    let Some(text) = field.get_ref().as_str() else { return refuse(field, "a quoted string") };
+    let wrong = || Problem::at(field.span(), "the value is not a string", "a quoted string");
+    let text = field.get_ref().as_str().ok_or_else(wrong)?;
     let found = match text.split_once(':') {
         Some(("file", path)) => {
             fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))

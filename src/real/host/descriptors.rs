@@ -3,19 +3,24 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
+use crate::base::limits::MEMBERS_MAX;
+
 /// The number of file descriptors that a member may need for its files and peer connections.
 const PER_MEMBER: u64 = 1024;
 
 /// Raises the limit to accommodate the given numbers of clients and members. With the common default of 1,024, clients
-/// could use up all the descriptors and leave none for the node's next log. Returns how many clients the limit allows.
+/// could use up all the descriptors and leave none for the node's next log. So could strangers on the peer port, so the
+/// limit is raised by as many connections as that port accepts, if the system allows it. Returns how many clients the
+/// limit allows.
 pub fn reserve(clients: usize, members: u16) -> usize {
     let own = PER_MEMBER * u64::from(members);
     let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));
-    let Some(current) = current.filter(|&current| current < wanted) else { return clients };
-    let raised = maximum.map_or(wanted, |maximum| maximum.min(wanted));
+    let ample = wanted + MEMBERS_MAX as u64 * u64::from(members);
+    let Some(current) = current.filter(|&current| current < ample) else { return clients };
+    let raised = maximum.map_or(ample, |maximum| maximum.min(ample));
     let limit =
         setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(current, |()| raised);
-    if limit == wanted {
+    if limit >= wanted {
         return clients;
     }
     let allowed = clients.min(limit.saturating_sub(own).max(limit / 4) as usize);

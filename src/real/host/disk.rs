@@ -107,7 +107,14 @@ impl Folder {
                 return Ok(open.clone());
             }
             let options = OpenOptions::new().read(true).write(true).create(create).clone();
-            let file = options.open(self.path(name)).map_err(disk_error)?;
+            // A backup shares its tables with the node, so write-protecting the backup write-protects them too.
+            let file = options.open(self.path(name)).or_else(|error| match error.kind() {
+                std::io::ErrorKind::PermissionDenied if name.kind == FileKind::Table && !create => {
+                    std::fs::File::open(self.path(name))
+                }
+                _ => Err(error),
+            });
+            let file = file.map_err(disk_error)?;
             let open = Arc::new(OpenFile::new(file, name.kind == FileKind::Wal).map_err(disk_error)?);
             // Another thread may have opened, renamed or removed the file in the meantime.
             let table = lock(&self.open);

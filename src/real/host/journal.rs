@@ -42,7 +42,10 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
             ),
             Fact::SpareJoined => info!("this spare has become a member"),
             Fact::SpareReleased => {
-                info!("this node is a spare again and will delete its data after handing it over");
+                info!(
+                    "this node is a spare again and will delete its data after handing it over; if it was removed \
+                     while it was down, it cannot rejoin until its data directory is emptied"
+                );
             }
             Fact::SlotHot => warn!(
                 slots = ?look.status().hot_slots.iter().map(|slot| slot.0).collect::<Vec<_>>(),

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// How often the deputy checks on the member thread while there are errands. The deputy takes over if it finds the same
 /// errand in progress twice in a row, so tasks are held up for at most twice this time.
 const PATIENCE: Duration = Duration::from_millis(4);
-/// The usual stack size of a main thread. Lua scripts run on these threads and may recurse deeply.
+/// The usual stack size of a main thread. Lua scripts run on the runtime's blocking threads and may recurse deeply.
 const STACK_BYTES: usize = 8 << 20;
 
 type Errand = Box<dyn FnOnce() + Send>;
@@ -65,6 +65,7 @@ impl Seat {
         let (parked, unparked) = (idle.clone(), idle.clone());
         let runtime = Builder::new_current_thread()
             .enable_all()
+            .thread_stack_size(STACK_BYTES)
             .on_thread_park(move || parked.begin())
             .on_thread_unpark(move || unparked.end())
             .build()?;

@@ -51,6 +51,8 @@ pub enum Action {
     Defaults(Option<Options>),
     /// Execute `CLIENT`.
     Client(About),
+    /// Execute `SELECT` with this database number.
+    Select(u8),
     /// Reset the connection state.
     Reset,
 }

@@ -10,15 +10,21 @@ use rand::rngs::SysRng;
 use crate::base::rng::Stream;
 use crate::real::redis::word::integer;
 
-/// The maximum number of elements returned when sampling with replacement.
-const REPEATED_MAX: u64 = 1 << 20;
+/// The maximum number of elements returned when sampling with replacement. A client can pipeline many such commands,
+/// and all their replies are in memory at once.
+pub const REPEATED_MAX: i64 = 1 << 14;
 
-/// Parses the `count` argument of [`pick`], accepting the same range as Redis.
+/// Parses the `count` argument of [`pick`].
 pub fn count(word: &[u8]) -> Result<i64, String> {
     match integer(word)? {
         i64::MIN => Err(format!("ERR value is out of range, value must between -{0} and {0}", i64::MAX)),
+        count if count < -REPEATED_MAX => Err(too_many()),
         count => Ok(count),
     }
+}
+
+pub fn too_many() -> String {
+    format!("ERR value is out of range: a negative count can return at most {REPEATED_MAX} elements")
 }
 
 /// Returns up to `count` distinct elements in random order. If `count` is negative, returns `-count` random elements,
@@ -27,8 +33,7 @@ pub fn pick<T: Clone>(mut all: Vec<T>, count: i64) -> Vec<T> {
     // If the system cannot provide a random number, the sample is deterministic but still valid.
     let mut stream = Stream::new(SysRng.try_next_u64().unwrap_or_default(), "pick", 0);
     if count < 0 {
-        let count = count.unsigned_abs().min(REPEATED_MAX);
-        return (0..count).filter_map(|_| stream.pick(&all).cloned()).collect();
+        return (count..0).filter_map(|_| stream.pick(&all).cloned()).collect();
     }
     stream.shuffle(&mut all);
     all.truncate(usize::try_from(count).unwrap_or(usize::MAX));
@@ -47,7 +52,7 @@ mod tests {
         assert_eq!(some, all);
         assert_eq!((pick(all.clone(), 2).len(), pick(all, -7).len()), (2, 7));
         assert!(pick(Vec::<u8>::new(), -7).is_empty());
-        assert_eq!(count(b"-9223372036854775807"), Ok(-i64::MAX));
+        assert_eq!((count(b"-16384"), count(b"-16385")), (Ok(-REPEATED_MAX), Err(too_many())));
         assert!(count(b"-9223372036854775808").is_err_and(|error| error.contains("between -922")));
     }
 }

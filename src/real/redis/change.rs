@@ -26,7 +26,7 @@ pub async fn change<T, F: Future<Output = Result<(T, OneKey), String>>>(
         if since.is_some_and(|since| *since != context) {
             return Ok(None);
         }
-        let before = OneKey::of(key, held)?;
+        let before = OneKey::of(key, held, node.server.node.value_max as usize)?;
         let (result, after) = work(before.clone()).await?;
         if after == before {
             return Ok(Some(result));

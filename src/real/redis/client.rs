@@ -9,7 +9,7 @@ use std::vec::Vec;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -18,7 +18,7 @@ use crate::real::host::socket::Stream;
 use crate::real::host::strangers::Proof;
 use crate::real::redis::clients::Ends;
 use crate::real::redis::server::Server;
-use crate::real::redis::session::Session;
+use crate::real::redis::session::{STRANGER_MAX, Session};
 use crate::real::redis::traffic::Traffic;
 use crate::real::tls::transport::{Exchanged, Transport};
 
@@ -27,6 +27,9 @@ use crate::real::tls::transport::{Exchanged, Transport};
 const READ: usize = 16 << 10;
 /// The connection stops reading once this many bytes of input are queued behind earlier commands.
 const AHEAD_MAX: usize = 1 << 20;
+/// The limit for a *long pipeline*. Many clients send a whole pipeline before they read any reply. Once the unread
+/// replies have filled the buffers, such a client can finish only if the node keeps reading.
+const PIPELINE_MAX: usize = 128 << 20;
 /// How long a client may leave its replies unread or pause in the middle of a request. Without this limit, the replies
 /// or the partial request would stay in memory indefinitely.
 pub const STALL: Duration = Duration::from_secs(30);
@@ -63,11 +66,14 @@ impl Clients {
         let (replies, answers) = unbounded_channel();
         let connection = Connection {
             traffic: self.0.traffic.clone(),
+            pipelines: self.0.pipelines.clone(),
+            long_pipeline: None,
             session: Session::new(self.0, ends, replies),
             proof: Some(proof),
             answers,
             transport,
             input: Vec::new(),
+            used: 0,
             output: Vec::new(),
             written: 0,
             ended: false,
@@ -110,6 +116,10 @@ async fn stall(patience: Duration) {
     tokio::time::sleep(patience).await;
 }
 
+async fn acquire(permits: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
+    permits.clone().acquire_owned().await.ok()
+}
+
 async fn sleep_until(deadline: Option<Instant>) {
     if let Some(deadline) = deadline {
         tokio::time::sleep_until(deadline).await;
@@ -118,13 +128,17 @@ async fn sleep_until(deadline: Option<Instant>) {
 
 struct Connection {
     traffic: Arc<Traffic>,
+    /// The permits for long pipelines, and the one that this connection holds.
+    pipelines: Arc<Semaphore>,
+    long_pipeline: Option<OwnedSemaphorePermit>,
     session: Session,
     /// The handle for reporting that the client is no longer a stranger, or `None` once that has been reported.
     proof: Option<Proof>,
     answers: UnboundedReceiver<Answers>,
     transport: Transport,
-    /// Bytes read but not yet consumed by the session.
+    /// The bytes read from the client. The session has consumed the first `used` bytes.
     input: Vec<u8>,
+    used: usize,
     /// The encoded replies. The first `written` bytes have already been sent.
     output: Vec<u8>,
     written: usize,
@@ -139,7 +153,9 @@ impl Connection {
         let mut stopping = stop.clone();
         let mut stopping = pin!(stopping.wait_for(|&stop| stop));
         loop {
-            self.turn()?;
+            while self.turn()? {
+                tokio::task::yield_now().await;
+            }
             let rest = self.session.rest();
             if !rest.is_zero() {
                 self.rests_until = Some(Instant::now() + rest);
@@ -152,8 +168,10 @@ impl Connection {
                 return if self.ended || is_stopping { Ok(()) } else { discard(&mut self.transport).await };
             }
             // Reading the rest of a partial request is always safe, because the parser rejects oversized requests.
-            let wanted = AHEAD_MAX.max(self.session.needed());
-            let room = self.input.len() < wanted && !over && self.rests_until.is_none();
+            let is_full = self.input.len() - self.used >= self.ahead_max().max(self.session.needed());
+            let room = !is_full && !over && self.rests_until.is_none();
+            let wants_more =
+                is_full && !self.output.is_empty() && self.session.is_known() && self.long_pipeline.is_none();
             self.input.reserve(if room { READ } else { 0 });
             let awaits_client = !self.output.is_empty() || (!self.input.is_empty() && self.session.is_idle());
             tokio::select! {
@@ -176,6 +194,7 @@ impl Connection {
                         self.ended = bytes == 0;
                     }
                 },
+                permit = acquire(&self.pipelines), if wants_more => self.long_pipeline = permit,
                 _ = &mut stopping, if !self.session.is_closing() => self.session.close(),
                 () = stall(patience), if awaits_client => {
                     return Err(io::ErrorKind::TimedOut.into());
@@ -184,13 +203,26 @@ impl Connection {
         }
     }
 
+    /// Returns the amount of queued input at which the connection stops reading.
+    fn ahead_max(&self) -> usize {
+        match self.long_pipeline {
+            _ if !self.session.is_known() => STRANGER_MAX,
+            Some(_) if !self.output.is_empty() => PIPELINE_MAX,
+            _ => AHEAD_MAX,
+        }
+    }
+
     /// Passes input to the session and sends the replies until neither step can proceed without blocking. (The session
-    /// stops accepting input while too many replies are unsent, so sending a reply may unblock the session.)
-    fn turn(&mut self) -> io::Result<()> {
-        let mut used = 0;
+    /// stops accepting input while too many replies are unsent, so sending a reply may unblock the session.) Returns
+    /// true if the turn ended early so that a long pipeline does not hold up the thread.
+    fn turn(&mut self) -> io::Result<bool> {
+        let until = self.used + 2 * AHEAD_MAX;
         loop {
-            let taken = self.session.feed(&self.input[used..], self.output.len());
-            used += taken;
+            let taken = self.session.feed(&self.input[self.used..], self.output.len());
+            self.used += taken;
+            if self.used > until && self.long_pipeline.is_some() {
+                return Ok(true);
+            }
             // The proof precedes the reply, so a client that has received a reply is never evicted.
             let has_spoken = taken > 0 || matches!(self.transport, Transport::Tls(_));
             if let Some(proof) = self.proof.take_if(|_| has_spoken && self.session.is_known()) {
@@ -204,12 +236,18 @@ impl Connection {
                 break;
             }
         }
-        self.input.drain(..used);
+        // Moving a long pipeline's input after every batch would take quadratic time.
+        if self.used >= self.input.len() / 2 {
+            self.input.drain(..core::mem::take(&mut self.used));
+        }
+        if self.long_pipeline.take_if(|_| self.input.len() < AHEAD_MAX).is_some() {
+            self.input.shrink_to_fit();
+        }
         if self.input.is_empty() && self.input.capacity() > 4 * READ {
             // Free the memory used by a large value.
             self.input = Vec::new();
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Sends as many replies as the socket accepts without blocking (nearly always all of them). Returns whether
@@ -315,6 +353,20 @@ mod tests {
         };
         tokio::time::timeout(PATIENCE * 100, closing).await.expect("the node closes the connection");
         assert!(replies.starts_with("+PONG\r\n-") && begun.elapsed() >= PATIENCE, "{replies}");
+    }
+
+    #[tokio::test]
+    async fn a_client_can_send_a_long_pipeline_before_it_reads_a_reply() {
+        let (inbox, _outlet) = inbox::new();
+        let (_keep, stop) = watch::channel(false);
+        let mut client = client(&inbox, &stop).await;
+        // The pipeline is longer than the buffers of both sockets together.
+        let echo = format!("$65536\r\n{}\r\n", "x".repeat(1 << 16));
+        let pipeline = format!("*2\r\n$4\r\nECHO\r\n{echo}").repeat(1_000);
+        client.write_all(pipeline.as_bytes()).await.expect("the node keeps reading");
+        let mut replies = std::vec![0; 1_000 * echo.len()];
+        client.read_exact(&mut replies).await.expect("the node answers every command");
+        assert!(replies.ends_with(echo.as_bytes()));
     }
 
     /// While the disk cannot keep up, each client is throttled in proportion to the number of writes it sends.

@@ -192,7 +192,7 @@ pub(super) mod tests {
         assert_eq!(error("SET k v YX 10"), "ERR syntax error");
         assert_eq!(error("NOPE a b"), "ERR unknown command 'NOPE', with args beginning with: 'a' 'b' ");
         assert_eq!(error("CLIENT SETNAME"), "ERR wrong number of arguments for 'client|setname' command");
-        assert_eq!(error("SELECT 1"), ONE_DATABASE);
+        assert_eq!(error("SELECT 16"), ONE_DATABASE);
         assert_eq!(error("INCRBY k 1.5"), "ERR value is not an integer or out of range");
     }
 

@@ -1,6 +1,19 @@
 //! Glob patterns for `KEYS`, `SCAN` and `CONFIG GET`. The syntax includes `*`, `?`, `[a-z]` and `[^a]`. A backslash
 //! escapes a special character.
 
+use std::format;
+use std::string::String;
+use std::vec::Vec;
+
+/// The maximum length of a pattern, in bytes. The node serves no other client while it matches a pattern.
+const PATTERN_MAX: usize = 256;
+
+/// Returns a copy of a client's pattern, or an error if matching it could take too long.
+pub fn pattern(word: &[u8]) -> Result<Vec<u8>, String> {
+    let error = || format!("ERR a pattern can be at most {PATTERN_MAX} bytes long");
+    (word.len() <= PATTERN_MAX).then(|| word.to_vec()).ok_or_else(error)
+}
+
 /// Returns whether `text` matches `pattern`. The worst-case running time is proportional to the product of the two
 /// lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {

@@ -3,7 +3,7 @@
 use std::format;
 use std::string::String;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::vec::Vec;
 
 use tokio::sync::mpsc::unbounded_channel;
@@ -43,16 +43,28 @@ pub struct Handle {
     options: Options,
     /// The total size of the values that the command has read so far, in bytes.
     read: Arc<AtomicUsize>,
+    /// Whether any of the command's writes may have been applied.
+    written: Arc<AtomicBool>,
 }
 
 impl Handle {
     pub fn new(server: Server, user: Arc<User>, defaults: Options) -> Handle {
-        Handle { server, user, defaults, options: Options::default(), read: Arc::default() }
+        let (options, read, written) = Default::default();
+        Handle { server, user, defaults, options, read, written }
     }
 
     /// Returns a handle for a command with the given `options`.
     pub fn with(&self, options: Options) -> Handle {
-        Handle { options, ..self.clone() }
+        Handle { options, written: Arc::default(), ..self.clone() }
+    }
+
+    /// Returns the reply to a command that failed with `error`. Most errors promise that nothing was applied, which is
+    /// no longer true once an earlier step has written.
+    pub fn failure(&self, error: String) -> String {
+        match self.written.load(Ordering::Relaxed) && !error.starts_with("UNKNOWN ") {
+            true => format!("UNKNOWN the command may have been applied in part; for the rest: {error}"),
+            false => error,
+        }
     }
 
     /// Returns the ID of each member in the process, along with a handle that routes all requests to that member.
@@ -82,6 +94,10 @@ impl Handle {
                 request
             });
             let some = self.ask_together(some.collect()).await;
+            let has_written = some
+                .iter()
+                .any(|outcome| matches!(outcome, Outcome::Written { .. } | Outcome::Unknown { .. }));
+            self.written.fetch_or(has_written, Ordering::Relaxed);
             let bytes: usize = some.iter().map(read_bytes).sum();
             if self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {
                 return Err(format!(

@@ -100,7 +100,8 @@ impl Held {
 /// Returns the value of the field called `name`. Fails if two clients concurrently created the field with different
 /// types. Such a field is unreadable until it is deleted and recreated.
 pub fn field<'a>(fields: &'a [(Bytes, Leaf)], name: &[u8]) -> Result<Option<&'a Leaf>, String> {
-    let mut found = fields.iter().filter(|(field, _)| **field == *name).map(|(_, leaf)| leaf);
+    let first = fields.partition_point(|(field, _)| **field < *name);
+    let mut found = fields[first..].iter().take_while(|(field, _)| **field == *name).map(|(_, leaf)| leaf);
     match (found.next(), found.next()) {
         (Some(one), Some(other)) => {
             Err(format!("{WRONG_TYPE}: the field holds {} and {}", one.kind(), other.kind()))

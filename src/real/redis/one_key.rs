@@ -9,6 +9,8 @@ use crate::base::bytes::Bytes;
 use crate::base::time::WallTime;
 use crate::node::request::Expiry;
 use crate::real::host::clock::wall;
+use crate::real::redis::commands::expiry::{self, Conditions};
+use crate::real::redis::commands::{server, strings};
 use crate::real::redis::held::Held;
 use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis};
 use crate::real::redis::resp::Value;
@@ -19,20 +21,24 @@ pub struct OneKey {
     pub key: Bytes,
     pub value: Option<Bytes>,
     pub until: Option<WallTime>,
+    /// The length beyond which the value cannot grow, in bytes.
+    pub value_max: usize,
 }
 
 impl OneKey {
     /// Creates a working copy from the result of a read.
-    pub fn of(key: &Bytes, held: Held) -> Result<OneKey, String> {
+    pub fn of(key: &Bytes, held: Held, value_max: usize) -> Result<OneKey, String> {
         let until = held.until;
-        Ok(OneKey { key: key.clone(), value: held.text()?, until })
+        Ok(OneKey { key: key.clone(), value: held.text()?, until, value_max })
     }
 
     /// Executes a command, given its name and arguments.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, String> {
         let [name, args @ ..] = words else { return Err("ERR missing command name".to_owned()) };
         let name = upper(name);
-        let [key, args @ ..] = args else { return Err(unknown(&name)) };
+        let [key, args @ ..] = args else {
+            return if name == "TIME" { Ok(server::time()) } else { Err(unknown(&name)) };
+        };
         if **key != *self.key {
             return Err(format!(
                 "UNSUPPORTED an update of '{}' cannot access other keys, such as '{}'",
@@ -40,42 +46,61 @@ impl OneKey {
                 quoted(key)
             ));
         }
-        match (name.as_str(), args) {
-            ("GET", []) => Ok(self.shown()),
-            ("EXISTS", []) => Ok(Value::Integer(self.value.is_some().into())),
+        let before = self.until;
+        let reply = self.execute(&name, args);
+        // As in Redis, a key does not expire in the middle of an update, unless the update sets a time in the past.
+        if self.until != before && self.until.is_some_and(|until| until <= wall()) {
+            self.take();
+        }
+        reply
+    }
+
+    /// Executes a command, given the arguments that follow the key.
+    fn execute(&mut self, name: &str, args: &[&[u8]]) -> Result<Value, String> {
+        let old = self.value.clone().unwrap_or_default();
+        match (name, args) {
+            ("GET" | "GETEX", []) => Ok(self.shown()),
+            ("MGET", []) => Ok(Value::Array([self.shown()].into())),
+            ("EXISTS" | "TOUCH", []) => Ok(Value::Integer(self.value.is_some().into())),
             ("TYPE", []) => Ok(Value::Simple(if self.value.is_some() { "string" } else { "none" })),
-            ("STRLEN", []) => Ok(Value::Integer(self.value.as_ref().map_or(0, |value| value.len() as i64))),
+            ("STRLEN", []) => Ok(Value::Integer(old.len() as i64)),
+            ("GETRANGE" | "SUBSTR", [start, end]) => {
+                Ok(Value::Bulk(strings::part(&old, integer(start)?, integer(end)?).into()))
+            }
             ("SET", [value, options @ ..]) => self.set(value, options),
-            ("SETNX", [value]) => match self.set(value, &[b"NX"])? {
-                Value::Null => Ok(Value::Integer(0)),
-                _ => Ok(Value::Integer(1)),
-            },
+            ("MSET", [value]) => self.set(value, &[]),
+            ("SETNX", [value]) => Ok(Value::Integer((self.set(value, &[b"NX"])? != Value::Null).into())),
             ("SETEX", [time, value]) => self.set(value, &[b"EX", time]),
             ("PSETEX", [time, value]) => self.set(value, &[b"PX", time]),
             ("GETSET", [value]) => self.set(value, &[b"GET"]),
             ("DEL" | "UNLINK", []) => Ok(Value::Integer(self.take().is_some().into())),
             ("GETDEL", []) => Ok(self.take().map_or(Value::Null, Value::Bulk)),
-            ("APPEND", [more]) => {
-                let next = [&*self.value.clone().unwrap_or_default(), *more].concat();
-                let length = next.len() as i64;
-                self.value = Some(next.into());
-                Ok(Value::Integer(length))
-            }
+            ("APPEND", [more]) => self.patch(old.len(), more),
+            ("SETRANGE", [offset, []]) => strings::offset(offset).map(|_| Value::Integer(old.len() as i64)),
+            ("SETRANGE", [offset, patch]) => self.patch(strings::offset(offset)?, patch),
             ("INCR", []) => self.count(1),
             ("DECR", []) => self.count(-1),
             ("INCRBY", [by]) => self.count(integer(by)?),
             ("DECRBY", [by]) => self.count(integer(by)?.checked_neg().ok_or(OVERFLOW)?),
-            ("EXPIRE", [time]) => self.expire(SECONDS, time),
-            ("PEXPIRE", [time]) => self.expire(MILLIS, time),
-            ("EXPIREAT", [time]) => self.expire(SECONDS_AT, time),
-            ("PEXPIREAT", [time]) => self.expire(MILLIS_AT, time),
+            ("INCRBYFLOAT", [by]) => {
+                self.value = Some(strings::sum(self.value.as_deref(), strings::increment(by)?)?);
+                Ok(self.shown())
+            }
+            ("GETEX", options) => {
+                let until = expiry::getex_option(options)?;
+                self.until = until.filter(|_| self.value.is_some());
+                Ok(self.shown())
+            }
+            ("EXPIRE", [time, options @ ..]) => self.expire(SECONDS, time, options),
+            ("PEXPIRE", [time, options @ ..]) => self.expire(MILLIS, time, options),
+            ("EXPIREAT", [time, options @ ..]) => self.expire(SECONDS_AT, time, options),
+            ("PEXPIREAT", [time, options @ ..]) => self.expire(MILLIS_AT, time, options),
             ("PERSIST", []) => Ok(Value::Integer(self.until.take().is_some().into())),
-            ("PTTL", []) => Ok(Value::Integer(self.rest())),
-            ("TTL", []) => Ok(Value::Integer(match self.rest() {
-                rest @ ..0 => rest,
-                rest => (rest + 500) / 1000,
-            })),
-            _ => Err(unknown(&name)),
+            ("PTTL", []) => Ok(self.time(expiry::rest)),
+            ("TTL", []) => Ok(self.time(|until| expiry::seconds(expiry::rest(until)))),
+            ("PEXPIRETIME", []) => Ok(self.time(millis)),
+            ("EXPIRETIME", []) => Ok(self.time(|until| expiry::seconds(millis(until)))),
+            _ => Err(unknown(name)),
         }
     }
 
@@ -98,7 +123,9 @@ impl OneKey {
                     rest
                 }
                 word if is(word, "NX") || is(word, "XX") => {
-                    exists = Some(is(word, "XX"));
+                    if exists.replace(is(word, "XX")) == Some(is(word, "NX")) {
+                        return Err(SYNTAX.to_owned());
+                    }
                     rest
                 }
                 _ => {
@@ -131,25 +158,21 @@ impl OneKey {
         Ok(Value::Integer(sum))
     }
 
-    fn expire(&mut self, unit: Unit, time: &[u8]) -> Result<Value, String> {
-        let until = unit.time(time, "expire")?;
-        if self.value.is_none() {
-            return Ok(Value::Integer(0));
-        }
-        self.until = Some(until);
-        if until <= wall() {
-            self.take();
-        }
-        Ok(Value::Integer(1))
+    fn patch(&mut self, offset: usize, patch: &[u8]) -> Result<Value, String> {
+        let next =
+            strings::patched(self.value.as_deref().unwrap_or_default(), offset, patch, self.value_max)?;
+        Ok(Value::Integer(self.value.insert(next).len() as i64))
     }
 
-    /// Returns the time to live in milliseconds, as `PTTL` does.
-    fn rest(&self) -> i64 {
-        match (&self.value, self.until) {
-            (None, _) => -2,
-            (Some(_), None) => -1,
-            (Some(_), Some(until)) => (millis(until) - millis(wall())).max(0),
-        }
+    fn expire(&mut self, unit: Unit, time: &[u8], options: &[&[u8]]) -> Result<Value, String> {
+        let (conditions, until) = (Conditions::parse(options)?, unit.time(time, "expire")?);
+        let is_set = self.value.is_some() && conditions.allow(self.until, until);
+        self.until = if is_set { Some(until) } else { self.until };
+        Ok(Value::Integer(is_set.into()))
+    }
+
+    fn time(&self, show: fn(WallTime) -> i64) -> Value {
+        expiry::time(self.value.is_some(), self.until, show)
     }
 }
 
@@ -169,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_commands_behave_like_their_redis_counterparts() {
-        let mut one = OneKey { key: "k".into(), value: None, until: None };
+        let mut one = OneKey { key: "k".into(), value: None, until: None, value_max: 8 };
         let mut call = |line: &str| {
             let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
             one.call(&words)
@@ -185,6 +208,12 @@ mod tests {
         assert_eq!((call("APPEND k !"), call("STRLEN k")), (number(4), number(4)));
         assert!(call("INCR k").is_err_and(|error| error.contains("not an integer")));
         assert_eq!((call("DEL k"), call("DEL k"), call("PTTL k")), (number(1), number(0), number(-2)));
+        assert_eq!((call("SETRANGE k 1 ab"), call("GETRANGE k 1 1")), (number(3), Ok(Value::bulk("a"))));
+        assert!(call("APPEND k 123456").is_err() && call("SET k v XX NX").is_err());
+        assert_eq!((call("EXPIREAT k 4000000000 NX"), call("EXPIRE k 5 NX")), (number(1), number(0)));
+        assert_eq!((call("MSET k 1"), call("EXPIRETIME k")), (Ok(Value::Simple("OK")), number(-1)));
+        assert_eq!(call("INCRBYFLOAT k 0.5"), Ok(Value::bulk("1.5")));
+        assert_eq!((call("GETEX k PXAT 1"), call("EXISTS k")), (Ok(Value::bulk("1.5")), number(0)));
         assert!(call("GET other").is_err() && call("SADD k m").is_err() && call("GET").is_err());
     }
 }

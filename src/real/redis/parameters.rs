@@ -30,11 +30,17 @@ fn all(server: &Server) -> [(&'static str, String); 15] {
     ]
 }
 
+const PATTERNS_MAX: usize = 256;
+
 /// Returns the parameters whose names match at least one of the patterns.
-pub fn matching(server: &Server, patterns: &[Vec<u8>]) -> Vec<(&'static str, String)> {
-    let patterns: Vec<Vec<u8>> = patterns.iter().map(|pattern| pattern.to_ascii_lowercase()).collect();
+pub fn matching(server: &Server, patterns: &[Vec<u8>]) -> Result<Vec<(&'static str, String)>, String> {
+    if patterns.len() > PATTERNS_MAX {
+        return Err(format!("ERR CONFIG GET accepts at most {PATTERNS_MAX} patterns"));
+    }
+    let patterns = patterns.iter().map(|pattern| glob::pattern(&pattern.to_ascii_lowercase()));
+    let patterns = patterns.collect::<Result<Vec<_>, _>>()?;
     let is_meant = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
-    all(server).into_iter().filter(|(name, _)| is_meant(name)).collect()
+    Ok(all(server).into_iter().filter(|(name, _)| is_meant(name)).collect())
 }
 
 /// Checks that the name-value pairs in `words` match the current parameters. A different value is rejected,

@@ -2,7 +2,6 @@
 //! command order.
 
 use std::collections::VecDeque;
-use std::format;
 use std::vec;
 use std::vec::Vec;
 
@@ -12,7 +11,7 @@ use crate::real::redis::keys::Claims;
 use crate::real::redis::resp::{self, Dialect, Value};
 
 /// The maximum length of a reply, in bytes.
-const REPLY_MAX: usize = 128 << 20;
+pub const REPLY_MAX: usize = 128 << 20;
 
 /// The unanswered commands, oldest first.
 #[derive(Debug, Default)]
@@ -74,10 +73,17 @@ impl Waiting {
 /// Returns `value`, or an error if it is too long. A reply can be very large, because it may repeat the same value many
 /// times.
 fn limited(value: Value) -> Value {
-    match resp::length(&value) {
-        length if length <= REPLY_MAX => value,
-        _ => Value::Error(format!("ERR the reply exceeds {REPLY_MAX} bytes: request less data at a time")),
-    }
+    let mut room = REPLY_MAX;
+    fitted(value, &mut room)
+}
+
+/// Returns `value` and subtracts its length from `room`, or returns an error if it does not fit.
+pub fn fitted(value: Value, room: &mut usize) -> Value {
+    let Some(left) = room.checked_sub(resp::length(&value)) else {
+        return Value::error("ERR the reply is too large: request less data at a time");
+    };
+    *room = left;
+    value
 }
 
 impl Pending {

@@ -5,13 +5,15 @@ use std::string::String;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::base::limits::EDITS_MAX;
+use crate::base::limits::{EDITS_MAX, siblings_bytes_max};
 use crate::base::time::WallTime;
 use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::part::OVERHEAD;
 use crate::causal::types::view::Leaf;
-use crate::node::request::{Command, Expiry};
+use crate::node::request::{Command, Expiry, Outcome, Rejection};
 use crate::real::redis::handle::Handle;
 use crate::real::redis::held::{Content, Held};
+use crate::real::redis::reply;
 
 /// Sets `key` to `next`, with the expiry time `until`. When a set replaces a set or a hash replaces a hash, only the
 /// differences are written, so other clients never see the key as missing. When a set or hash replaces a value of a
@@ -31,6 +33,10 @@ pub async fn replace(
             return node.write(key, Command::Put { value, context: None, expiry }).await.map(drop);
         }
         Content::Set(members) => {
+            let max = siblings_bytes_max(node.server.node.value_max as usize);
+            if members.iter().map(|member| OVERHEAD + member.len()).sum::<usize>() > max {
+                return Err(reply::error(&Outcome::Rejected(Rejection::Large { max: max as u32 })));
+            }
             let (old, until) = match node.read(key).await? {
                 Held { content: Content::Set(old), until, .. } => (old, until),
                 other => clear(node, key, &other.content).await?,
@@ -57,7 +63,8 @@ pub async fn replace(
 /// Deletes the current value `old`, if any, to make way for a value of a different type. Returns an empty list and no
 /// expiry time, since the key no longer exists.
 async fn clear<T>(node: &Handle, key: &Bytes, old: &Content) -> Result<(Vec<T>, Option<WallTime>), String> {
-    if *old != Content::Nothing {
+    // A strong key holds only strings, so the first edit will be rejected.
+    if *old != Content::Nothing && !node.server.inbox.strong().cover(key) {
         node.write(key, Command::Delete { context: None }).await?;
     }
     Ok((Vec::new(), None))

@@ -164,8 +164,8 @@ pub fn error(outcome: &Outcome) -> String {
         Outcome::Rejected(Rejection::Type { .. }) => WRONG_TYPE.to_owned(),
         Outcome::Rejected(Rejection::Overflow) => "ERR increment or decrement would overflow".to_owned(),
         Outcome::Rejected(rejection @ Rejection::Large { .. }) => format!(
-            "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. A counter grows with \
-             each node that has ever incremented it: if it is full, copy its value to a new key and delete the old one"
+            "REJECTED {rejection}; limits.value_max in the node's configuration sets the limit. Split a large set \
+             or hash into several keys. If a counter is full, copy its value to a new key and delete the old one"
         ),
         Outcome::Rejected(rejection @ (Rejection::ValueLength { .. } | Rejection::Edits { .. })) => {
             format!("REJECTED {rejection}; limits.value_max in the node's configuration sets the limit")

@@ -18,8 +18,8 @@ use crate::real::redis::inline;
 
 /// The maximum number of arguments in a request, including the command name.
 const ARGS_MAX: usize = 1 << 16;
-/// The average per-item overhead in a reply, in bytes, excluding the item's text.
-const ITEM: usize = 8;
+/// The memory used by an item in a reply, in bytes, excluding the item's text.
+const ITEM: usize = size_of::<Value>();
 /// The minimum encoded length of an argument, including its header and line endings.
 const ARG_MIN: usize = 6;
 /// The maximum length of an argument, in bytes. This limit is higher than those for values and context tokens, so a

@@ -6,6 +6,7 @@ use std::vec::Vec;
 
 use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
+use tokio::sync::Semaphore;
 
 use crate::base::id::NodeId;
 use crate::node::config::Config;
@@ -18,6 +19,9 @@ use crate::real::redis::turns::Turns;
 use crate::real::redis::users::Users;
 use crate::real::tls::entrance::Entrance;
 use crate::ring::token::slot_of;
+
+/// The number of connections that can buffer a long pipeline at the same time.
+const LONG_PIPELINES: usize = 4;
 
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -38,6 +42,8 @@ pub struct Server {
     pub run: Arc<str>,
     pub turns: Arc<Turns>,
     pub scripts: Arc<Scripts>,
+    /// The permits for long pipelines, which limit the memory that such pipelines use.
+    pub pipelines: Arc<Semaphore>,
 }
 
 /// The client interface settings.
@@ -73,7 +79,22 @@ impl Server {
         SysRng.try_fill_bytes(&mut name).expect("the system RNG must be available");
         let run = hex::print(&name).into();
         let members = [(NodeId::default(), inbox.clone())].into();
-        Server { inbox, members, node, settings, users, entrance, roll, traffic, port, run, turns, scripts }
+        let pipelines = Arc::new(Semaphore::new(LONG_PIPELINES));
+        Server {
+            inbox,
+            members,
+            node,
+            settings,
+            users,
+            entrance,
+            roll,
+            traffic,
+            port,
+            run,
+            turns,
+            scripts,
+            pipelines,
+        }
     }
 
     /// Queues requests for the members of the process, as one batch per member.

@@ -25,6 +25,7 @@ use crate::real::host::inbox::{Answer, Answers, Asked, Origin, Replies, Ticket};
 use crate::real::redis::action::{Acl, Action, Requests, Step};
 use crate::real::redis::clients::{About, Ends};
 use crate::real::redis::command::interpret;
+use crate::real::redis::commands::connection::ONE_DATABASE;
 use crate::real::redis::commands::refused::has_subcommands;
 use crate::real::redis::form::Form;
 use crate::real::redis::handle::Handle;
@@ -50,7 +51,7 @@ const BATCH_BYTES: usize = 64 << 10;
 /// client's commands.
 const OUTPUT_MAX: usize = 1 << 20;
 /// The maximum request length and output buffer size for an unauthenticated client, in bytes.
-const STRANGER_MAX: usize = 16 << 10;
+pub const STRANGER_MAX: usize = 16 << 10;
 /// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
 /// The state of a connection.
@@ -83,6 +84,9 @@ pub struct Session {
     /// The current transaction, if any. `MULTI` opens it, and `EXEC` or `DISCARD` closes it.
     transaction: Option<Transaction>,
     watches: Watches,
+    /// Whether the client has selected a database other than 0. Some clients ignore the error, and would then write to
+    /// or flush the wrong database.
+    is_astray: bool,
     /// Whether the session has stopped reading. If so, the connection closes after the last reply.
     closing: bool,
 }
@@ -108,6 +112,7 @@ impl Session {
             called: Vec::new(),
             transaction: None,
             watches: Watches::default(),
+            is_astray: false,
             closing: false,
         }
     }
@@ -247,7 +252,7 @@ impl Session {
     /// Starts the command in `words`. `bytes` is the size of its request. Returns false if the command must wait for an
     /// earlier one.
     fn begin(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> bool {
-        match (action, &mut self.transaction) {
+        match (self.in_database(action), &mut self.transaction) {
             (Action::Quit(value), _) => {
                 self.done(value);
                 self.closing = true;
@@ -256,14 +261,7 @@ impl Session {
             (Action::Transaction(step), _) => return self.transact(step),
             (Action::Watch(_), Some(_)) => self.done(Value::error("ERR WATCH inside MULTI is not allowed")),
             (Action::Watch(Err(error)), None) => self.done(Value::Error(error)),
-            (Action::Watch(Ok(keys)), None) => {
-                let mut watches = self.watches.clone();
-                let task = watches.add(keys);
-                if !self.run(task) {
-                    return false;
-                }
-                self.watches = watches;
-            }
+            (Action::Watch(Ok(keys)), None) => return self.watch(keys),
             (Action::Unwatch, Some(transaction)) => {
                 let reply = transaction.add(Action::okay(), words, bytes);
                 self.done(reply);
@@ -313,8 +311,34 @@ impl Session {
                 return self.run_in(Turns::lanes(&[]), Task::new(None, touches, steps));
             }
             (Action::Task(task), _) => return self.run(task),
+            (Action::Select(_), _) => unreachable!("`SELECT` has been replaced by its reply"),
         }
         true
+    }
+
+    /// Executes `SELECT`, and refuses access to keys in a database that does not exist. Returns any other action as is.
+    fn in_database(&mut self, action: Action) -> Action {
+        if let Action::Select(number) = action {
+            // A transaction may be discarded, and it is aborted by the error anyway.
+            self.is_astray = if self.transaction.is_some() { self.is_astray } else { number != 0 };
+            return if number != 0 { Action::Reply(Value::error(ONE_DATABASE)) } else { Action::okay() };
+        }
+        if self.is_astray && !touches(&action).is_empty() {
+            return Action::Reply(Value::Error(format!(
+                "{ONE_DATABASE}, and configure the client for database 0"
+            )));
+        }
+        action
+    }
+
+    /// Executes `WATCH`. Returns false if the command must wait for an earlier one.
+    fn watch(&mut self, keys: Vec<Bytes>) -> bool {
+        let mut watches = self.watches.clone();
+        let has_begun = self.run(watches.add(keys));
+        if has_begun {
+            self.watches = watches;
+        }
+        has_begun
     }
 
     fn log_in(&mut self, login: &Login) -> Result<(), String> {
@@ -362,7 +386,7 @@ impl Session {
     /// Resets the connection to its initial state.
     fn reset(&mut self) {
         self.user = self.server.users.newcomer();
-        self.watches = Watches::default();
+        (self.watches, self.is_astray) = Default::default();
         (self.dialect, self.defaults, self.transaction) = (Dialect::default(), Options::default(), None);
         self.server.roll.answer(self.number, About::SetName(Default::default()));
         self.done(Value::Simple("RESET"));

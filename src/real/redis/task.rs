@@ -41,7 +41,8 @@ impl Task {
 
     /// Runs all steps and returns the reply.
     pub async fn run(self, handle: &Handle) -> Value {
-        (self.steps)(handle.with(self.options)).await.unwrap_or_else(Value::Error)
+        let handle = handle.with(self.options);
+        (self.steps)(handle.clone()).await.unwrap_or_else(|error| Value::Error(handle.failure(error)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use core::future::ready;
 use std::borrow::ToOwned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::string::String;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,21 +14,27 @@ use crate::real::redis::change::change;
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::one_key::OneKey;
+use crate::real::redis::pending::{REPLY_MAX, fitted};
 use crate::real::redis::perform::{perform, touches};
-use crate::real::redis::resp::Value;
+use crate::real::redis::resp::{self, Value};
 use crate::real::redis::task::Task;
 use crate::real::redis::word::quoted;
 use crate::ring::strong::StrongPrefixes;
 
 /// The maximum number of commands in a transaction.
 const COMMANDS_MAX: usize = 10_000;
-/// The maximum total size of the requests in a transaction, in bytes.
+/// The maximum total size of the requests in a transaction, and of the replies that are known in advance, in bytes.
 const BYTES_MAX: usize = 16 << 20;
+/// The maximum total size of a transaction's replies, in bytes. The rest of the limit is left for the errors that
+/// replace the replies that do not fit.
+const REPLIES_MAX: usize = REPLY_MAX - BYTES_MAX;
+/// The maximum number of keys that a client can watch.
+const WATCHED_MAX: usize = 1_000;
 
 /// The registers that a client is watching. A transaction fails if one of them has changed since `WATCH`.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
-    keys: Vec<Bytes>,
+    keys: BTreeSet<Bytes>,
     /// The context of each register at the time of `WATCH`.
     contexts: Arc<Mutex<BTreeMap<Bytes, Bytes>>>,
 }
@@ -36,7 +42,11 @@ pub struct Watches {
 impl Watches {
     /// Starts watching the registers in `keys`. Returns the task that reads them.
     pub fn add(&mut self, keys: Vec<Bytes>) -> Task {
-        self.keys.extend_from_slice(&keys);
+        if self.keys.len() + keys.iter().filter(|key| !self.keys.contains(*key)).count() > WATCHED_MAX {
+            let error = format!("ERR a client can watch at most {WATCHED_MAX} keys: send UNWATCH first");
+            return Task::new(None, Vec::new(), |_| ready(Err(error)));
+        }
+        self.keys.extend(keys.iter().cloned());
         let (contexts, touches) = (self.contexts.clone(), keys.iter().map(Touch::read).collect());
         Task::new(None, touches, async move |node: Handle| {
             let held = node.read_all(&keys).await?;
@@ -64,7 +74,7 @@ pub struct Transaction {
     /// The prefixes of strong keys.
     strong: Arc<StrongPrefixes>,
     queue: Vec<Queued>,
-    /// The total size of the requests, in bytes.
+    /// The total size of the requests and of the known replies, in bytes.
     bytes: usize,
     /// Whether any command was rejected. If so, `EXEC` runs no commands.
     is_wrong: bool,
@@ -78,7 +88,7 @@ impl Transaction {
     /// Queues a command and returns the reply: `QUEUED` or an error. `words` is the command as the client sent it, and
     /// `bytes` is the length of the request.
     pub fn add(&mut self, action: Action, words: &[&[u8]], bytes: usize) -> Value {
-        self.bytes += bytes;
+        self.bytes += bytes + if let Action::Reply(reply) = &action { resp::length(reply) } else { 0 };
         let error = match action {
             Action::Reply(Value::Error(error)) => error,
             _ if self.queue.len() == COMMANDS_MAX || self.bytes > BYTES_MAX => {
@@ -120,9 +130,12 @@ impl Transaction {
         }
         let all: Vec<Touch> = self.queue.iter().flat_map(|queued| touches(&queued.action)).collect();
         let key = register(&all, &self.strong).cloned();
-        if let Some(other) = watched.keys().find(|watched| Some(*watched) != key.as_ref())
-            && !self.queue.is_empty()
-        {
+        if all.is_empty() {
+            let now = handle.read_all(&watched.keys().cloned().collect::<Vec<_>>()).await?;
+            if !now.iter().map(|held| &held.context).eq(watched.values()) {
+                return Ok(Value::NullArray);
+            }
+        } else if let Some(other) = watched.keys().find(|watched| Some(*watched) != key.as_ref()) {
             return Err(format!(
                 "UNSUPPORTED nothing was run: a transaction that watches '{}' must not access any other key",
                 quoted(other)
@@ -138,9 +151,9 @@ impl Transaction {
                 result => return Ok(result?.map_or(Value::NullArray, Value::Array)),
             }
         }
-        let mut replies = Vec::with_capacity(self.queue.len());
+        let (mut replies, mut room) = (Vec::with_capacity(self.queue.len()), REPLIES_MAX);
         for queued in self.queue {
-            replies.push(perform(queued.action, &handle).await);
+            replies.push(fitted(perform(queued.action, &handle).await, &mut room));
         }
         Ok(Value::Array(replies))
     }
@@ -165,7 +178,7 @@ impl Step {
 /// Executes commands on a copy of a register and returns all replies. Fails if any command is not allowed in a register
 /// update.
 fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), String> {
-    let mut replies = Vec::with_capacity(commands.len());
+    let (mut replies, mut room) = (Vec::with_capacity(commands.len()), REPLIES_MAX);
     for command in commands {
         let words = match command {
             Step::Reply(value) => {
@@ -179,7 +192,7 @@ fn apply(commands: &[Step], mut copy: OneKey) -> Result<(Vec<Value>, OneKey), St
         };
         replies.push(match copy.call(&words) {
             Err(error) if error.starts_with("UNSUPPORTED ") => return Err(error),
-            reply => reply.unwrap_or_else(Value::Error),
+            reply => fitted(reply.unwrap_or_else(Value::Error), &mut room),
         });
     }
     Ok((replies, copy))

@@ -153,6 +153,14 @@ fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
 
 fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
     let before = describe(node)?;
+    // The check precedes the creation of any directory, because even an empty one would prevent the restart.
+    let above = std::path::absolute(partial)?.ancestors().find_map(|path| fs::canonicalize(path).ok());
+    let is_inside = |folder| above.as_ref().is_some_and(|above| above.starts_with(folder));
+    if before.iter().filter_map(|moment| fs::canonicalize(&moment.folder).ok()).any(is_inside) {
+        let what = "this path is inside the node's data directory, where a backup would prevent the node from \
+                    restarting: choose a different directory";
+        return Err(error(ErrorKind::InvalidInput, partial, what));
+    }
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
         fs::create_dir_all(&target).map_err(|cause| {
@@ -181,11 +189,6 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
             let what = "cannot find the node's data here: run this command on the node's machine";
             return Err(error(ErrorKind::NotFound, &moment.folder, what));
         }
-        if fs::canonicalize(partial)?.starts_with(fs::canonicalize(&moment.folder)?) {
-            let what = "this path is inside the node's data directory, where a backup would prevent the node from \
-                        restarting: choose a different directory";
-            return Err(error(ErrorKind::InvalidInput, partial, what));
-        }
         if copy_changing(&moment, partial)? && copy_tables(&moment.folder, partial)? {
             return Ok(());
         }
@@ -197,6 +200,19 @@ fn copy(node: &Remote, index: usize, partial: &Path) -> io::Result<()> {
 
 /// Copies all mutable files. Returns false if the node has deleted any of them in the meantime.
 fn copy_changing(moment: &Moment, partial: &Path) -> io::Result<bool> {
+    // The names come from whatever listens on the port, so they must not lead out of the directories.
+    let mut names = moment
+        .growing
+        .iter()
+        .map(|file| file.0.as_str())
+        .chain(moment.small.iter().map(|file| file.0.as_str()));
+    if let Some(name) = names.find(|name| FileName::parse(name).is_none()) {
+        return Err(error(
+            ErrorKind::InvalidData,
+            partial,
+            format!("the node named an unknown file: {name:?}"),
+        ));
+    }
     let mut opened = Vec::new();
     for (name, bytes) in &moment.growing {
         match File::open(moment.folder.join(name)) {

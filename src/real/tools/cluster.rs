@@ -216,6 +216,7 @@ fn lost_majority(reply: &Value) -> Option<String> {
     };
     Some(format!(
         "\n{reason}Restart the missing nodes.\n\
+         If they are running, this node may be the one that is cut off: ask one of them for its status.\n\
          If they or their disks are gone for good, abandon them, along with any writes stored only on them\n\
          (--plan shows how many slots this affects):\n    kvnode cluster force {missing}\n"
     ))
@@ -294,7 +295,15 @@ fn change(reply: &Value) -> String {
     if spaced(&reply["missing_majority"]).is_some() && limit.is_none() {
         return out;
     }
-    for member in members.iter().filter(|member| member["state"] != "up") {
+    // Removing one of several dead newcomers would only give its slots to the others.
+    let silent: Vec<&Value> = members.iter().filter(|member| member["state"] != "up").collect();
+    let is_newcomer = |member: &&Value| member["moving"] == true;
+    if limit.is_none() && reply["abortable"] == true && silent.len() > 1 && silent.iter().all(is_newcomer) {
+        return out
+            + "several nodes that are receiving data are unresponsive, so some keys may be unavailable: restart them, \
+               or restore the previous membership with\n    kvnode cluster abort\n";
+    }
+    for member in silent {
         let node = text(&member["node"]);
         out += &match () {
             () if limit.is_some() => format!(
@@ -388,6 +397,14 @@ mod tests {
             ["cluster remove n5", "cluster abort", "node = \"n5\""].map(|part| status(&reply).contains(part))
         };
         assert_eq!([advice(false), advice(true)], [[true, true, false], [false, false, true]]);
+    }
+
+    #[test]
+    fn the_status_suggests_only_an_abort_if_several_newcomers_are_down() {
+        let dead =
+            ["n4", "n5"].map(|node| serde_json::json!({ "node": node, "state": "down", "moving": true }));
+        let advice = change(&serde_json::json!({ "abortable": true, "members": dead }));
+        assert!(advice.contains("cluster abort") && !advice.contains("cluster remove"), "{advice}");
     }
 
     #[test]

@@ -23,8 +23,8 @@ use crate::ring::token::slot_of;
 pub const TABLE: &[Spec] = &[
     Spec::new("CLUSTER", -2, "loading stale", NONE, cluster).differs(
         "Only `SLOTS`, `SHARDS`, `NODES`, `INFO`, `MYID`, `KEYSLOT`, `COUNTKEYSINSLOT` and `GETKEYSINSLOT` are \
-         supported. The first responsive replica of a slot is shown as its master. Use `KV.CLUSTER` to change \
-         membership.",
+         supported. The first responsive replica of a slot is shown as its master, and the others are not shown. Use \
+         `KV.CLUSTER` to change membership.",
     ),
     Spec::new("READONLY", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),
     Spec::new("READWRITE", 1, "loading stale fast", NONE, |_| Ok(Action::okay())),
@@ -96,13 +96,11 @@ fn slots(all: &Topology) -> Value {
         let port = Value::Integer((*port).into());
         Value::Array([Value::bulk(host), port, Value::bulk(&id(*node)), Value::Array(Vec::new())].into())
     };
+    // Only the first replica is listed. Clients assume that a node is either a master or a replica, and send commands
+    // such as `SCRIPT LOAD` only to the nodes that they take for masters.
     let range = |range: &SlotRange| {
         let bounds = [range.first, range.last].map(|slot| Value::Integer(slot.into()));
-        // Clients may read from any replica in this list, so unresponsive replicas other than the first are omitted, as
-        // in Redis.
-        let (first, others) = range.replicas.split_at(range.replicas.len().min(1));
-        let others = others.iter().filter(|&&place| all.members[place].responds);
-        Value::Array(bounds.into_iter().chain(first.iter().chain(others).map(end)).collect())
+        Value::Array(bounds.into_iter().chain(range.replicas.first().map(end)).collect())
     };
     Value::Array(all.ranges.iter().map(range).collect())
 }

@@ -18,6 +18,9 @@ use crate::ring::strong::StrongPrefixes;
 pub const ONE_DATABASE: &str = "ERR DB index is out of range: there is only one database, number 0. Use key prefixes \
                                 to separate applications";
 
+/// The number of databases that Redis has by default.
+const DATABASES_OF_REDIS: u8 = 16;
+
 const NO_TRACKING: &str = "UNSUPPORTED CLIENT TRACKING needs a server that sees every write, but every node \
                            accepts writes: turn off client-side caching in the client library";
 const ALWAYS_REPLIES: &str = "UNSUPPORTED CLIENT REPLY OFF would hide failed writes: read the replies, or use a \
@@ -33,7 +36,10 @@ pub const TABLE: &[Spec] = &[
     ),
     Spec::new("ACL", -2, "noscript loading stale", NONE, acl)
         .differs("Only `WHOAMI`, `LIST` and `USERS` are supported. Users and their rights are defined in `node.toml`."),
-    Spec::new("SELECT", 2, "loading stale fast", NONE, select).differs("There is only one database, number 0."),
+    Spec::new("SELECT", 2, "loading stale fast", NONE, select).differs(
+        "There is only one database, number 0. After `SELECT 1` to `SELECT 15`, the connection refuses to access keys \
+         until it selects database 0, because some clients ignore the error.",
+    ),
     Spec::new("CLIENT", -2, "noscript loading stale", NONE, client)
         .differs(
             "`KILL`, `PAUSE`, `TRACKING` and `REPLY OFF` are refused. `LIST` and `INFO` do not show how much memory a \
@@ -77,7 +83,8 @@ fn ping(args: &[&[u8]]) -> Result<Action, String> {
 }
 
 fn select(args: &[&[u8]]) -> Result<Action, String> {
-    check_database(args[0]).map(|()| Action::okay())
+    let number = u8::try_from(integer(args[0])?).ok().filter(|&number| number < DATABASES_OF_REDIS);
+    number.map(Action::Select).ok_or_else(|| ONE_DATABASE.to_owned())
 }
 
 /// Returns an error unless `number` is 0, the only database.

@@ -30,12 +30,10 @@ pub const TABLE: &[Spec] = &[
     Spec::new("PEXPIRE", -3, "write fast", ONE, |args| expire(args, MILLIS, "pexpire")).but(CLOCK),
     Spec::new("EXPIREAT", -3, "write fast", ONE, |args| expire(args, SECONDS_AT, "expireat")).but(CLOCK),
     Spec::new("PEXPIREAT", -3, "write fast", ONE, |args| expire(args, MILLIS_AT, "pexpireat")).but(CLOCK),
-    Spec::new("TTL", 2, "readonly fast", ONE, |args| {
-        Ok(show_time(args[0], |until| (rest(until).saturating_add(500)) / 1000))
-    }),
+    Spec::new("TTL", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], |until| seconds(rest(until))))),
     Spec::new("PTTL", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], rest))),
     Spec::new("EXPIRETIME", 2, "readonly fast", ONE, |args| {
-        Ok(show_time(args[0], |until| millis(until).saturating_add(500) / 1000))
+        Ok(show_time(args[0], |until| seconds(millis(until))))
     }),
     Spec::new("PEXPIRETIME", 2, "readonly fast", ONE, |args| Ok(show_time(args[0], millis))),
     Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some()))),
@@ -43,25 +41,28 @@ pub const TABLE: &[Spec] = &[
 ];
 
 /// Returns the number of milliseconds remaining until the given time, or zero if that time has passed.
-fn rest(until: WallTime) -> i64 {
+pub fn rest(until: WallTime) -> i64 {
     (millis(until) - millis(wall())).max(0)
 }
 
-/// Returns an action that replies with a key's expiry time, as converted by `show`. The reply is -1 if the key does not
-/// expire, and -2 if the key does not exist.
+/// Rounds milliseconds to the nearest second.
+pub fn seconds(millis: i64) -> i64 {
+    millis.saturating_add(500) / 1000
+}
+
+/// Returns a key's expiry time, as converted by `show`. The result is -1 if the key does not expire, and -2 if the key
+/// does not exist.
+pub fn time(exists: bool, until: Option<WallTime>, show: fn(WallTime) -> i64) -> Value {
+    Value::Integer(if exists { until.map_or(-1, show) } else { -2 })
+}
+
 fn show_time(key: &[u8], show: fn(WallTime) -> i64) -> Action {
-    Action::look(
-        key,
-        Show::new(move |held| {
-            let number = if held.exists() { held.until.map_or(-1, show) } else { -2 };
-            Ok(Value::Integer(number))
-        }),
-    )
+    Action::look(key, Show::new(move |held| Ok(time(held.exists(), held.until, show))))
 }
 
 /// The `EXPIRE` options. The expiry time is set only if every specified condition is met.
 #[derive(Clone, Copy, Debug, Default)]
-struct Conditions {
+pub struct Conditions {
     nx: bool,
     xx: bool,
     gt: bool,
@@ -69,7 +70,7 @@ struct Conditions {
 }
 
 impl Conditions {
-    fn parse(words: &[&[u8]]) -> Result<Conditions, String> {
+    pub fn parse(words: &[&[u8]]) -> Result<Conditions, String> {
         let mut all = Conditions::default();
         for word in words {
             match upper(word).as_str() {
@@ -93,7 +94,7 @@ impl Conditions {
 
     /// Returns whether the expiry time may change from `old` to `new`. A key with no expiry time is treated as expiring
     /// later than any other key.
-    fn allow(self, old: Option<WallTime>, new: WallTime) -> bool {
+    pub fn allow(self, old: Option<WallTime>, new: WallTime) -> bool {
         !(self.nx && old.is_some()
             || self.xx && old.is_none()
             || self.gt && old.is_none_or(|old| new <= old)
@@ -132,11 +133,7 @@ fn getex(args: &[&[u8]]) -> Result<Action, String> {
     if options.is_empty() {
         return Ok(Action::ask(Shape::Get, Few::one(get(key))));
     }
-    let (expiry, []) = lifetime::option(options, "getex", ("PERSIST", Expiry::Never))? else {
-        return Err(SYNTAX.into());
-    };
-    let until = if let Expiry::At(until) = expiry { Some(until) } else { None };
-    let key = Bytes::new(key);
+    let (key, until) = (Bytes::new(key), getex_option(options)?);
     Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
         let held = node.read(&key).await?;
         let has_changed = held.until != until;
@@ -146,6 +143,15 @@ fn getex(args: &[&[u8]]) -> Result<Action, String> {
         }
         Ok(Value::Bulk(value))
     })))
+}
+
+/// Parses the option of `GETEX` and returns the new expiry time.
+pub fn getex_option(words: &[&[u8]]) -> Result<Option<WallTime>, String> {
+    match lifetime::option(words, "getex", ("PERSIST", Expiry::Never))? {
+        (Expiry::At(until), []) => Ok(Some(until)),
+        (_, []) => Ok(None),
+        _ => Err(SYNTAX.into()),
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::vec;
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
-use crate::causal::types::edit::Update;
+use crate::causal::types::edit::{Edit, Update};
 use crate::causal::types::part::{Holds, Kind};
 use crate::causal::types::view::Leaf;
 use crate::real::redis::action::Action;
@@ -145,10 +145,16 @@ fn hrandfield(args: &[&[u8]]) -> Result<Action, String> {
         _ => return Err(SYNTAX.to_owned()),
     };
     Ok(show_map(args[0], move |fields| {
-        let chosen = pairs(chance::pick(fields, count));
+        let chosen = chance::pick(fields.iter().collect(), count);
+        let members =
+            |(_, leaf): &&(Bytes, Leaf)| if let Leaf::Set(members) = leaf { members.len() } else { 0 };
+        if with_values && count < 0 && chosen.iter().map(members).sum::<usize>() as i64 > chance::REPEATED_MAX
+        {
+            return Err(chance::too_many());
+        }
         Ok(match with_values {
-            true => Value::Pairs(chosen.collect()),
-            false => Value::Array(chosen.map(|(name, _)| name).collect()),
+            true => Value::Pairs(pairs(chosen.into_iter().cloned().collect()).collect()),
+            false => Value::Array(chosen.iter().map(|(name, _)| Value::Bulk(name.clone())).collect()),
         })
     }))
 }
@@ -164,7 +170,9 @@ pub const OWN: &[Spec] = &[
 ];
 
 fn members(args: &[&[u8]], update: fn(Bytes) -> Update) -> Action {
-    let members = args[2..].iter().map(|member| edit(Some(args[1]), update(Bytes::new(member))));
+    let field = Some(Bytes::new(args[1]));
+    let members =
+        args[2..].iter().map(|member| Edit { field: field.clone(), update: update(Bytes::new(member)) });
     change(Shape::Result, args[0], members.collect())
 }
 

@@ -12,8 +12,11 @@ use crate::real::redis::shape::Shape;
 use crate::real::redis::spec::{ONE, Spec};
 use crate::real::redis::word::integer;
 
-pub const ANSWER: &str = "No update is lost. However, the reply is the total seen by one replica, so two clients can \
-                          get the same number at the same moment. Keys that begin with `strong:` return exact values.";
+pub const ANSWER: &str = "No update is lost. The replies are exact while one replica handles all increments of the \
+                          key. During a fault or a layout change, or if `W` is zoned or less than a majority, clients \
+                          can get the same number or skip one. An increment that races with `DEL` or `SET` may be \
+                          deleted although its reply counts from the new value. Keys that begin with `strong:` are \
+                          always exact.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("INCR", 2, "write denyoom fast", ONE, |args| Ok(count(args[0], 1))).but(ANSWER),

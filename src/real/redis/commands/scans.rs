@@ -58,7 +58,7 @@ impl Filter {
             words = match words {
                 [] => return Ok(filter),
                 [word, pattern, rest @ ..] if is(word, "MATCH") => {
-                    filter.pattern = Some(pattern.to_vec());
+                    filter.pattern = Some(glob::pattern(pattern)?);
                     rest
                 }
                 [word, count, rest @ ..] if is(word, "COUNT") => {
@@ -137,7 +137,7 @@ fn scan_members(args: &[&[u8]], is_hash: bool) -> Result<Action, String> {
 }
 
 fn keys(args: &[&[u8]]) -> Result<Action, String> {
-    let pattern = args[0].to_vec();
+    let pattern = glob::pattern(args[0])?;
     Ok(over_all(async move |node| {
         let found = scan::all(&node, KEYS_MAX, |(key, _)| glob::matches(&pattern, key)).await?;
         match found {
@@ -176,9 +176,6 @@ fn randomkey() -> Action {
     })
 }
 
-/// The prefix of the error that `FLUSHDB` returns if it fails after deleting some of the keys.
-const SOME_DELETED: &str = "UNKNOWN some keys were deleted; for the rest:";
-
 fn flush(args: &[&[u8]]) -> Result<Action, String> {
     match args {
         [] => {}
@@ -188,14 +185,12 @@ fn flush(args: &[&[u8]]) -> Result<Action, String> {
     Ok(Action::Task(Task::new(None, vec![Touch::all(true)], async move |node| {
         let mut from = Some((Slot(0), Bytes::default()));
         while let Some(place) = from {
-            let is_first = place.1.is_empty() && place.0 == Slot(0);
-            let partly = |error| if is_first { error } else { std::format!("{SOME_DELETED} {error}") };
-            let Listed { keys, next } = node.list(place, PAGE_MAX).await.map_err(partly)?;
+            let Listed { keys, next } = node.list(place, PAGE_MAX).await?;
             let delete = |(key, _): &Entry| request(key, Command::Delete { context: None });
             let outcomes = node.ask(keys.iter().map(delete).collect()).await?;
             if let Some(failure) = outcomes.iter().find(|outcome| !matches!(outcome, Outcome::Written { .. }))
             {
-                return Err(std::format!("{SOME_DELETED} {}", reply::error(failure)));
+                return Err(reply::error(failure));
             }
             from = next;
         }

@@ -28,15 +28,12 @@ const ONE_KEY: &str = "A script can run only string commands on one key, which m
 pub const TABLE: &[Spec] = &[
     Spec::strong("EVAL", -3, "write noscript movablekeys", NONE, |args, strong| {
         let code = Bytes::new(args[0]);
-        run(&args[1..], strong, move |node| {
-            node.server.scripts.add(&code);
-            Some(code.clone())
-        })
+        run(&args[1..], strong, move |node| node.server.scripts.add(&code).map(|_| code))
     })
     .differs(ONE_KEY),
     Spec::strong("EVALSHA", -3, "write noscript movablekeys", NONE, |args, strong| {
         let hash = Bytes::new(args[0]);
-        run(&args[1..], strong, move |node| node.server.scripts.find(&hash))
+        run(&args[1..], strong, move |node| node.server.scripts.find(&hash).ok_or_else(|| MISSING.to_owned()))
     })
     .differs(ONE_KEY),
     Spec::new("SCRIPT", -2, "noscript", NONE, script)
@@ -47,7 +44,7 @@ pub const TABLE: &[Spec] = &[
 fn run(
     args: &[&[u8]],
     strong: &StrongPrefixes,
-    find: impl FnOnce(&Handle) -> Option<Bytes> + Send + 'static,
+    find: impl FnOnce(&Handle) -> Result<Bytes, String> + Send + 'static,
 ) -> Result<Action, String> {
     let count = usize::try_from(integer(args[0])?).map_err(|_| "ERR Number of keys can't be negative")?;
     let (keys, args) = args[1..].split_at_checked(count).ok_or(TOO_FEW)?;
@@ -61,7 +58,7 @@ fn run(
     let (key, args) = (Bytes::new(key), owned(args));
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let code = find(&node).ok_or("NOSCRIPT No matching script. Please use EVAL.")?;
+        let code = find(&node)?;
         let reply = change(&node, &key, None, |mut copy| {
             let (code, args) = (code.clone(), args.clone());
             // The script runs on a separate thread so that the node can keep serving other clients.
@@ -72,6 +69,7 @@ fn run(
     })))
 }
 
+const MISSING: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const TOO_FEW: &str = "ERR Number of keys can't be greater than number of args";
 const SEVERAL: &str = "UNSUPPORTED a script can use exactly one key, because each key has its own replicas: send \
                        the commands without a script, or keep the data in one key";
@@ -102,7 +100,7 @@ fn script(args: &[&[u8]]) -> Result<Action, String> {
             return Err(node.user.refusal(&std::format!("SCRIPT|{verb}")));
         }
         Ok(match verb.as_str() {
-            "LOAD" => Value::bulk(&scripts.add(&args[0])),
+            "LOAD" => Value::bulk(&scripts.add(&args[0])?),
             "EXISTS" => Value::Array(args.iter().map(known).collect()),
             _ => {
                 scripts.clear();

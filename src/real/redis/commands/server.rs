@@ -49,7 +49,7 @@ fn config(args: &[&[u8]]) -> Result<Action, String> {
     let (verb, words) = (verb.as_str(), args[1..].iter().map(|word| word.to_vec()).collect::<Vec<_>>());
     match (verb, words.len()) {
         ("GET", 1..) => Ok(Action::Task(Task::new(None, Vec::new(), async move |node| {
-            let found = parameters::matching(&node.server, &words);
+            let found = parameters::matching(&node.server, &words)?;
             let pair = |(name, value): (&str, String)| (Value::bulk(name), Value::bulk(&value));
             Ok(Value::Map(found.into_iter().map(pair).collect()))
         }))),
@@ -66,7 +66,7 @@ fn config(args: &[&[u8]]) -> Result<Action, String> {
     }
 }
 
-fn time() -> Value {
+pub fn time() -> Value {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let parts = [now.as_secs().to_string(), now.subsec_micros().to_string()];
     Value::Array(parts.iter().map(|part| Value::bulk(part)).collect())

@@ -117,7 +117,11 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
     let mut taken = Vec::new();
     for _ in 0..ATTEMPTS {
         let missing = count - taken.len() as i64;
-        let chosen = chance::pick(node.read(key).await?.set()?, missing);
+        let chosen = match node.read(key).await.and_then(Held::set) {
+            Ok(members) => chance::pick(members, missing),
+            Err(_) if !taken.is_empty() => break,
+            Err(error) => return Err(error),
+        };
         if chosen.is_empty() {
             break;
         }
@@ -125,15 +129,19 @@ async fn pop(node: &Handle, key: &Bytes, count: i64) -> Result<Vec<Bytes>, Strin
             let edits = vec![edit(None, Update::TakeOut(member.clone()))];
             request(key, Command::Edit { edits })
         };
-        let outcomes = node.ask(chosen.iter().map(take).collect()).await?;
+        let (outcomes, mut failure) = (node.ask(chosen.iter().map(take).collect()).await?, None);
         for (member, outcome) in chosen.into_iter().zip(outcomes) {
             match outcome {
                 Outcome::Written { result: 0, .. } => {}
                 Outcome::Written { .. } => taken.push(member),
-                // Despite the failure, return the members popped so far, because they are no longer in the set.
-                _ if !taken.is_empty() => return Ok(taken),
-                failure => return Err(reply::error(&failure)),
+                other => failure = Some(reply::error(&other)),
             }
+        }
+        // Despite a failure, the client must get the popped members, because they are no longer in the set.
+        match failure {
+            Some(error) if taken.is_empty() => return Err(error),
+            None if (taken.len() as i64) < count => {}
+            _ => break,
         }
     }
     Ok(taken)

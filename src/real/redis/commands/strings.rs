@@ -166,7 +166,7 @@ fn getrange(args: &[&[u8]]) -> Result<Action, String> {
 }
 
 /// Returns the bytes from `start` to `end`, inclusive. Negative positions count from the end of the string.
-fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
+pub fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
     let length = text.len() as i64;
     let place = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at };
     if start < 0 && end < 0 && start > end {
@@ -243,39 +243,54 @@ fn append(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
 }
 
 fn setrange(args: &[&[u8]]) -> Result<Action, String> {
-    let offset = integer(args[1])?;
-    let offset = usize::try_from(offset).map_err(|_| "ERR offset is out of range".to_owned())?;
-    let patch = Bytes::new(args[2]);
-    if offset.saturating_add(patch.len()) > VALUE_MAX {
+    let (offset, patch) = (offset(args[1])?, Bytes::new(args[2]));
+    Ok(modify(args[0], Expiry::Keep, move |old| {
+        let old = old.unwrap_or_default();
+        let next = (!patch.is_empty()).then(|| patched(&old, offset, &patch, VALUE_MAX)).transpose()?;
+        let length = next.as_ref().unwrap_or(&old).len() as i64;
+        Ok((next, Value::Integer(length)))
+    }))
+}
+
+pub fn offset(word: &[u8]) -> Result<usize, String> {
+    usize::try_from(integer(word)?).map_err(|_| "ERR offset is out of range".to_owned())
+}
+
+/// Returns `text` with `patch` written at `offset`, unless the patch would end beyond `length_max`.
+pub fn patched(text: &[u8], offset: usize, patch: &[u8], length_max: usize) -> Result<Bytes, String> {
+    let end = offset.saturating_add(patch.len());
+    if end > length_max {
         return Err(
             "ERR string exceeds maximum allowed size (proto-max-bulk-len); limits.value_max in the node's \
                     configuration sets the limit"
                 .to_owned(),
         );
     }
-    Ok(modify(args[0], Expiry::Keep, move |old| {
-        let mut next = old.as_deref().unwrap_or_default().to_vec();
-        if patch.is_empty() {
-            return Ok((None, Value::Integer(next.len() as i64)));
-        }
-        let end = offset + patch.len();
-        next.resize(next.len().max(end), 0);
-        next[offset..end].copy_from_slice(&patch);
-        let length = next.len() as i64;
-        Ok((Some(next.into()), Value::Integer(length)))
-    }))
+    let mut next = text.to_vec();
+    next.resize(next.len().max(end), 0);
+    next[offset..end].copy_from_slice(patch);
+    Ok(next.into())
 }
 
 fn incrbyfloat(args: &[&[u8]]) -> Result<Action, String> {
-    if is_infinite(args[1]) {
-        return Err("ERR increment would produce NaN or Infinity".to_owned());
-    }
-    let by = Decimal::parse(args[1])?;
+    let by = increment(args[1])?;
     Ok(modify(args[0], Expiry::Keep, move |old| {
-        let old = old.map_or(Ok(Decimal::ZERO), |old| Decimal::parse(&old))?;
-        let next = Bytes::from(old.plus(by)?.to_string().as_str());
+        let next = sum(old.as_deref(), by)?;
         Ok((Some(next.clone()), Value::Bulk(next)))
     }))
+}
+
+/// Parses the argument of `INCRBYFLOAT`.
+pub fn increment(word: &[u8]) -> Result<Decimal, String> {
+    if is_infinite(word) {
+        return Err("ERR increment would produce NaN or Infinity".to_owned());
+    }
+    Decimal::parse(word)
+}
+
+pub fn sum(old: Option<&[u8]>, by: Decimal) -> Result<Bytes, String> {
+    let old = old.map_or(Ok(Decimal::ZERO), Decimal::parse)?;
+    Ok(Bytes::from(old.plus(by)?.to_string().as_str()))
 }
 
 #[cfg(test)]

@@ -1,24 +1,33 @@
 //! Runs a script in a fresh Lua state. The `string`, `table` and `math` libraries are available, as are `redis.call`,
-//! `redis.pcall`, `redis.error_reply`, `redis.status_reply` and `redis.sha1hex`. Scripts have no access to files or to
-//! the clock, and their memory use and instruction count are limited.
+//! `redis.pcall`, `redis.error_reply`, `redis.status_reply` and `redis.sha1hex`. Scripts have no access to files,
+//! and their memory use, instruction count and running time are limited.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::format;
 use std::string::{String, ToString};
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use mlua::chunk::ChunkMode;
+use mlua::debug::{Debug, DebugEvent};
 use mlua::{
-    Error, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value as LuaValue, Variadic, VmState,
+    Error, Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value as LuaValue, Variadic,
+    VmState,
 };
 
 use crate::base::bytes::Bytes;
 use crate::real::redis::one_key::OneKey;
 use crate::real::redis::resp::Value;
 use crate::real::redis::script::scripts::sha1_hex;
+use crate::real::redis::script::work;
 
 const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
+/// A single instruction can copy megabytes, so the instruction limit alone does not bound the running time.
+const TIME_MAX: Duration = Duration::from_secs(5);
+/// The number of instructions between checks of both limits. Each call is also a check, because a library function may
+/// call another without executing any instruction.
+const CHECK_EVERY: u32 = 100;
 /// The maximum nesting depth of tables in a reply.
 const DEPTH_MAX: usize = 8;
 /// These functions are removed from the base library because they could read files, write to the node's output, load
@@ -49,13 +58,10 @@ pub fn run(code: &[u8], args: &[Bytes], one: &mut OneKey) -> Result<Value, Strin
 fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value> {
     let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
     lua.set_memory_limit(MEMORY_MAX)?;
-    lua.set_hook(
-        HookTriggers::new().every_nth_instruction(INSTRUCTIONS_MAX),
-        |_, _| -> mlua::Result<VmState> {
-            Err(Error::runtime(format!("the script executed more than {INSTRUCTIONS_MAX} instructions")))
-        },
-    )?;
+    lua.set_hook(HookTriggers::new().on_calls().every_nth_instruction(CHECK_EVERY), watchdog())?;
+    work::limit(&lua)?;
     let globals = lua.globals();
+    let pcall: Function = globals.get("pcall")?;
     REMOVED.iter().try_for_each(|name| globals.set(*name, LuaValue::Nil))?;
     globals.set("KEYS", lua.create_sequence_from([lua.create_string(&*one.key)?])?)?;
     let args: mlua::Result<Vec<_>> = args.iter().map(|arg| lua.create_string(&**arg)).collect();
@@ -66,10 +72,14 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
         redis.set(name, lua.create_function(reply)?)?;
     }
     redis.set("sha1hex", lua.create_function(|_, text: LuaString| Ok(sha1_hex(&text.as_bytes())))?)?;
+    // Scripts written for Redis 3.2 to 6 call this function before they read the time.
+    redis.set("replicate_commands", lua.create_function(|_, ()| Ok(true))?)?;
     globals.set("redis", &redis)?;
     let one = RefCell::new(one);
     let call = &|words: Variadic<LuaValue>| -> Result<Value, String> {
-        let words: Vec<Vec<u8>> = words.iter().map(word).collect::<Result<_, _>>()?;
+        let mut room = Room::default();
+        let words: Vec<Vec<u8>> =
+            words.iter().map(|value| word(room.take(value)?)).collect::<Result<_, _>>()?;
         one.borrow_mut().call(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
     };
     lua.scope(|scope| {
@@ -77,9 +87,47 @@ fn execute(code: &[u8], args: &[Bytes], one: &mut OneKey) -> mlua::Result<Value>
         redis.set("call", scope.create_function(strict)?)?;
         let lenient = move |lua: &Lua, words| to_lua(lua, call(words).unwrap_or_else(Value::Error));
         redis.set("pcall", scope.create_function(lenient)?)?;
-        let result: LuaValue = lua.load(code).set_mode(ChunkMode::Text).set_name("=user_script").eval()?;
-        from_lua(result, DEPTH_MAX)
+        let script = lua.load(code).set_mode(ChunkMode::Text).set_name("=user_script").into_function()?;
+        // An error that is not caught inside Lua would lose the contents of a table such as `{err = "..."}`.
+        match pcall.call(script)? {
+            (true, result) => from_lua(result, DEPTH_MAX, &mut Room::default()),
+            (false, LuaValue::Error(error)) => Err(*error),
+            (false, LuaValue::Table(table)) => {
+                Err(Error::runtime(table.raw_get::<Option<String>>("err")?.unwrap_or("unknown error".into())))
+            }
+            (false, error) => Err(Error::runtime(error.to_string()?)),
+        }
     })
+}
+
+/// Returns the hook that ends a script once it has used too many instructions or too much time.
+fn watchdog() -> impl Fn(&Lua, &Debug) -> mlua::Result<VmState> {
+    let (executed, began) = (Cell::new(0), Instant::now());
+    move |_, debug| {
+        executed.set(executed.get() + if debug.event() == DebugEvent::Count { CHECK_EVERY } else { 0 });
+        if executed.get() >= INSTRUCTIONS_MAX {
+            Err(Error::runtime(format!("the script executed more than {INSTRUCTIONS_MAX} instructions")))
+        } else if began.elapsed() > TIME_MAX {
+            Err(Error::runtime(format!("the script ran for more than {TIME_MAX:?}")))
+        } else {
+            Ok(VmState::Continue)
+        }
+    }
+}
+
+/// The memory used by copies of Lua values. Lua stores a string or a table once, however often a script refers to it,
+/// so its own memory limit does not bound the copies.
+#[derive(Default)]
+struct Room {
+    used: usize,
+}
+
+impl Room {
+    fn take<'a>(&mut self, value: &'a LuaValue) -> Result<&'a LuaValue, String> {
+        self.used += size_of::<Value>() + value.as_string().map_or(0, |text| text.as_bytes().len());
+        let error = || format!("ERR a script's command or reply can use at most {MEMORY_MAX} bytes");
+        (self.used <= MEMORY_MAX).then_some(value).ok_or_else(error)
+    }
 }
 
 /// Converts a Lua value to a command argument.
@@ -98,34 +146,43 @@ fn to_lua(lua: &Lua, reply: Value) -> mlua::Result<LuaValue> {
         Value::Bulk(bytes) => LuaValue::String(lua.create_string(&*bytes)?),
         Value::Simple(status) => LuaValue::Table(lua.create_table_from([("ok", status)])?),
         Value::Error(error) => LuaValue::Table(lua.create_table_from([("err", error)])?),
+        Value::Array(items) => {
+            let items: mlua::Result<Vec<_>> = items.into_iter().map(|item| to_lua(lua, item)).collect();
+            LuaValue::Table(lua.create_sequence_from(items?)?)
+        }
         // As in Redis, a script sees `false` in place of a missing value.
         _ => LuaValue::Boolean(false),
     })
 }
 
-fn from_lua(value: LuaValue, depth: usize) -> mlua::Result<Value> {
+fn from_lua(value: LuaValue, depth: usize, room: &mut Room) -> mlua::Result<Value> {
+    room.take(&value).map_err(Error::runtime)?;
     Ok(match value {
         LuaValue::Boolean(true) => Value::Integer(1),
         LuaValue::Integer(number) => Value::Integer(number),
         LuaValue::Number(number) => Value::Integer(number as i64),
         LuaValue::String(text) => Value::Bulk(Bytes::new(&text.as_bytes())),
         LuaValue::Table(_) if depth == 0 => return Err(Error::runtime("the reply is nested too deeply")),
-        LuaValue::Table(table) => from_table(&table, depth)?,
+        LuaValue::Table(table) => from_table(&table, depth, room)?,
         _ => Value::Null,
     })
 }
 
-fn from_table(table: &Table, depth: usize) -> mlua::Result<Value> {
-    if let Some(error) = table.raw_get::<Option<String>>("err")? {
+fn from_table(table: &Table, depth: usize, room: &mut Room) -> mlua::Result<Value> {
+    let mut text = |name| -> mlua::Result<Option<String>> {
+        let value: LuaValue = table.raw_get(name)?;
+        Ok(room.take(&value).map_err(Error::runtime)?.as_string().map(LuaString::to_string_lossy))
+    };
+    if let Some(error) = text("err")? {
         return Ok(Value::Error(error));
     }
-    if let Some(status) = table.raw_get::<Option<String>>("ok")? {
+    if let Some(status) = text("ok")? {
         return Ok(if status == "OK" { Value::Simple("OK") } else { Value::Status(status) });
     }
     // As in Redis, an array ends at the first nil.
     let mut all = Vec::new();
     for value in table.sequence_values::<LuaValue>() {
-        all.push(from_lua(value?, depth - 1)?);
+        all.push(from_lua(value?, depth - 1, room)?);
     }
     Ok(Value::Array(all))
 }
@@ -136,7 +193,8 @@ mod tests {
     use std::vec;
 
     fn eval(code: &str, value: Option<&str>, args: &[&str]) -> (Result<Value, String>, Option<Bytes>) {
-        let mut one = OneKey { key: "strong:k".into(), value: value.map(Bytes::from), until: None };
+        let value = value.map(Bytes::from);
+        let mut one = OneKey { key: "strong:k".into(), value, until: None, value_max: 1 << 20 };
         let args: Vec<Bytes> = args.iter().map(|arg| Bytes::from(*arg)).collect();
         let reply = run(code.as_bytes(), &args, &mut one);
         (reply, one.value)
@@ -157,6 +215,18 @@ mod tests {
         for (code, expected) in [
             ("return 3.99", Value::Integer(3)),
             ("return false", Value::Null),
+            (
+                "return (('2024-01-02T12:00:00.000Z'):match('(%d+)-(%d+)-(%d+)T(%d+):(%d+):(%d+)'))",
+                Value::bulk("2024"),
+            ),
+            ("return #redis.call('time')", Value::Integer(2)),
+            ("redis.call('set', KEYS[1], 7)", Value::Null),
+            ("return select(2, ('12:345'):match('^(%d+):(%d+)$'))", Value::bulk("345")),
+            ("return (('a b'):rep(500):gsub('%s+', '')):len()", Value::Integer(1000)),
+            (
+                "local t = {} table.insert(t, 2^40) table.insert(t, 1, 5) return (unpack(t))",
+                Value::Integer(5),
+            ),
             ("return {1, 'two', nil, 4}", Value::Array(vec![Value::Integer(1), Value::bulk("two")])),
             ("return redis.status_reply('OK')", Value::Simple("OK")),
             ("return redis.error_reply('MY error')", Value::error("MY error")),
@@ -179,6 +249,26 @@ mod tests {
             ("return dofile('/etc/passwd')", "dofile"),
             ("return os.time()", "os"),
             ("syntax error", "user_script"),
+            ("1 + 1", "Error compiling script"),
+            ("error({err = 'MY error'})", "MY error"),
+            ("return unpack({}, 0, 2147483647)", "'unpack' would take too long"),
+            ("return unpack({}, 0/0, '2147483647')", "'unpack' would take too long"),
+            ("table.insert({}, -2^31, 1)", "'insert' would take too long"),
+            ("return (''):rep(2^31 - 1)", "'rep' would take too long"),
+            ("return (''):find(('a*'):rep(2e5))", "'find' would take too long"),
+            ("return ('a'):rep(200):match(('a?'):rep(200))", "'match' would take too long"),
+            ("return ('a'):rep(1e3):gsub('', ('%0'):rep(1e5))", "'gsub' would take too long"),
+            ("return ('a'):rep(1e3):gfind('[' .. ('b'):rep(1e5) .. ']')", "'gmatch' would take too long"),
+            ("local t = {} for i = 1, 5e4 do t[i] = -i end table.sort(t)", "instructions"),
+            ("local s, t = ('x'):rep(1e6), {} for i = 1, 1e4 do t[i] = s end return t", "at most"),
+            (
+                "local s, t = ('x'):rep(1e6), {} for i = 1, 7e3 do t[i] = s end redis.call(unpack(t))",
+                "at most",
+            ),
+            (
+                "local s = ('x'):rep(1e5) while true do redis.call('append', KEYS[1], s) end",
+                "maximum allowed size",
+            ),
         ] {
             let error = eval(code, Some("text"), &[]).0.expect_err(code);
             assert!(error.contains(told), "{code}: {error}");

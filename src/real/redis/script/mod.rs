@@ -4,4 +4,6 @@
 //! Either all of a script's changes take effect or none do, and no other client sees an intermediate state.
 
 pub mod lua;
+pub mod pattern;
 pub mod scripts;
+pub mod work;

@@ -11,20 +11,25 @@ use crate::real::hex;
 
 /// The cache keeps at least this many scripts. If a script has been evicted, the client resends it.
 const SCRIPTS_KEPT: usize = 1024;
+/// The maximum length of a script, in bytes. Together, the two limits bound the memory of the cache.
+const SCRIPT_MAX: usize = 64 << 10;
 
 #[derive(Debug, Default)]
 pub struct Scripts(Mutex<Recent<String, Bytes>>);
 
 impl Scripts {
     /// Caches a script and returns its hash.
-    pub fn add(&self, code: &Bytes) -> String {
+    pub fn add(&self, code: &Bytes) -> Result<String, String> {
+        if code.len() > SCRIPT_MAX {
+            return Err(std::format!("ERR a script can be at most {SCRIPT_MAX} bytes long"));
+        }
         let hash = sha1_hex(code);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(
             hash.clone(),
             code.clone(),
             SCRIPTS_KEPT,
         );
-        hash
+        Ok(hash)
     }
 
     /// Looks up a script by its hash, ignoring case.
@@ -51,7 +56,8 @@ mod tests {
     #[test]
     fn the_oldest_script_is_evicted_first() {
         let scripts = Scripts::default();
-        let hash = scripts.add(&"return 1".into());
+        let hash = scripts.add(&"return 1".into()).expect("a short script");
+        assert!(scripts.add(&std::vec![b' '; SCRIPT_MAX + 1].into()).is_err());
         assert_eq!(hash, "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
         assert_eq!(scripts.find(hash.to_uppercase().as_bytes()), Some("return 1".into()));
         (0..2 * SCRIPTS_KEPT)

@@ -1,0 +1,110 @@
+//! Limits the work that a script hands to Lua's library.
+//!
+//! The library is written in C, so neither the instruction limit nor the time limit can interrupt a single call. Some
+//! calls run practically for ever, and others crash the process: the pattern matcher recurses without limit, and
+//! `unpack` overflows an integer (CVE-2025-46817). Each such call is therefore checked before it starts.
+
+use std::format;
+use std::string::String;
+
+use mlua::{Error, Lua, LuaString, Table, Value as LuaValue, Variadic};
+
+use crate::real::redis::script::pattern::{STEPS_MAX, Search};
+
+/// The maximum length of a table, and the maximum index or count, in a checked call.
+const ELEMENTS_MAX: f64 = 2e7;
+
+type Check = fn(&Args) -> bool;
+
+/// The checked functions, each with its library and a check that its arguments are harmless.
+const CHECKED: [(&str, &str, Check); 8] = [
+    ("_G", "unpack", |args| args.are_small(&[1, 2])),
+    ("table", "insert", |args| args.values.len() < 3 || args.are_small(&[1])),
+    ("table", "remove", |args| args.are_small(&[1])),
+    ("string", "rep", |args| args.are_small(&[1])),
+    ("string", "find", |args| args.find()),
+    ("string", "match", |args| args.search_once()),
+    ("string", "gmatch", |args| args.search(|search, pattern| search.all(pattern, 0))),
+    ("string", "gsub", |args| {
+        let replacement = args.text(2).map_or(0, |text| text.as_bytes().len());
+        args.search(|search, pattern| match pattern.starts_with(b"^") {
+            true => search.first(pattern, 0),
+            false => search.all(pattern, replacement),
+        })
+    }),
+];
+
+/// Without a Lua function to call, a sort could compare long strings for minutes. `gfind` is an alias of `gmatch`.
+const OTHERS: &str = "local sort = table.sort
+    table.sort = function(all, is_less) return sort(all, is_less or function(a, b) return a < b end) end
+    string.gfind = string.gmatch";
+
+/// Replaces each checked function with one that first runs its check. The wrappers are written in Lua, so a script that
+/// recurses through them uses no more of the thread's stack than before.
+pub fn limit(lua: &Lua) -> mlua::Result<()> {
+    let check = lua.create_function(|lua, (number, values): (usize, Variadic<LuaValue>)| {
+        let (_, name, check) = CHECKED[number];
+        let refusal = || Error::runtime(format!("'{name}' would take too long: use smaller arguments"));
+        check(&Args { lua, values: &values }).then_some(()).ok_or_else(refusal)
+    })?;
+    let wrap = |(number, (library, name, _)): (usize, &(&str, &str, Check))| {
+        format!(
+            "local {name} = {library}.{name}
+             {library}.{name} = function(...) check({number}, ...) return {name}(...) end\n"
+        )
+    };
+    let wrappers: String = CHECKED.iter().enumerate().map(wrap).collect();
+    lua.load(format!("local check = ...\n{wrappers}{OTHERS}")).set_name("=library").call(check)
+}
+
+/// The arguments of a call. An argument of the wrong type is harmless, because the library rejects it.
+struct Args<'a> {
+    lua: &'a Lua,
+    values: &'a [LuaValue],
+}
+
+impl Args<'_> {
+    fn number(&self, place: usize) -> Option<f64> {
+        self.lua.coerce_number(self.values.get(place)?.clone()).ok()?
+    }
+
+    fn text(&self, place: usize) -> Option<LuaString> {
+        self.lua.coerce_string(self.values.get(place)?.clone()).ok()?
+    }
+
+    /// Returns whether the table in the first argument, if any, and the numbers at `places` are small. NaN is not.
+    fn are_small(&self, places: &[usize]) -> bool {
+        let length = self.values.first().and_then(LuaValue::as_table).map_or(0, Table::raw_len);
+        let numbers = places.iter().filter_map(|&place| self.number(place));
+        numbers.chain([length as f64]).all(|number| number.abs() <= ELEMENTS_MAX)
+    }
+
+    /// Returns whether `rehearse` finishes a search for the second argument in the first. Patterns end at a zero byte.
+    fn search(&self, rehearse: impl Fn(&mut Search, &[u8]) -> Option<()>) -> bool {
+        let Some((text, pattern)) = self.text(0).zip(self.text(1)) else { return true };
+        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+        let pattern = pattern.split(|&byte| byte == 0).next().unwrap_or_default();
+        rehearse(&mut Search::new(&text), pattern).is_some()
+    }
+
+    /// Checks a search for the first match after the position in the third argument.
+    fn search_once(&self) -> bool {
+        let from = self.number(2).unwrap_or(1.0);
+        self.are_small(&[2])
+            && from.fract() == 0.0
+            && self.search(|search, pattern| search.first(pattern, from as i64))
+    }
+
+    /// Checks `find`, which compares plain bytes if asked to or if the pattern has no special character.
+    fn find(&self) -> bool {
+        let Some((text, pattern)) = self.text(0).zip(self.text(1)) else { return true };
+        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+        let is_special =
+            pattern.iter().take_while(|&&byte| byte != 0).any(|byte| b"^$*+?.([%-".contains(byte));
+        match self.values.get(3) {
+            None | Some(LuaValue::Nil | LuaValue::Boolean(false)) if is_special => self.search_once(),
+            // One step compares many bytes.
+            _ => text.len().saturating_mul(pattern.len()) / 64 <= STEPS_MAX,
+        }
+    }
+}
