@@ -104,7 +104,10 @@ fn a_run_that_passes_cannot_be_explained() {
 #[test]
 fn the_debugger_traces_data_and_suspicions_to_their_origin() {
     let told = debug(LIGHT, "42", "until n1 down n4; why n1 down n4; show n1");
-    assert!(told.contains("suspects ") && told.contains("since event #"), "{told}");
+    assert!(
+        told.contains("suspects") && told.contains("partition") && told.contains("since event #"),
+        "{told}"
+    );
     let told = debug(LIGHT, "42", "until n3 has k1; next 300; why n3 has k1; show k1; why c0");
     assert!(told.contains("→ n3 has c") && told.contains("replica 1"), "{told}");
 }

@@ -41,14 +41,18 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
     let cluster = ClusterId::of_name(&typed.cluster);
     let history = read(cluster, &load::text(&typed.history)?)
         .map_err(|(line, wrong)| format!("kvsim: {}:{line}: {wrong}", typed.history.display()))?;
-    let quorums = match beside(&typed.history)? {
+    let loaded = beside(&typed.history)?;
+    let promised = loaded.iter().flat_map(|loaded| &loaded.scenario.expect.holds).chain(&typed.holds);
+    let quorums = match &loaded {
         _ if typed.eventual => None,
         Some(loaded) => Some(Quorums::of_clients(&loaded.scenario)),
         None => Some(Quorums::Overlap),
     };
     let checks = of_history(cluster, &history, quorums, &Ghost::default());
     let guarantees = judge_all(cluster, &history);
-    let kept = |judged: &Judgement| judged.held == Held::Holds || !typed.holds.contains(&judged.guarantee);
+    let kept = |judged: &Judgement| {
+        judged.held == Held::Holds || promised.clone().all(|one| *one != judged.guarantee)
+    };
     let verdict = match checks.iter().all(|check| check.ok) && guarantees.iter().all(kept) {
         _ if history.is_empty() => Verdict::Vacuous,
         true => Verdict::Pass,
@@ -69,7 +73,7 @@ pub(super) fn check(typed: &Check) -> Result<u8, String> {
 }
 
 /// Reads the scenario that `kvsim run --out` wrote next to the history. The scenario determines whether stand-ins may
-/// substitute for replicas, in which case a read may miss a write.
+/// substitute for replicas, in which case a read may miss a write, and which guarantees must hold.
 fn beside(history: &Path) -> Result<Option<Loaded>, String> {
     let path = history.with_file_name("scenario.toml");
     path.exists().then(|| load::scenario(&path)).transpose()

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::string::String;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant as RealInstant;
 use std::{format, fs};
 
@@ -21,9 +22,23 @@ const OPERATIONS_MAX: usize = 20;
 pub(super) fn explain(typed: &Explain) -> Result<u8, String> {
     let (ended, setting, from) = smallest(typed)?;
     let jobs = jobs(typed.effort.jobs);
+    let (began, is_late) = (RealInstant::now(), AtomicBool::new(false));
+    // An event whose rerun is skipped stays unmarked, as if the run had failed again.
+    let skips = || {
+        let skips = began.elapsed().as_nanos() >= typed.effort.time.0.into();
+        is_late.fetch_or(skips, Ordering::Relaxed);
+        skips
+    };
     let found = quietly(|| {
-        Explanation::find(&ended, &setting, from, &|count, work| parallel::map(count, jobs, work))
+        Explanation::find(&ended, &setting, from, &|count, fails| {
+            parallel::map(count, jobs, &|place| skips() || fails(place))
+        })
     });
+    if is_late.into_inner() {
+        std::eprintln!(
+            "kvsim: some reruns were skipped, so marks may be missing. Allow more time with --time"
+        );
+    }
     let Some(explanation) = found else {
         return Err(format!(
             "kvsim: nothing to explain, because the verdict is {}: only safety and liveness failures can \
@@ -59,7 +74,8 @@ fn smallest(typed: &Explain) -> Result<(Ended, Setting, Option<String>), String>
     let loaded = loaded.for_seed(seed)?.into_owned();
     let (ended, setting) = timed(&loaded, seed);
     let is_plan = loaded.scenario.clients.iter().all(|group| group.script.is_listed());
-    if Failure::all(&ended).is_empty() || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
+    let can_shrink = Failure::all(&ended).first().is_some_and(|(failure, _)| failure.can_be_listed());
+    if !can_shrink || is_plan || ended.world.history().len() <= OPERATIONS_MAX {
         return Ok((ended, setting, None));
     }
     let from = setting.replay;

@@ -96,6 +96,13 @@ pub(super) fn search(loaded: &Loaded, ended: &Ended, effort: &Effort) -> Result<
             load::quoted(&loaded.path)
         ));
     };
+    if !failure.can_be_listed() {
+        return Err(format!(
+            "kvsim: a `throughput` failure cannot be shrunk: a plan fixes the time of each request, so it would keep \
+             the gap without its cause. Explain the whole run instead:\n\n    {}",
+            from.replacen("kvsim run", "kvsim explain", 1)
+        ));
+    }
     let path = effort
         .out
         .clone()
@@ -187,7 +194,8 @@ fn certificate(failure: &Failure, minimal: bool) -> &'static str {
     if minimal && failure.is_over_limit() {
         "1-minimal: if any single operation, fault or timing entry is removed, the failure disappears."
     } else if minimal {
-        "1-minimal: if any single operation, fault, setting or timing entry is removed, the failure disappears."
+        "1-minimal: if any single operation, fault, timing entry, or setting outside [cluster] and [clients] is \
+         removed, the failure disappears."
     } else {
         "Not 1-minimal: this is the smallest run found within the time limit."
     }

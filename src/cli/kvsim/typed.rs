@@ -139,7 +139,8 @@ pub struct Debug {
 /// Options that control how long shrinking lasts and where the result is saved.
 #[derive(Clone, Debug, Args)]
 pub struct Effort {
-    /// Stop after this long and keep the smallest run found so far.
+    /// Stop shrinking after this long and keep the smallest run found so far. `explain` allows the same time again for
+    /// its reruns.
     #[arg(long, value_name = "TIME", value_parser = span, default_value = "5m")]
     pub time: Duration,
     /// The number of threads [default: one per core]. Does not affect the result.

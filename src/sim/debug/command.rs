@@ -87,10 +87,7 @@ impl Debugger {
             ["until" | "u", ref words @ ..] => self.until(Condition::parse(self.session.world(), words)?),
             ["since" | "s", ref condition @ ..] => self.since(condition),
             ["show"] => Ok(show::cluster(self.session.world())),
-            ["show", what] => Ok(match node(self.session.world(), what) {
-                Ok(number) => show::node(self.session.world(), number),
-                Err(_) => show::key(self.session.world(), &Bytes::from(what)),
-            }),
+            ["show", what] => self.show(what),
             ["frames"] => Ok(show::frames(self.session.world(), None)),
             ["frames", name] => {
                 Ok(show::frames(self.session.world(), Some(node(self.session.world(), name)?)))
@@ -136,6 +133,17 @@ impl Debugger {
         }
     }
 
+    /// Describes a node or a key.
+    fn show(&self, what: &str) -> Answer {
+        let (world, key) = (self.session.world(), Bytes::from(what));
+        let is_name = what.strip_prefix('n').is_some_and(|number| number.parse::<u64>().is_ok());
+        match node(world, what) {
+            Ok(number) => Ok(show::node(world, number)),
+            Err(error) if is_name && world.history().iter().all(|one| one.key != key) => Err(error),
+            Err(_) => Ok(show::key(world, &key)),
+        }
+    }
+
     fn go_by(&mut self, count: i64) -> Answer {
         let event = self.session.events().saturating_add_signed(count);
         self.session.go_to(event);
@@ -171,12 +179,15 @@ impl Debugger {
     /// Runs forward until the condition becomes true.
     fn until(&mut self, mut condition: Condition) -> Answer {
         condition.begin(self.session.world());
+        let never = match condition.holds() {
+            true => "the condition was already met, and the run ends before it becomes true again",
+            false => "the run ends before the condition is met",
+        };
         loop {
             let is_wanted = condition.before(self.session.world());
             let goes_on = self.session.step();
             if !goes_on || condition.after(self.session.world(), is_wanted) {
                 self.session.go_to(self.session.events());
-                let never = "the run ends before the condition is met";
                 return if goes_on { Ok(self.place()) } else { Err(never.into()) };
             }
         }

@@ -88,6 +88,11 @@ impl Condition {
         self.was = self.is_met(world);
     }
 
+    /// Returns whether the condition was true when it was last checked.
+    pub fn holds(&self) -> bool {
+        self.was
+    }
+
     /// Returns a condition that is met by any event on `node`. Nodes are numbered from 0.
     pub fn on(node: usize) -> Condition {
         Condition { what: What::On(node), watched: None, was: false }

@@ -7,15 +7,18 @@ use std::vec::Vec;
 
 use super::condition::Condition;
 use super::session::Session;
+use super::show;
 use crate::base::bytes::Bytes;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
 use crate::sim::report::{stats, story};
 
-/// The maximum number of rows in a diagram.
+/// The maximum number of rows in a diagram, not counting faults.
 const ROWS_MAX: usize = 40;
 /// The maximum number of suspicions to show.
 const SUSPICIONS: usize = 3;
+/// The maximum number of concurrent operations to list.
+const CONCURRENT: usize = 5;
 
 /// Replays the run up to the current moment. `tell` is called after each event.
 fn repeat(session: &mut Session, key: Option<Bytes>, tell: &mut dyn FnMut(&Session)) -> Recorder {
@@ -36,15 +39,23 @@ fn repeat(session: &mut Session, key: Option<Bytes>, tell: &mut dyn FnMut(&Sessi
 
 fn draw(rows: Vec<Row>, width: usize) -> String {
     let rows: Vec<Row> = rows.into_iter().map(|row| Row { concerns_key: true, ..row }).collect();
-    Diagram::new(&rows, &BTreeMap::new(), ROWS_MAX).text(width)
+    // A long diagram keeps its beginning and its faults as well as its end.
+    let kept =
+        rows.iter().enumerate().filter(|(place, row)| *place < ROWS_MAX / 2 || row.kind == Kind::Fault);
+    let kept: BTreeMap<u64, char> = kept.map(|(_, row)| (row.event, ' ')).collect();
+    Diagram::new(&rows, &kept, ROWS_MAX / 2).text(width)
 }
 
 /// Traces the origin of a node's data for a key: which node or client sent it, where the sender got it, and so on.
 pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> String {
     let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
+    let addressed = format!(" to n{}: {}: ", node + 1, key.escape_ascii());
+    let frames = show::frames(session.world(), Some(node));
+    let coming: String = frames.split_inclusive('\n').filter(|frame| frame.contains(&addressed)).collect();
+    let coming = if coming.is_empty() { coming } else { format!("still in flight\n{coming}") };
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
     let Some(mut place) = rows.iter().rposition(is_change) else {
-        return format!("n{} has never had data for {}\n", node + 1, key.escape_ascii());
+        return format!("n{} has never had data for {}\n{coming}", node + 1, key.escape_ascii());
     };
     let mut path = std::vec![rows[place].clone()];
     // If the data changed some time after arriving, the row has no sender, and the search continues on the same node.
@@ -57,11 +68,11 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
         place = earlier;
     }
     path.reverse();
-    draw(path, width)
+    draw(path, width) + &coming
 }
 
-/// Explains why one node believes that another is down. Shows the last frame received from the other node and the first
-/// few suspicions received after that frame. Nodes are numbered from 0.
+/// Explains why one node believes that another is down. Shows the last frame received from the other node, the first
+/// few suspicions received after that frame, and the latest faults. Nodes are numbered from 0.
 pub fn down(
     session: &mut Session,
     (node, whom): (usize, usize),
@@ -85,10 +96,12 @@ pub fn down(
         let suspects = row.what.split_once("suspects ").map_or("", |(_, names)| names);
         arrives(row) && suspects.split(' ').any(|suspect| suspect == name)
     };
-    let mut shown: Vec<Row> =
-        rows[last..].iter().filter(|row| accuses(row)).take(SUSPICIONS).cloned().collect();
-    shown.insert(0, rows[last].clone());
-    format!("since event #{event}\n{}", draw(shown, width))
+    let suspicions = rows[last..].iter().filter(|row| accuses(row)).take(SUSPICIONS);
+    let faults = rows.iter().rev().filter(|row| row.kind == Kind::Fault).take(SUSPICIONS);
+    let mut shown: Vec<Row> = [&rows[last]].into_iter().chain(suspicions).chain(faults).cloned().collect();
+    shown.sort_by_key(|row| row.event);
+    let when = if condition.holds() { "since" } else { "no longer true; it last became true at" };
+    format!("{when} event #{event}\n{}", draw(shown, width))
 }
 
 /// Shows what happened to an operation's key while the client was waiting, even if the operation is still pending.
@@ -113,14 +126,14 @@ fn course(session: &mut Session, index: usize, width: usize) -> String {
     let (start, end) = (operation.start, stats::waited_until(world, operation));
     let mut text = format!("{}, after {}\n", story::numbered(world, index), end.since(start));
     // List the concurrent operations on the same key, because their frames also appear in the diagram.
-    for (place, other) in world.history().iter().enumerate() {
-        if place != index
-            && other.key == key
-            && other.start < end
-            && stats::waited_until(world, other) > start
-        {
-            text.push_str(&format!("  concurrent with op {}: {other}\n", place + 1));
-        }
+    let mut concurrent = world.history().iter().enumerate().filter(|&(place, other)| {
+        place != index && other.key == key && other.start < end && stats::waited_until(world, other) > start
+    });
+    for (place, other) in concurrent.by_ref().take(CONCURRENT) {
+        text.push_str(&format!("  concurrent with op {}: {other}\n", place + 1));
+    }
+    if let more @ 1.. = concurrent.count() {
+        text.push_str(&format!("  and with {more} more\n"));
     }
     let recorder = repeat(session, Some(key), &mut |_| {});
     let is_during = |row: &Row| row.concerns_key && (start..=end).contains(&row.at);

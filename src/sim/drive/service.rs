@@ -18,7 +18,8 @@ use crate::node::consistency::Options;
 use crate::ring::strong::StrongPrefixes;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::world::operation::Class;
+use crate::sim::report::story;
+use crate::sim::world::operation::{Class, Operation};
 use crate::sim::world::workload::plan::{Choice, ClientPlan, Coordinators, Mix, Pace};
 use crate::sim::world::workload::script::Script;
 
@@ -71,7 +72,14 @@ pub fn check(recovered: &Simulation) -> Check {
     let mut findings = Findings::default();
     for (node, is_write) in unserved {
         let what = if is_write { "write" } else { "read" };
-        let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery", node + 1);
+        let has_failed = |one: &&Operation| {
+            (one.node as usize, one.is_write(), one.is_strong) == (node + 1, is_write, false)
+                && one.end.is_some()
+        };
+        let last = simulation.world.history()[earlier..].iter().rfind(has_failed);
+        let last =
+            last.map(|one| format!(" (the last result: {})", story::result(&one.result))).unwrap_or_default();
+        let text = format!("no {what} through n{} succeeded within {WITHIN} of recovery{last}", node + 1);
         findings.add(|| Finding::new("unserved", text).on([NodeId(node as u64 + 1)]).at(began));
     }
     let tried = simulation.world.history()[earlier..].iter().filter(|operation| operation.is_strong);

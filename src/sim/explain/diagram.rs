@@ -104,7 +104,8 @@ impl<'a> Diagram<'a> {
 
 /// Describes a row, including any resulting data changes and the facts that the nodes reported.
 pub fn described(row: &Row) -> String {
-    let lost = if row.kind == Kind::Lost { " (lost)" } else { "" };
+    let late = if row.is_too_late { " (arrives after the failure)" } else { "" };
+    let lost = if row.kind == Kind::Lost { " (lost)" } else { late };
     let text = match (row.changes.is_empty(), row.what.is_empty()) {
         (true, _) => format!("{}{lost}", row.what),
         (false, true) => row.changes.join(", "),

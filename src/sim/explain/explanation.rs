@@ -10,6 +10,7 @@ use std::vec::Vec;
 use minijinja::context;
 use serde_json::{Value, json};
 
+use super::causes::Causes;
 use super::chances::{self, Chance};
 use super::diagram::Diagram;
 use super::needed::{ALIKE, LATE, LOSS, MISSED, Map, Nearest, Needed, OMITTED, SENDER};
@@ -32,7 +33,7 @@ use crate::sim::world::host::host_of;
 const EVENTS_MAX: u64 = 600_000;
 /// The maximum number of rows in the diagram, not counting earlier rows that are necessary for the failure.
 const ROWS_MAX: usize = 200;
-/// The maximum number of distinct frames listed for a cluster that does not recover.
+/// The maximum number of frames listed as in flight, or for a cluster that does not recover.
 const FRAMES_MAX: usize = 6;
 
 pub struct Explanation<'a> {
@@ -81,7 +82,8 @@ impl<'a> Explanation<'a> {
         rows.retain(|row| row.event < causes.noted());
         let is_stuck = ended.verdict == Verdict::Liveness;
         let last_frames = is_stuck.then(|| last_frames(&rows));
-        rows.retain(|row| end.is_none_or(|end| row.at <= end));
+        let later = rows.extract_if(.., |row| end.is_some_and(|end| row.at > end)).collect();
+        let in_flight = in_flight(later, rows.last().map_or(0, |row| row.event), &causes);
         if let Some(first) = rows.iter_mut().find(|row| row.event > last) {
             first.what.insert_str(0, "in a copy of the world, ");
         }
@@ -104,6 +106,7 @@ impl<'a> Explanation<'a> {
             rows.truncate(rows.iter().rposition(matters).map_or(rows.len(), |last| last + 1));
         }
         show_new_facts(&mut rows);
+        rows.extend(in_flight);
         if let Some(Nearest { event, rows, .. }) = &mut nearest {
             rows.retain(|row| row.event >= *event && row.concerns_key);
             rows.truncate(ROWS_MAX);
@@ -137,7 +140,8 @@ impl<'a> Explanation<'a> {
 
     /// Returns the debugger address of the last event in the diagram.
     fn last_address(&self) -> String {
-        let last = self.diagram().rows.last().map_or(1, |(_, row)| row.event);
+        let last =
+            self.diagram().rows.iter().rfind(|(_, row)| !row.is_too_late).map_or(1, |(_, row)| row.event);
         match self.copy.as_ref().filter(|(after, _)| *after < last) {
             Some((after, commands)) => format!("'{after}; {}; {last}'", commands.join("; ")),
             None => last.to_string(),
@@ -226,9 +230,11 @@ impl<'a> Explanation<'a> {
         };
         let row = self.rows.iter().find(|row| row.event == *event && row.kind != Kind::Lost);
         let what = row.map_or("", |row| &row.what);
+        let passes =
+            if ended.verdict == Verdict::Pass { "passes" } else { "breaks no promise, but is vacuous," };
         let mut text = match change {
-            Change::Omit => format!("The run passes without #{event} ({what})."),
-            Change::Delay(by) => format!("The run passes if #{event} ({what}) happens {by} later."),
+            Change::Omit => format!("The run {passes} without #{event} ({what})."),
+            Change::Delay(by) => format!("The run {passes} if #{event} ({what}) happens {by} later."),
         };
         let mut pairs = ended.world.history().iter().zip(self.ended.world.history());
         if let Some(index) = pairs.position(|(one, other)| story::told(one) != story::told(other)) {
@@ -283,8 +289,8 @@ fn causes(needed: &Needed) -> String {
     ];
     let used = meanings.into_iter().filter(|(mark, _)| needed.marks.values().any(|used| used == mark));
     let tried = match needed.tried {
-        1 => "One event was omitted.".into(),
-        tried => format!("{tried} events were omitted, one at a time."),
+        1 => "The run was repeated without one of its events.".into(),
+        tried => format!("The run was repeated {tried} times, each time without one event."),
     };
     let is_tested = |mark: &char| ![MISSED, LOSS].contains(mark);
     let none = (!needed.marks.values().any(is_tested)).then_some("No single omission prevents this failure.");
@@ -297,6 +303,14 @@ fn causes(needed: &Needed) -> String {
 /// was made, not when it was lost.
 fn end_of(finding: &Finding) -> Option<Instant> {
     finding.at.filter(|_| finding.check != "durable")
+}
+
+/// Returns the frames among the `later` rows that were sent by the time of event `last` and that carry the key's data.
+/// Such a frame often causes a stale read by arriving too late, although no rerun omits or delays it.
+fn in_flight(mut later: Vec<Row>, last: u64, causes: &Causes) -> Vec<Row> {
+    let was_sent = |row: &Row| causes.of(row.event).is_some_and(|sent| sent <= last);
+    later.retain(|row| row.kind == Kind::Frame && row.concerns_key && row.carries_data && was_sent(row));
+    later.into_iter().take(FRAMES_MAX).map(|row| Row { is_too_late: true, ..row }).collect()
 }
 
 /// Returns the nodes named by the failed checks, ignoring findings that only report a node's beliefs.

@@ -40,6 +40,7 @@ fn weight(diagram: &Diagram, row: &Row) -> Option<u8> {
     match row.kind {
         _ if matches!(diagram.mark(row), Some(MISSED | LOSS)) => Some(5),
         Kind::Fault => Some(4),
+        _ if row.is_too_late => Some(3),
         _ if is_marked && !row.changed.is_empty() => Some(3),
         Kind::Request | Kind::Response => Some(3),
         // A data change that no message caused usually indicates data loss.
@@ -56,6 +57,7 @@ fn sentence(diagram: &Diagram, row: &Row) -> String {
     let [from, to] = [row.from, row.to].map(|lane| lane.map(|lane| lane.to_string()).unwrap_or_default());
     let (what, changes) = (&row.what, row.changes.join(", and "));
     let event = match (row.kind, what.strip_prefix("asks ")) {
+        _ if row.is_too_late => return format!("A frame from {from} to {to} is still in flight ({what})."),
         (Kind::Request, _) => format!("{from} asks {to} to {what}"),
         (Kind::Response, _) => format!("{from} answers {to}: {what}"),
         (Kind::Frame, Some(wish)) => format!("{from} asks {to} {wish}"),

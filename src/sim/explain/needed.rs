@@ -153,16 +153,23 @@ impl Needed {
     }
 
     /// Finds the passing run that shares the longest prefix with the failing run. Omitting a request or a fault says
-    /// little about the cause, so such omissions are tried last.
+    /// little about the cause, so such omissions are tried last. If no run passes, settles for a vacuous one.
     pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));
         let mut changes: Vec<(u64, Change)> = self.frames.iter().map(omitted).chain(delayed).collect();
         changes.sort_by_key(|(event, _)| *event);
-        self.others.iter().map(omitted).chain(changes).rev().find_map(|(event, change)| {
+        let mut vacuous = None;
+        for (event, change) in self.others.iter().map(omitted).chain(changes).rev() {
             let (ended, recorder) = trial.record(key.cloned(), Some((event, change)));
-            (ended.verdict == Verdict::Pass).then_some(Nearest { event, change, ended, rows: recorder.rows })
-        })
+            let nearest = Nearest { event, change, ended, rows: recorder.rows };
+            match nearest.ended.verdict {
+                Verdict::Pass => return Some(nearest),
+                Verdict::Vacuous => vacuous = vacuous.or(Some(nearest)),
+                _ => {}
+            }
+        }
+        vacuous
     }
 }
 

@@ -82,6 +82,9 @@ pub struct Row {
     pub facts: Vec<&'static str>,
     /// Whether the event involves the key.
     pub concerns_key: bool,
+    /// Whether the frame was still in flight when the run failed.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub is_too_late: bool,
     /// The indices of the faults that start, strike or end during this event.
     #[serde(skip)]
     pub faults: Vec<usize>,
@@ -116,6 +119,7 @@ impl Row {
             changes,
             facts,
             concerns_key: true,
+            is_too_late: false,
             faults,
             is_routine,
             carries_data,

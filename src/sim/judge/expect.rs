@@ -29,11 +29,11 @@ use crate::sim::world::operation::{Class, Operation};
 pub const NOT_MEASURED: &str = "not-measured";
 
 /// Adds a finding for each percentile that exceeds its limit. If limits are set but nothing was measured (`found` is
-/// `None`), adds a single finding.
+/// `None`), adds a single finding. `worst` is the operation with the highest figure.
 fn hold(
     limits: &Limits,
     what: &str,
-    found: Option<Percentiles>,
+    (found, worst): (Option<Percentiles>, Option<&Operation>),
     show: fn(u64) -> String,
     findings: &mut Findings,
 ) {
@@ -48,7 +48,7 @@ fn hold(
     for ((name, found), limit) in found.named().into_iter().zip(limits) {
         if let Some(limit) = limit.filter(|limit| found > *limit) {
             let text = || format!("{what}: {name} is {}, above {}", show(found), show(limit));
-            findings.add(|| Finding::new("above-limit", text()));
+            findings.add(|| worst.into_iter().fold(Finding::new("above-limit", text()), Finding::by));
         }
     }
 }
@@ -64,14 +64,19 @@ pub fn promises(expect: &Expect, cluster: ClusterId, history: &[Operation]) -> V
     if !expect.latency.is_empty() {
         let mut findings = Findings::default();
         for (kind, limits) in &expect.latency {
-            let found = stats::latency(history.iter().filter(|operation| operation.kind == *kind));
+            let measured = history.iter().filter(|one| one.kind == *kind && one.class() == Class::Ok);
+            let slowest = measured.clone().max_by_key(|one| one.end.map(|end| end.since(one.due)));
+            let found = (stats::latency(measured), slowest);
             hold(limits, &format!("{} latency", kind.name()), found, nanos, &mut findings);
         }
         checks.push(findings.conclude("latency", "all within the limits".into()));
     }
     if expect.stale_versions != Limits::default() || expect.stale_time != Limits::default() {
-        let (missed, mut findings) = (staleness::of(cluster, history), Findings::default());
-        let of = |value: fn(&Missed) -> u64| Percentiles::of(missed.iter().map(value));
+        let (missed, mut findings) = (staleness::by_read(cluster, history), Findings::default());
+        let of = |value: fn(&Missed) -> u64| {
+            let stalest = missed.iter().max_by_key(|(_, missed)| value(missed)).map(|(read, _)| *read);
+            (Percentiles::of(missed.iter().map(|(_, missed)| value(missed))), stalest)
+        };
         let (versions, time) = (of(|missed| missed.versions), of(|missed| missed.since.0));
         let count = |count: u64| count.to_string();
         hold(&expect.stale_versions, "staleness in versions", versions, count, &mut findings);
@@ -201,7 +206,9 @@ fn throughput(least: Ppm, history: &[Operation]) -> Check {
     let found =
         format!("{succeeded} operations succeeded in the second starting at {from} (usually {usual})");
     if u128::from(succeeded) * 1_000_000 < u128::from(usual) * u128::from(least.0) {
-        findings.add(|| Finding::new("too-low", format!("{found}: less than {least}")));
+        findings.add(|| {
+            Finding::new("too-low", format!("{found}: less than {least}")).at(from + Duration::from_secs(1))
+        });
     }
     findings.conclude("throughput", found)
 }

@@ -66,14 +66,24 @@ impl Summary {
             "" => String::new(),
             _ => format!("\n{}", wrap::paragraph(title, body, width)),
         };
-        let context =
-            self.context.iter().map(|(at, told)| wrap::beside(&format!("  {at:>12}  "), told, width));
-        let parts = [
-            part("promised", &self.promised),
-            part("seen", &self.seen),
-            part("where", &self.place) + &context.collect::<String>(),
-            part("also failed", &self.also_failed.join(", ")),
-        ];
+        let parts = |context: &[(String, String)]| {
+            let context =
+                context.iter().map(|(at, told)| wrap::beside(&format!("  {at:>12}  "), told, width));
+            [
+                part("promised", &self.promised),
+                part("seen", &self.seen),
+                part("where", &self.place) + &context.collect::<String>(),
+                part("also failed", &self.also_failed.join(", ")),
+            ]
+        };
+        // The last operations reveal the failure, so the earliest lines make room for them: first other operations,
+        // then faults.
+        let mut context = self.context.clone();
+        while context.len() > 2 && parts(&context).concat().lines().count() > most {
+            let earlier = &context[..context.len() - 2];
+            context.remove(earlier.iter().position(|(_, told)| told.starts_with("op ")).unwrap_or(0));
+        }
+        let parts = parts(&context);
         let lengths = parts.iter().map(|part| part.lines().count());
         let fits = |each: &usize| lengths.clone().map(|length| length.min(*each)).sum::<usize>() <= most;
         let each = (2..=lengths.clone().sum()).rev().find(fits).unwrap_or(2);
@@ -144,10 +154,7 @@ pub fn next(commands: &[Suggestion], width: usize) -> String {
 fn promise(check: &str) -> String {
     let row = MANUAL.lines().find_map(|line| line.strip_prefix(&format!("| `{check}` | ")));
     let promise = row.map(|row| row.trim_end_matches(" |").replace('`', ""));
-    promise.unwrap_or_else(|| match check {
-        "stuck" => "After all faults have ended, the cluster recovers in time.".into(),
-        _ => "The run meets the expectations in the scenario's [expect] table.".to_string(),
-    })
+    promise.unwrap_or_else(|| "The run meets the expectations in the scenario's [expect] table.".into())
 }
 
 /// Lists the operations involved in a finding and the faults that were active during those operations.

@@ -35,6 +35,12 @@ impl Failure {
             .any(|name| *name == self.check)
     }
 
+    /// Returns whether the failure keeps its meaning in a plan. Clients that wait for a stalled cluster send fewer
+    /// requests, and a plan would list that gap as part of the workload.
+    pub fn can_be_listed(&self) -> bool {
+        self.check != "throughput"
+    }
+
     /// Returns whether a correct store avoids this failure no matter how many frames are lost or delayed. Even a
     /// correct store may violate a limit, or fail to recover if its repair frames are lost.
     pub fn survives_any_timing(&self) -> bool {

@@ -32,7 +32,7 @@ use crate::sim::judge::check::finding::{Finding, Findings};
 use crate::sim::judge::check::judgement::Judgement;
 use crate::sim::judge::check::keys::by_key;
 use crate::sim::scenario::guarantee::Guarantee;
-use crate::sim::world::operation::{Class, End, Operation};
+use crate::sim::world::operation::{End, Operation};
 
 /// The judge skips the causal consistency check if the product of the session and step counts exceeds this limit. The
 /// check stores one number per session for each write.
@@ -139,6 +139,36 @@ impl<'a> Order<'a> {
         self.steps.iter().filter(|step| matches!(step.what, What::Read(_))).count()
     }
 
+    /// Adds a finding unless the read in `step` has `seen` all `required` writes. `why` describes those writes.
+    fn require(
+        &self,
+        step: &Step,
+        seen: &Clock,
+        required: &Clock,
+        why: impl FnOnce() -> String,
+        findings: &mut Findings,
+    ) {
+        if seen.descends(required) {
+            return;
+        }
+        let read = step.operation;
+        let is_missed = |other: &&Step| {
+            other.key == step.key
+                && matches!(other.what, What::Write(Some(dot)) if required.covers(dot) && !seen.covers(dot))
+        };
+        findings.add(|| match self.steps.iter().find(is_missed).map(|other| other.operation) {
+            Some(write) => Finding::new("stale-read", format!("{read} missed a write {}: {write}", why()))
+                .by(read)
+                .by(write),
+            // A write with an unknown outcome is known only by its dot.
+            None => Finding::new(
+                "stale-read",
+                format!("{read} observed {seen}, but not all of {required} {}", why()),
+            )
+            .by(read),
+        });
+    }
+
     /// Checks *read your writes* or *monotonic reads*: a read must observe what its own session previously wrote or
     /// read.
     fn own(&self, guarantee: Guarantee, findings: &mut Findings) {
@@ -147,7 +177,7 @@ impl<'a> Order<'a> {
             let own = done.entry((step.session, step.key)).or_default();
             if let What::Read(seen) = &step.what {
                 let required = if guarantee == Guarantee::ReadYourWrites { &own.written } else { &own.read };
-                findings.unless_known(step.operation, seen, required, || "from its own session".into());
+                self.require(step, seen, required, || "from its own session".into(), findings);
             }
             own.take(step);
         }
@@ -177,7 +207,7 @@ impl<'a> Order<'a> {
                 let known = of_session[..begun].iter().rfind(|(dot, ..)| seen.covers(*dot));
                 if let Some((dot, write, before)) = known {
                     let told = || format!("that came before {dot}, {write}");
-                    findings.unless_known(step.operation, seen, before, told);
+                    self.require(step, seen, before, told, findings);
                 }
             }
         }
@@ -244,7 +274,7 @@ impl<'a> Past<'a> {
         if let What::Read(seen) = &step.what {
             self.learn(step, seen);
             let required = self.required(step);
-            findings.unless_known(step.operation, seen, &required, || "in its causal past".into());
+            self.order.require(step, seen, &required, || "in its causal past".into(), findings);
         }
         let of_session = self.done[step.key].entry(step.session).or_default();
         let mut done = of_session.last().cloned().unwrap_or_default();
@@ -292,24 +322,6 @@ impl<'a> Past<'a> {
             }
         }
         required
-    }
-}
-
-impl Findings {
-    fn unless_known(
-        &mut self,
-        read: &Operation,
-        seen: &Clock,
-        required: &Clock,
-        why: impl FnOnce() -> String,
-    ) {
-        debug_assert!(read.class() == Class::Ok, "only a successful read can observe writes");
-        if !seen.descends(required) {
-            self.add(|| {
-                let text = format!("{read} observed {seen}, but not all of {required} {}", why());
-                Finding::new("stale-read", text).by(read)
-            });
-        }
     }
 }
 

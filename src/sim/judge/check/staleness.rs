@@ -25,6 +25,11 @@ pub struct Missed {
 
 /// Returns what each read missed, grouped by key. Reads without a context are omitted.
 pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
+    by_read(cluster, history).into_iter().map(|(_, missed)| missed).collect()
+}
+
+/// Like [`of`], but also returns the reads.
+pub fn by_read(cluster: ClusterId, history: &[Operation]) -> Vec<(&Operation, Missed)> {
     let mut missed = Vec::new();
     for operations in by_key(history).into_values() {
         of_key(&Answers::of(cluster, &operations), &mut missed);
@@ -32,7 +37,7 @@ pub fn of(cluster: ClusterId, history: &[Operation]) -> Vec<Missed> {
     missed
 }
 
-fn of_key(answers: &Answers, missed: &mut Vec<Missed>) {
+fn of_key<'a>(answers: &Answers<'a>, missed: &mut Vec<(&'a Operation, Missed)>) {
     // Nearly every read's context covers each actor's writes up to the highest acknowledged counter. Only the remaining
     // reads need a dot-by-dot comparison.
     let (mut highest, mut count) = (BTreeMap::<Actor, u64>::new(), 0);
@@ -43,14 +48,20 @@ fn of_key(answers: &Answers, missed: &mut Vec<Missed>) {
             count += 1;
         }
         if highest.iter().all(|(&actor, &counter)| counter <= seen.contiguous(actor)) {
-            missed.push(Missed::default());
+            missed.push((read, Missed::default()));
             continue;
         }
         let mut unknown = answers.writes[..count].iter().filter(|(_, dot, _)| !seen.covers(*dot));
-        missed.push(match unknown.next() {
-            Some((end, ..)) => Missed { versions: 1 + unknown.count() as u64, since: read.start.since(*end) },
-            None => Missed::default(),
-        });
+        let first = unknown.next();
+        missed.push((
+            read,
+            match first {
+                Some((end, ..)) => {
+                    Missed { versions: 1 + unknown.count() as u64, since: read.start.since(*end) }
+                }
+                None => Missed::default(),
+            },
+        ));
     }
 }
 

@@ -135,7 +135,7 @@ fn a_finding_names_the_read_and_what_it_missed() {
     let end = |operation: Operation| Operation { end: Some(Instant(9)), ..operation };
     let history = [put(1, "a", 1), put(1, "a", 2), get(2, "a", &[2])].map(end);
     let judged = judge(MonotonicWrites, CLUSTER, &history);
-    let expected =
-        format!("get a by c2 through n1 at 0ns observed {{+{}}}, but not all of {{{}}}", dot(2), dot(1));
+    let expected = format!("get a by c2 through n1 at 0ns missed a write that came before {}", dot(2));
+    assert_eq!(judged.check.findings[0].operations.len(), 2);
     assert!(judged.check.detail.starts_with(&expected), "{}", judged.check.detail);
 }
