@@ -137,7 +137,10 @@ impl Mechanisms {
                     self.act_alone(op, read, ctx);
                 }
             }
-            Timer::Scrub => self.replica.store.engine.scrub(),
+            Timer::Scrub => {
+                self.replica.store.engine.scrub();
+                ctx.out.facts.extend(self.replica.store.engine.reclaim().then_some(Fact::ReclamationStarted));
+            }
             Timer::Jobs => self.replica.store.engine.pause_jobs(false),
             Timer::Reserve => self.replica.restore_reserve(ctx),
             Timer::Count => {

@@ -4,6 +4,7 @@ mod background;
 mod damage;
 pub(super) mod ingest;
 mod journal;
+mod reclaim;
 pub(super) mod scan;
 
 use alloc::collections::{BTreeSet, VecDeque};
@@ -23,6 +24,7 @@ use crate::storage::levels::{Levels, ManifestEdit};
 use crate::storage::limits::{KEY_MAX, VALUE_MAX};
 use crate::storage::manifest::Manifest;
 use crate::storage::memtable::Memtable;
+use crate::storage::reclaim::Reclaim;
 use crate::storage::recovery::{self, Opened, Recovery};
 use crate::storage::reserve::{self, Reserve};
 use crate::storage::statistics::Statistics;
@@ -163,6 +165,7 @@ pub struct Engine {
     flushed: Position,
     jobs_paused: bool,
     reserve: Reserve,
+    reclaim: Reclaim,
     next_file: u64,
     next_ticket: u64,
     next_job: u64,
@@ -180,6 +183,7 @@ impl Engine {
             status: EngineStatus::Open,
             active: Arc::new(Memtable::new(config.memtable_bytes)),
             frozen: None,
+            reclaim: Reclaim::new(&levels),
             levels,
             cache: Cache::new(config.cache_bytes),
             log_floor: wal.active().number,
@@ -351,6 +355,9 @@ impl Engine {
         }
         let position = self.wal.append((key, value), self.config.frame_bytes);
         Arc::make_mut(&mut self.active).insert(key, value);
+        if value.is_none() {
+            self.note_delete();
+        }
         Ok(position)
     }
 

@@ -39,6 +39,7 @@ mod limits;
 mod manifest;
 mod memtable;
 mod preload;
+mod reclaim;
 mod record;
 mod recovery;
 mod reserve;

@@ -85,7 +85,7 @@ fn two_coordinators_handling_the_same_request_produce_one_write() {
     table.partition(&[replicas[0]]);
     table.request(replicas[0], at(count(1, 5), Level::One));
     table.request(replicas[0], at(named(put("key", "value"), 1), Level::One));
-    dot(table.request(replicas[1], count(1, 5)));
+    dot(table.request(replicas[1], at(count(1, 5), Level::One)));
     let (values, _) = {
         dot(table.request(replicas[1], named(put_with("key", "value", Some(Bytes::default())), 1)));
         table.heal();
@@ -98,7 +98,7 @@ fn two_coordinators_handling_the_same_request_produce_one_write() {
     }
     // Even after each replica has coordinated another increment, the retried request counts only once.
     for (number, node) in (2..).zip(&replicas) {
-        dot(table.request(*node, count(number, 1)));
+        dot(table.request(*node, at(count(number, 1), Level::One)));
     }
     assert_eq!(counter(&mut table, replicas[0]), 8);
 }

@@ -57,6 +57,26 @@ fn a_sweep_removes_every_trace_of_a_deleted_key() {
 }
 
 #[test]
+fn a_quiet_node_frees_the_space_of_deleted_values() {
+    let mut table = Table::with(3, |config| {
+        (config.storage.memtable_bytes, config.scrub_every) = (200_000, Duration::from_secs(1));
+    });
+    let keys = table.fill(60, &"x".repeat(10_000));
+    let stored = |table: &mut Table| -> u64 {
+        let disk = table.disks.get_mut(&1).expect("the node has a disk");
+        let files = disk.list().expect("the disk is readable").into_iter();
+        let files = files.filter(|file| matches!(file.kind, FileKind::Table | FileKind::Wal));
+        files.map(|file| disk.len(file).expect("the file exists")).sum()
+    };
+    table.advance(Duration::from_secs(2));
+    assert!(stored(&mut table) > 500_000 && table.count(Fact::ReclamationStarted) == 0);
+    keys[1..].iter().for_each(|key| delete(&mut table, 1, key));
+    table.advance(Duration::from_secs(2));
+    assert!(stored(&mut table) < 100_000, "{}", stored(&mut table));
+    assert_eq!(table.get(1, &keys[0]).0[0].len(), 10_000);
+}
+
+#[test]
 fn a_counter_that_rests_between_sweeps_keeps_one_part_per_replica() {
     let mut table = table();
     for turn in 0..9 {

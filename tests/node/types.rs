@@ -69,13 +69,32 @@ fn heal(table: &mut Table) {
 fn increments_on_both_sides_of_a_partition_add_up_without_siblings() {
     let (mut table, replicas) = split("hits");
     assert_eq!(result(table.request(replicas[0], count("hits", 5))), 5);
-    assert_eq!(result(table.request(replicas[1], count("hits", -2))), 3);
+    assert_eq!(result(table.request(replicas[1], at(count("hits", -2), Level::One))), 3);
     assert_eq!(result(table.request(replicas[2], at(count("hits", 100), Level::One))), 100);
     heal(&mut table);
     for node in replicas {
         assert_eq!(leaf(&mut table, node, "hits"), Some(Leaf::Counter(103)), "at n{node}");
         assert_eq!(table.peek(node, "hits").parts().len(), 3, "expected one part per coordinator");
     }
+}
+
+#[test]
+fn concurrent_increments_through_all_nodes_return_consecutive_numbers() {
+    let mut table = Table::new(5);
+    let tags: Vec<u64> = (1..=5).map(|node| table.ask(node, count("hits", 1))).collect();
+    table.deliver();
+    let mut numbers: Vec<i64> = tags.iter().map(|tag| result(table.replies.remove(tag))).collect();
+    numbers.sort_unstable();
+    assert_eq!(numbers, [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn an_expiry_time_finds_a_counter_that_has_not_reached_its_replica_yet() {
+    let (mut table, replicas) = split("hits");
+    assert_eq!(result(table.request(replicas[0], count("hits", 1))), 1);
+    table.heal();
+    let until = Some(kvsim::base::time::WallTime(u64::MAX));
+    assert_eq!(result(table.request(replicas[2], edit("hits", None, Update::Expire(until)))), 1);
 }
 
 #[test]

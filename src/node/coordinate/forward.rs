@@ -1,5 +1,6 @@
 //! Forwards writes to their keys' replicas. A node that is itself a replica forwards a write only if a local disk
-//! problem prevents it from coordinating the write.
+//! problem prevents it from coordinating the write, or if the write is an increment or a change to a register. These go
+//! to the key's first responsive replica.
 //!
 //! Each write is forwarded to only one replica. If no reply arrives, the node resends the write to that same replica.
 //! If the write were also sent to a second replica, the first might still coordinate its own copy later, resurrecting a

@@ -20,7 +20,7 @@ use crate::base::invariant::Broken;
 use crate::base::limits::{EDITS_MAX, KEY_MAX, PerReplica, siblings_bytes_max};
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
-use crate::causal::types::edit::edits_are_valid;
+use crate::causal::types::edit::{Edit, Update, edits_are_valid};
 use crate::node::arrivals::Arrival;
 use crate::node::consistency::{Consistency, Options, TIMEOUT_MAX, Word};
 use crate::node::context::Context;
@@ -99,6 +99,11 @@ impl Coordinator {
         if !request.command.is_write() {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
         }
+        if is_for_home(&request, hops, route, &consistency, replica, ctx)
+            && let Some(home) = home(route, &request, ctx)
+        {
+            return self.forwards.begin(asker, hops, route, request, consistency, Some(home), ctx);
+        }
         if placement.owns(ctx.me(), slot) {
             let begun = match replica.is_backlogged(ctx.me(), ctx) {
                 true => Err(Rejection::Overloaded),
@@ -138,12 +143,7 @@ impl Coordinator {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
-        if request.command.is_write() {
-            replicas.sort_by_key(|&node| ctx.responses.is_swamped(node, ctx.now.mono));
-        }
-        let home = first_without_doubt(&replicas, &request.key, ctx);
-        let home = home.filter(|&home| home != ctx.me() && hops == 0 && request.command.is_write());
+        let home = home(route, &request, ctx).filter(|_| hops == 0 && request.command.is_write());
         let strict = Options::of(Word::Quorum);
         let consistency =
             Options { timeout: Some(consistency.timeout), ..strict }.resolve(&Consistency::default());
@@ -311,6 +311,49 @@ impl Coordinator {
         self.reads.invariants()?;
         self.registers.invariants()?;
         self.writes.invariants()
+    }
+}
+
+/// Returns the key's *home*, unless it is this node. The home is the first replica that responds, so all nodes usually
+/// choose the same one.
+fn home(route: &Route, request: &Request, ctx: &mut Context) -> Option<NodeId> {
+    let mut replicas: PerReplica<NodeId> = route.placement.replicas(route.slot).iter().copied().collect();
+    if request.command.is_write() {
+        // A node that is fetching data can propose a change to a register, but may be unable to coordinate an edit.
+        let is_ordinary = !route.placement.is_strong(&request.key);
+        let is_fetching = |node| is_ordinary && ctx.view.standing(node).transfer.is_some();
+        replicas.sort_by_key(|&node| (is_fetching(node), ctx.responses.is_swamped(node, ctx.now.mono)));
+    }
+    first_without_doubt(&replicas, &request.key, ctx).filter(|&home| home != ctx.me())
+}
+
+/// Returns whether the key's home should coordinate a write to an ordinary key. If two replicas coordinate concurrent
+/// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
+/// time. That expiry time may in turn reach a replica before the counter does. A client that waits for less than a
+/// majority, or that names zones, prefers to save the hop.
+fn is_for_home(
+    request: &Request,
+    hops: u8,
+    route: &Route,
+    consistency: &Consistency,
+    replica: &mut Replica,
+    ctx: &mut Context,
+) -> bool {
+    let Command::Edit { edits } = &request.command else { return false };
+    let (n, now) = (route.placement.layout().n, ctx.now.wall);
+    if !consistency.w.needed(n).is_ok_and(|needed| needed > n / 2) {
+        return false;
+    }
+    match edits[..] {
+        [Edit { update: Update::Expire(_), .. }] => {
+            hops < HOPS_MAX
+                && route.placement.owns(ctx.me(), route.slot)
+                && matches!(
+                    replica.store.look_at(&request.key, ctx.disk, |held| held.is_live(now)),
+                    Ok(false)
+                )
+        }
+        _ => hops == 0 && edits.iter().any(Edit::counts),
     }
 }
 

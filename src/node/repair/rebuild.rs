@@ -181,9 +181,13 @@ impl Rebuild {
         self.ask(replica, ctx);
     }
 
-    /// See [`Transfer::is_copying`].
+    /// Returns whether a copy is delivering data, or is about to fill a lost disk. A transfer of gained slots may start
+    /// over in every round while a source is down, so it counts only once it has found data.
     pub fn is_copying(&self) -> bool {
-        self.task.as_ref().is_some_and(|job| job.transfer.is_copying())
+        self.task.as_ref().is_some_and(|job| match job.why {
+            Why::DiskLost => job.transfer.may_copy(),
+            Why::SlotsGained => job.transfer.is_copying(),
+        })
     }
 
     /// Returns the transfer's progress, or `None` if no data is missing.

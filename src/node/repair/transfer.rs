@@ -169,6 +169,11 @@ impl Transfer {
         self.copy.is_some() && self.bytes > 0
     }
 
+    /// Returns whether the copy pass is in progress, whether or not it has found data yet.
+    pub fn may_copy(&self) -> bool {
+        self.copy.is_some()
+    }
+
     /// Returns whether the keys of the latest page should be ingested.
     pub fn ingests(&self, ctx: &Context) -> bool {
         self.copy.is_some() && self.bytes > ctx.config.limits.ingested_bytes / INGESTS_FROM

@@ -360,6 +360,9 @@ impl Store {
             true => Ok(store.engine.put(key, None, disk)?),
             false => store.write(key, after, disk).map(|(_, position)| position),
         })?;
+        if before.is_some() && after.is_deleted() && !after.is_empty() {
+            self.engine.note_delete();
+        }
         self.update_tree(slot, key, before, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
         self.syncing.push_back((position, key.clone()));

@@ -9,7 +9,8 @@
 //! least overlap, because overlapping data has to be rewritten. A table with no overlap is moved without being
 //! rewritten. Deletes can also trigger a compaction: a table with many deletes slows down scans, and the data shadowed
 //! by old deletes still occupies disk space. Tables with many deletes or with old ones therefore move down until the
-//! deletes can be dropped (Sarkar et al., "Lethe", SIGMOD 2020).
+//! deletes can be dropped (Sarkar et al., "Lethe", SIGMOD 2020). A [reclamation](crate::storage::reclaim) moves
+//! all older tables down.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -22,6 +23,9 @@ use crate::storage::table::TableMeta;
 
 /// A table counts as delete-heavy if at least one in this many entries is a delete.
 const DENSE: u64 = 10;
+/// A new table may overlap this many full tables of the next level. Otherwise, a small table of deletes could span all
+/// keys, and its compaction would need as much free space as the whole level.
+const OVERLAP_MAX: u64 = 16;
 
 /// A compaction: the tables to merge and their target level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -102,7 +106,7 @@ pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option
     let shape = shape(levels, config);
     let due = scores(levels, config, &shape);
     let of_size = due.into_iter().find_map(|(_, level)| match level {
-        0 => from_level0(levels, config, shape.base, damaged)
+        0 => from_level0(levels, config.level0_tables, shape.base, damaged)
             .or_else(|| within_level0(levels.level(0), config, damaged)),
         level => least_overlap(levels, level, damaged, |_| true),
     });
@@ -115,16 +119,43 @@ pub fn pick(levels: &Levels, config: &Config, damaged: &BTreeSet<u64>) -> Option
     })
 }
 
+/// Returns the next compaction that moves a table towards the last level, among the tables with no write after `until`.
+pub fn sink(levels: &Levels, config: &Config, until: u64, damaged: &BTreeSet<u64>) -> Option<Choice> {
+    let is_old = |table: &TableMeta| table.newest <= until;
+    let level0 = from_level0(levels, 1, shape(levels, config).base, damaged);
+    level0
+        .filter(|choice| choice.upper.iter().any(|table| is_old(table)))
+        .or_else(|| (1..LAST_LEVEL).find_map(|level| least_overlap(levels, level, damaged, is_old)))
+}
+
+/// Returns the keys before which a compaction must start a new table (see [`OVERLAP_MAX`]).
+pub fn cuts(levels: &Levels, config: &Config, choice: &Choice) -> Vec<Bytes> {
+    let first = choice.tables().map(|table| &table.first).min();
+    let last = choice.tables().map(|table| &table.last).max();
+    let Some((first, last)) = first.zip(last).filter(|_| choice.from < choice.into) else {
+        return Vec::new();
+    };
+    let (mut cuts, mut bytes) = (Vec::new(), 0);
+    for table in levels.overlapping(choice.into + 1, first, last) {
+        if bytes >= config.table_bytes.saturating_mul(OVERLAP_MAX) {
+            cuts.push(table.first.clone());
+            bytes = 0;
+        }
+        bytes += table.size();
+    }
+    cuts
+}
+
 /// Returns the compaction that rewrites one table within its level, or `None` if the table is gone or damaged.
 pub fn in_place(levels: &Levels, number: u64, damaged: &BTreeSet<u64>) -> Option<Choice> {
     let (level, table) = levels.find(number).filter(|_| !damaged.contains(&number))?;
     Some(Choice { upper: alloc::vec![table], lower: Vec::new(), from: level, into: level, is_last: false })
 }
 
-fn from_level0(levels: &Levels, config: &Config, base: u8, damaged: &BTreeSet<u64>) -> Option<Choice> {
+fn from_level0(levels: &Levels, least: u32, base: u8, damaged: &BTreeSet<u64>) -> Option<Choice> {
     let level0 = levels.level(0);
     let sound = level0.iter().rposition(|table| damaged.contains(&table.number)).map_or(0, |at| at + 1);
-    let upper = level0.get(sound..).filter(|tables| tables.len() >= config.level0_tables as usize)?;
+    let upper = level0.get(sound..).filter(|tables| tables.len() >= least as usize)?;
     choose(levels, upper.to_vec(), 0, base, damaged)
 }
 
@@ -180,6 +211,9 @@ fn choose(
     if lower.iter().any(|table| damaged.contains(&table.number)) {
         return None;
     }
+    // The merge drops the deletes of `lower` as well, whose keys may lie beyond those of `upper`.
+    let first = lower.first().map_or(first, |table| first.min(&table.first));
+    let last = lower.last().map_or(last, |table| last.max(&table.last));
     let is_last = (into + 1..=LAST_LEVEL).all(|level| levels.overlapping(level, first, last).is_empty());
     Some(Choice { upper, lower, from, into, is_last })
 }
@@ -313,6 +347,42 @@ mod tests {
         assert_eq!(picked(TableMeta { entries: 11, ..deleting(1, 100) }, 99 + old), None);
         assert_eq!(picked(TableMeta { entries: 11, ..deleting(1, 100) }, 100 + old), sinks);
         assert_eq!(picked(TableMeta { entries: 11, ..deleting(0, 100) }, 100 + old), None);
+    }
+
+    #[test]
+    fn deletes_are_kept_while_any_merged_table_may_shadow_an_older_value() {
+        let is_last = |first, last| {
+            let levels =
+                levels(&[(4, table(3, "m", "n")), (5, table(2, "c", "w")), (6, table(1, first, last))]);
+            choose(&levels, levels.level(4).to_vec(), 4, 5, &BTreeSet::new())
+                .expect("nothing is damaged")
+                .is_last
+        };
+        assert_eq!([is_last("a", "b"), is_last("a", "c"), is_last("w", "z")], [true, false, false]);
+    }
+
+    #[test]
+    fn a_reclamation_moves_only_old_tables() {
+        let sunk = |levels: &Levels, until| numbers(sink(levels, &config(9), until, &BTreeSet::new()));
+        assert_eq!(sunk(&example(), 4), None);
+        assert_eq!(sunk(&example(), 5), Some((0, alloc::vec![7, 6, 5], 6, alloc::vec![2, 3])));
+        let deeper = levels(&[(5, table(3, "a", "c")), (6, table(1, "b", "d"))]);
+        assert_eq!(
+            (sunk(&deeper, 2), sunk(&deeper, 3)),
+            (None, Some((5, alloc::vec![3], 6, alloc::vec![1])))
+        );
+    }
+
+    #[test]
+    fn a_new_table_overlaps_only_a_part_of_the_next_level() {
+        let last = (10..50).map(|n| (6, table(n, &alloc::format!("x{n}"), &alloc::format!("x{n}"))));
+        let levels = levels(&last.chain([(0, table(99, "a", "z"))]).collect::<Vec<_>>());
+        let config = Config { table_bytes: 1050, memtable_bytes: 9_000, ..config(1) };
+        let choice = pick(&levels, &config, &BTreeSet::new()).expect("level 0 is full");
+        assert_eq!(
+            (choice.into, cuts(&levels, &config, &choice)),
+            (5, ["x26", "x42"].map(Bytes::from).into())
+        );
     }
 
     #[test]

@@ -30,6 +30,7 @@ impl Engine {
         if self.wal.is_idle() {
             self.write_page();
             self.freeze(self.config.memtable_bytes, disk)?;
+            self.start_reclaiming(disk)?;
         }
         if self.wal.is_group_due() {
             self.write_group(disk)?;
@@ -209,9 +210,11 @@ impl Engine {
         if self.compaction.is_none() {
             let choice = self.pick()?;
             let bytes: u64 = choice.tables().fold(0, |sum, table| sum.saturating_add(table.size()));
-            let count = if choice.is_move() { 0 } else { self.outputs(bytes) };
-            let numbers = self.take_files(count);
-            let job = Some(Job::compact(&self.config, &choice, numbers.clone()));
+            let cuts = pick::cuts(&self.levels, &self.config, &choice);
+            let is_move = choice.is_move() && cuts.is_empty();
+            let numbers = self.take_files(if is_move { 0 } else { self.outputs(bytes) + cuts.len() as u64 });
+            let job = Some(Job::compact(&self.config, &choice, cuts, numbers.clone()));
+            self.reclaim.note_compaction(&choice);
             let inputs = choice.tables().map(|table| table.number).collect();
             self.compaction = Some(Compaction {
                 work: Work::Waiting,
@@ -245,7 +248,8 @@ impl Engine {
         }
         let damaged = self.damaged.iter().map(|(number, _)| *number).collect();
         let choice = pick::pick(&self.levels, &self.config, &damaged)
-            .or_else(|| pick::in_place(&self.levels, self.unfiltered?, &damaged));
+            .or_else(|| pick::in_place(&self.levels, self.unfiltered?, &damaged))
+            .or_else(|| pick::sink(&self.levels, &self.config, self.sinks_until()?, &damaged));
         self.settled = choice.is_none();
         choice
     }
@@ -367,6 +371,7 @@ impl Engine {
             return Err(self.poison(operation, why));
         }
         self.reserve.ran_out(disk);
+        self.reclaim.give_up();
         Ok(JobFate::Full)
     }
 

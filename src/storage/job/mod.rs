@@ -9,7 +9,9 @@ pub mod write;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
+use crate::base::bytes::Bytes;
 use crate::disk::{Disk, DiskError};
 use crate::storage::compaction::pick::Choice;
 use crate::storage::config::Config;
@@ -38,8 +40,13 @@ impl Job {
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
     /// merge, the job simply moves the tables to another level.
-    pub(super) fn compact(config: &Config, choice: &Choice, numbers: core::ops::Range<u64>) -> Job {
-        Job(Task::Write(Box::new(WriteJob::compact(config, choice, numbers))))
+    pub(super) fn compact(
+        config: &Config,
+        choice: &Choice,
+        cuts: Vec<Bytes>,
+        numbers: core::ops::Range<u64>,
+    ) -> Job {
+        Job(Task::Write(Box::new(WriteJob::compact(config, choice, cuts, numbers))))
     }
 
     /// Returns a job that rewrites a damaged table into new tables with the given file numbers.

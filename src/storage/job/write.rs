@@ -111,14 +111,17 @@ impl WriteJob {
 
     /// Returns a job that merges the chosen tables into new tables with the given file numbers. If there is nothing to
     /// merge, the job moves the tables unchanged, which requires only a manifest edit.
-    pub fn compact(config: &Config, choice: &Choice, numbers: Range<u64>) -> WriteJob {
+    /// A new table starts before each key in `cuts`, which must be sorted.
+    pub fn compact(config: &Config, choice: &Choice, cuts: Vec<Bytes>, numbers: Range<u64>) -> WriteJob {
         let newest = choice.tables().map(|table| table.newest).max().unwrap_or(0);
         let upper = choice.upper.iter().map(|table| Run::new(alloc::vec![table.clone()]));
         let runs = upper.chain([Run::new(choice.lower.clone())]);
-        let moved = choice.is_move().then(|| choice.upper.iter().map(|table| (**table).clone()).collect());
+        let moved = (choice.is_move() && cuts.is_empty())
+            .then(|| choice.upper.iter().map(|table| (**table).clone()).collect());
         let done = moved.map(|added| Phase::Done(Ok(JobOutput { added, ..JobOutput::default() })));
         let job = WriteJob::new(config, runs.map(MergeSource::tables).collect(), newest, numbers);
-        WriteJob { phase: done.unwrap_or(Phase::Begin), keep_deletes: !choice.is_last, ..job }
+        let cuts = cuts.into_iter().rev().map(|before| Cut { before, least: 0 }).collect();
+        WriteJob { phase: done.unwrap_or(Phase::Begin), keep_deletes: !choice.is_last, cuts, ..job }
             .for_level0(choice.into == 0)
     }
 

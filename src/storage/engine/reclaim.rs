@@ -1,0 +1,47 @@
+//! Schedules and starts [reclamations](crate::storage::reclaim).
+
+use super::Engine;
+use crate::disk::Disk;
+use crate::storage::error::Poisoned;
+
+/// A reclamation is worthwhile if at least one in this many entries is a recent delete, and if the store has at least
+/// this fraction of a memtable's size.
+const ONE_IN: u64 = 8;
+
+impl Engine {
+    /// Counts a write that makes a value obsolete. The engine counts its own deletes; the caller reports the tombstones
+    /// that it stores as values.
+    pub fn note_delete(&mut self) {
+        self.reclaim.deletes = self.reclaim.deletes.saturating_add(1);
+    }
+
+    /// Schedules a reclamation if it is worthwhile, and returns whether it is. The interval between calls limits how
+    /// often the store is rewritten.
+    pub fn reclaim(&mut self) -> bool {
+        let unflushed = self.appended().0.saturating_sub(self.flushed.0);
+        let entries = self.levels.tables().fold(unflushed, |sum, table| sum.saturating_add(table.entries));
+        let is_due =
+            self.reclaim.deletes > entries / ONE_IN && self.size() >= self.config.memtable_bytes / ONE_IN;
+        if is_due {
+            (self.reclaim.is_wanted, self.reclaim.deletes) = (true, 0);
+        }
+        is_due
+    }
+
+    /// Starts the scheduled reclamation, if the memtable can be frozen. The log must be idle.
+    pub(super) fn start_reclaiming(&mut self, disk: &mut dyn Disk) -> Result<(), Poisoned> {
+        if self.reclaim.is_wanted {
+            self.freeze(0, disk)?;
+            if self.active.is_empty() {
+                (self.reclaim.is_wanted, self.reclaim.until) = (false, Some(self.appended().0));
+                self.settled = false;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the last write that must move to the last level, provided that it has been flushed.
+    pub(super) fn sinks_until(&self) -> Option<u64> {
+        self.reclaim.until.filter(|&until| self.frozen.as_ref().is_none_or(|frozen| frozen.last.0 > until))
+    }
+}

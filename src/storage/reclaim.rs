@@ -1,0 +1,39 @@
+//! Reclamation: returns the space of deleted values to the file system.
+//!
+//! Flushes and compactions are triggered by the amount of new data, but a delete is much smaller than the value that it
+//! shadows. A store that has been emptied would therefore keep its size until new writes arrive. A reclamation flushes
+//! the memtable and then moves every older table to the last level.
+
+use crate::storage::compaction::pick::Choice;
+use crate::storage::levels::Levels;
+
+#[derive(Clone, Debug, Hash)]
+pub struct Reclaim {
+    /// The number of deletes since level 0 was last compacted. A busy store compacts level 0 so often that it rarely
+    /// needs a reclamation.
+    pub deletes: u64,
+    /// Whether a reclamation is waiting to freeze the memtable.
+    pub is_wanted: bool,
+    /// The last write that the latest reclamation covers.
+    pub until: Option<u64>,
+}
+
+impl Reclaim {
+    pub fn new(levels: &Levels) -> Reclaim {
+        let deletes = levels.level(0).iter().fold(0, |sum: u64, table| sum.saturating_add(table.deletes));
+        Reclaim { deletes, is_wanted: false, until: None }
+    }
+
+    pub fn note_compaction(&mut self, choice: &Choice) {
+        // The deletes that arrive during a reclamation count towards the next one.
+        let is_own = choice.upper.iter().any(|table| Some(table.newest) <= self.until);
+        if choice.from == 0 && !is_own {
+            self.deletes = 0;
+        }
+    }
+
+    /// Ends the reclamation because the disk is full. Each further attempt would make the engine reject writes.
+    pub fn give_up(&mut self) {
+        self.until = None;
+    }
+}
