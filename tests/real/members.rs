@@ -110,10 +110,13 @@ fn acknowledged_writes_survive_membership_changes_and_disk_loss() {
     nodes[1..].iter_mut().for_each(Node::start);
     await_settled(&nodes[0], 4);
 
+    let layout = nodes[0].info("layout");
     nodes[2].kill();
     fs::remove_dir_all(nodes[2].data()).expect("it exists");
     nodes[2].start();
-    await_settled(&nodes[2], 4);
+    // The old layout looks settled until the members miss the killed node, and a removal would race the takeover.
+    eventually("the takeover", || (nodes[2].info("layout") > layout).then_some(()));
+    nodes[2..].iter().for_each(|node| await_settled(node, 4));
 
     let leaving = nodes[1].peer.to_string();
     let plan = nodes[3].connect().call(&["KV.CLUSTER", "REMOVE", &leaving]);
