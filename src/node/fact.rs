@@ -313,7 +313,7 @@ facts! {
     ReserveReleased = "reserve_released",
     /// The disk was no longer full, so the node resumed accepting writes.
     ReserveRestored = "reserve_restored",
-    /// So many keys had been deleted that the node began to compact all its data.
+    /// A node started to compact all its data in order to free the space of deleted values.
     ReclamationStarted = "reclamation_started",
     /// A node used the space in its reserve file to start up on a full disk.
     StartedFull = "started_full",

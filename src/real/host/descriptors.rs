@@ -9,9 +9,9 @@ use crate::base::limits::MEMBERS_MAX;
 const PER_MEMBER: u64 = 1024;
 
 /// Raises the limit to accommodate the given numbers of clients and members. With the common default of 1,024, clients
-/// could use up all the descriptors and leave none for the node's next log. So could strangers on the peer port, so the
-/// limit is raised by as many connections as that port accepts, if the system allows it. Returns how many clients the
-/// limit allows.
+/// could use up all the descriptors and leave none for the node's next log. Idle connections to the peer port could do
+/// the same, so the function also makes room for them if the system allows it. Returns how many clients the limit
+/// allows.
 pub fn reserve(clients: usize, members: u16) -> usize {
     let own = PER_MEMBER * u64::from(members);
     let (wanted, Rlimit { current, maximum }) = (own + clients as u64, getrlimit(Resource::Nofile));

@@ -319,7 +319,7 @@ impl Session {
     /// Executes `SELECT`, and refuses access to keys in a database that does not exist. Returns any other action as is.
     fn in_database(&mut self, action: Action) -> Action {
         if let Action::Select(number) = action {
-            // A transaction may be discarded, and it is aborted by the error anyway.
+            // Inside a transaction, `SELECT` changes nothing, because the client may still send `DISCARD`.
             self.is_astray = if self.transaction.is_some() { self.is_astray } else { number != 0 };
             return if number != 0 { Action::Reply(Value::error(ONE_DATABASE)) } else { Action::okay() };
         }

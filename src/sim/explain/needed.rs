@@ -153,7 +153,7 @@ impl Needed {
     }
 
     /// Finds the passing run that shares the longest prefix with the failing run. Omitting a request or a fault says
-    /// little about the cause, so such omissions are tried last. If no run passes, settles for a vacuous one.
+    /// little about the cause, so such omissions are tried last. If no run passes, returns a vacuous one.
     pub fn nearest(&self, trial: &Trial, key: Option<&Bytes>) -> Option<Nearest> {
         let omitted = |event: &u64| (*event, Change::Omit);
         let delayed = self.late.iter().map(|late| (late.event, Change::Delay(late.delay)));

@@ -15,7 +15,7 @@ impl Engine {
         self.reclaim.deletes = self.reclaim.deletes.saturating_add(1);
     }
 
-    /// Schedules a reclamation if it is worthwhile, and returns whether it is. The interval between calls limits how
+    /// Schedules a reclamation if it is worthwhile, and returns true if so. The interval between calls limits how
     /// often the store is rewritten.
     pub fn reclaim(&mut self) -> bool {
         let unflushed = self.appended().0.saturating_sub(self.flushed.0);

@@ -25,8 +25,8 @@ const MEMORY_MAX: usize = 16 << 20;
 const INSTRUCTIONS_MAX: u32 = 1_000_000;
 /// A single instruction can copy megabytes, so the instruction limit alone does not bound the running time.
 const TIME_MAX: Duration = Duration::from_secs(5);
-/// The number of instructions between checks of both limits. Each call is also a check, because a library function may
-/// call another without executing any instruction.
+/// The number of instructions between checks of both limits. The hook also runs at each call, because a library
+/// function may call another without executing any instruction.
 const CHECK_EVERY: u32 = 100;
 /// The maximum nesting depth of tables in a reply.
 const DEPTH_MAX: usize = 8;

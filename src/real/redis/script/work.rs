@@ -34,7 +34,8 @@ const CHECKED: [(&str, &str, Check); 8] = [
     }),
 ];
 
-/// Without a Lua function to call, a sort could compare long strings for minutes. `gfind` is an alias of `gmatch`.
+/// Gives `sort` a comparator in Lua, so that the time limit can interrupt it, and points `gfind` at the checked
+/// `gmatch`.
 const OTHERS: &str = "local sort = table.sort
     table.sort = function(all, is_less) return sort(all, is_less or function(a, b) return a < b end) end
     string.gfind = string.gmatch";
