@@ -77,7 +77,7 @@ enum Command {
     /// Check or explain a node's configuration.
     #[command(subcommand)]
     Config(Question),
-    /// Inspect a stopped node's data directory without modifying it.
+    /// Inspect a backup or a stopped node's data directory without modifying it.
     #[command(subcommand)]
     Data(Data),
 }
@@ -121,8 +121,8 @@ struct Top {
 
 #[derive(Debug, Args)]
 struct Backup {
-    /// The backup directory to create. If it is on the same file system as the node's data, the backup consists mostly
-    /// of hard links.
+    /// The backup directory, which must be new or empty. If it is on the same file system as the node's data, the
+    /// backup consists mostly of hard links.
     #[arg(value_name = "DIR")]
     target: PathBuf,
     /// The node's host and client port.

@@ -18,22 +18,22 @@ pub fn three(scratch: &Scratch) -> [Node; 3] {
     nodes
 }
 
-fn run(args: &[&str]) -> Output {
+pub fn run(args: &[&str]) -> Output {
     kvnode(args).stdout(Stdio::piped()).output().expect("kvnode starts")
 }
 
-fn text(path: &Path) -> &str {
+pub fn text(path: &Path) -> &str {
     path.to_str().expect("valid UTF-8")
 }
 
 /// Backs up a running node and returns the command's JSON output.
-fn back_up(node: &Node, target: &Path) -> serde_json::Value {
+pub fn back_up(node: &Node, target: &Path) -> serde_json::Value {
     let output = run(&["backup", text(target), "--node", &node.client.to_string(), "--json"]);
     assert!(output.status.success(), "{output:?}");
     serde_json::from_slice(&output.stdout).expect("one JSON object")
 }
 
-fn restore(node: &Node, backup: &Path) -> Output {
+pub fn restore(node: &Node, backup: &Path) -> Output {
     run(&["restore", text(backup), "--config", text(&node.folder.join("node.toml"))])
 }
 
@@ -70,7 +70,11 @@ fn a_restored_node_first_fetches_the_writes_it_acknowledged_after_the_backup() {
     let backup = scratch.0.join("backup");
     let report = back_up(&nodes[0], &backup);
     assert_eq!(report["verified"], true);
-    assert_eq!(report["files"], fs::read_dir(&backup).expect("it exists").count());
+    assert_eq!(
+        report["files"],
+        fs::read_dir(&backup).expect("it exists").count() - 1,
+        "all but the inventory"
+    );
     assert!(run(&["data", "verify", text(&backup)]).status.success());
     let again = run(&["backup", text(&backup), "--node", &nodes[0].client.to_string()]);
     assert!(String::from_utf8_lossy(&again.stderr).contains("choose a new directory"), "{again:?}");

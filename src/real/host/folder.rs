@@ -14,7 +14,11 @@ use crate::real::host::disk::{LOCK, RealDisk};
 
 /// The entries that a data directory may contain in addition to the node's own files: the lock file and `lost+found`.
 /// (A data directory is often a mount point, and a new ext4 file system contains a `lost+found` directory.)
-const ALSO_OURS: [&str; 2] = [LOCK, "lost+found"];
+const ALSO_OURS: [&str; 2] = [LOCK, LOST_AND_FOUND];
+pub const LOST_AND_FOUND: &str = "lost+found";
+
+/// The file in which a backup lists its contents.
+pub const INVENTORY: &str = "inventory.json";
 
 /// The name prefix for the subdirectories of additional members.
 const MEMBER: &str = "member-";
@@ -52,6 +56,11 @@ pub enum FolderError {
 impl fmt::Display for FolderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            FolderError::Foreign { path, name } if name == INVENTORY => write!(
+                f,
+                "{} is a backup: set `data` to a new or empty directory, and run `kvnode restore`",
+                path.display()
+            ),
             FolderError::Foreign { path, name } => {
                 write!(
                     f,

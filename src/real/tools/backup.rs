@@ -8,12 +8,18 @@
 //! By the time the copy is used, the node will have acknowledged more writes, so the copy's identity file records that
 //! writes are missing. A node started from the copy first fetches those writes from the other replicas.
 
+pub mod files;
+pub mod inventory;
+mod target;
+
 use std::collections::BTreeSet;
 use std::format;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::string::{String, ToString};
+use std::thread;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use base64::Engine;
@@ -22,13 +28,16 @@ use rand::rand_core::TryRng;
 use rand::rngs::SysRng;
 use serde_json::json;
 
-use crate::disk::{Disk, FileKind, FileName};
+use crate::disk::{FileKind, FileName};
 use crate::node::cluster::notes::Notes;
 use crate::node::identity;
 use crate::node::open::OpenError;
 use crate::real::host::backup::Moment;
 use crate::real::host::disk::{LOCK, RealDisk};
 use crate::real::host::folder;
+use crate::real::tools::backup::files::{error, files, path_of, sync_folder, write};
+use crate::real::tools::backup::inventory::Inventory;
+use crate::real::tools::backup::target::Target;
 use crate::real::tools::data::ReadOnly;
 use crate::real::tools::findings;
 use crate::real::tools::inquiry::ask;
@@ -38,32 +47,25 @@ use crate::storage::inspect::{self, Inspection};
 /// The maximum number of tables to copy before requesting a new description. The tables are all opened up front, so
 /// that they can still be copied if the node deletes them.
 const OPEN_MAX: usize = 256;
-/// The number of bytes written to a file between syncs.
-const PIECE: u64 = 512 << 10;
 /// The maximum number of attempts to copy a member's directory.
 const ROUNDS_MAX: usize = 4096;
+/// How long to keep asking a node that is too busy to answer, and the pause between attempts.
+const BUSY_MAX: Duration = Duration::from_secs(30);
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Copies the data directory of `node` to the new directory `target` and verifies the copy. Returns the text to print.
+/// Copies the data directory of `node` to `target`, a new or empty directory, and verifies the copy. Returns the text
+/// to print.
 pub fn run(node: &Remote, target: &Path, as_json: bool) -> io::Result<String> {
-    if fs::read_dir(target).is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(error(ErrorKind::AlreadyExists, target, "already exists: choose a new directory"));
-    }
-    let name = target
-        .file_name()
-        .ok_or_else(|| error(ErrorKind::InvalidInput, target, "the path must end with a directory name"))?;
-    // The copy has a temporary name until it is complete and verified.
-    let partial = target.with_file_name(format!("{}.partial", name.display()));
-    clear(&partial)?;
-    copy_members(node, &partial).inspect_err(|_| {
-        let _left_behind = clear(&partial);
-    })?;
-    fs::rename(&partial, target).map_err(|cause| error(cause.kind(), target, cause))?;
-    sync_folder(target.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new(".")))?;
-    report(target, true, as_json)
+    let place = Target::choose(target)?;
+    let before = describe(node)?;
+    // The check precedes the creation of any directory, because even an empty one would prevent the restart.
+    check_outside(&before, target)?;
+    place.fill(|partial| copy_members(node, &before, partial))?;
+    report(target, true, None, as_json)
 }
 
-/// Returns the summary to print for a verified copy.
-pub fn report(target: &Path, is_backup: bool, as_json: bool) -> io::Result<String> {
+/// Returns the summary to print for a copy. `doubt` is the reason why the copy cannot be called verified, if any.
+pub fn report(target: &Path, is_backup: bool, doubt: Option<&str>, as_json: bool) -> io::Result<String> {
     let mut found = Vec::new();
     for member in folder::of_members(target) {
         found.extend(look(&member, false)?.files);
@@ -72,7 +74,7 @@ pub fn report(target: &Path, is_backup: bool, as_json: bool) -> io::Result<Strin
     let (layout, is_changing) = layout_of(target)?;
     if as_json {
         let report = json!({
-            "folder": target, "files": files, "bytes": bytes, "verified": true,
+            "folder": target, "files": files, "bytes": bytes, "verified": doubt.is_none(), "warning": doubt,
             "layout": layout, "changing": is_changing,
         });
         return Ok(report.to_string());
@@ -87,7 +89,11 @@ pub fn report(target: &Path, is_backup: bool, as_json: bool) -> io::Result<Strin
             format!("To restore a whole cluster, pass `--layout {layout}` to `kvnode restore` on every node")
         }
     };
-    Ok(format!("{}: {files} files, {bytes} bytes, verified, layout {layout}\n{advice}.", target.display()))
+    let size = format!("{}: {files} files, {bytes} bytes", target.display());
+    Ok(match doubt {
+        None => format!("{size}, verified, layout {layout}\n{advice}."),
+        Some(doubt) => format!("{size}, layout {layout}\nWARNING: {doubt}.\n{advice}."),
+    })
 }
 
 /// Returns the version of the newest layout in a copy (zero if there is none), and whether any member of the copy still
@@ -109,58 +115,37 @@ fn look(folder: &Path, verify: bool) -> io::Result<Inspection> {
     found.map_err(|cause| error(ErrorKind::Other, folder, cause))
 }
 
-/// Returns an error about `path`. If the kind of error implies a remedy, the message includes it.
-pub fn error(kind: ErrorKind, path: &Path, what: impl std::fmt::Display) -> io::Error {
-    let advice = match kind {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; free up space, or use another file system",
-        ErrorKind::PermissionDenied => "; run this command as a user with access to that path",
-        _ => "",
-    };
-    io::Error::new(kind, format!("{}: {what}{advice}", path.display()))
-}
-
-/// Removes the partial copy left by an interrupted backup. Fails if the directory contains anything else.
-fn clear(partial: &Path) -> io::Result<()> {
-    folder::of_members(partial).iter().rev().try_for_each(|member| clear_member(member))
-}
-
-fn clear_member(partial: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(partial) {
-        Err(missing) if missing.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries?,
-    };
-    for entry in entries {
-        let entry = entry?;
-        if entry.file_name().to_str().is_some_and(|name| name == LOCK || FileName::parse(name).is_some()) {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    fs::remove_dir(partial).map_err(|cause| {
-        error(
-            cause.kind(),
-            partial,
-            format!("{cause}; move this directory aside, or choose another name for the backup"),
-        )
-    })
-}
-
-/// Asks the node to describe the current files of each member running in its process.
+/// Asks the node to describe the current files of each member running in its process. A failure discards the copy, so
+/// a busy node is asked again.
 fn describe(node: &Remote) -> io::Result<Vec<Moment>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let reply = runtime.block_on(ask(node, "KV.BACKUP"))?;
+    let began = Instant::now();
+    let reply = loop {
+        match runtime.block_on(ask(node, "KV.BACKUP")) {
+            Err(cause) if is_busy(&cause) && began.elapsed() < BUSY_MAX => thread::sleep(BUSY_PAUSE),
+            reply => break reply?,
+        }
+    };
     reply.lines().map(|line| serde_json::from_str(line).map_err(io::Error::other)).collect()
 }
 
-fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
-    let before = describe(node)?;
-    // The check precedes the creation of any directory, because even an empty one would prevent the restart.
-    let above = std::path::absolute(partial)?.ancestors().find_map(|path| fs::canonicalize(path).ok());
+/// A node that is waiting for its disk answers late, so a timeout counts too.
+fn is_busy(cause: &io::Error) -> bool {
+    matches!(cause.kind(), ErrorKind::ResourceBusy | ErrorKind::TimedOut)
+}
+
+fn check_outside(members: &[Moment], target: &Path) -> io::Result<()> {
+    let above = std::path::absolute(target)?.ancestors().find_map(|path| fs::canonicalize(path).ok());
     let is_inside = |folder| above.as_ref().is_some_and(|above| above.starts_with(folder));
-    if before.iter().filter_map(|moment| fs::canonicalize(&moment.folder).ok()).any(is_inside) {
+    if members.iter().filter_map(|moment| fs::canonicalize(&moment.folder).ok()).any(is_inside) {
         let what = "this path is inside the node's data directory, where a backup would prevent the node from \
                     restarting: choose a different directory";
-        return Err(error(ErrorKind::InvalidInput, partial, what));
+        return Err(error(ErrorKind::InvalidInput, target, what));
     }
+    Ok(())
+}
+
+fn copy_members(node: &Remote, before: &[Moment], partial: &Path) -> io::Result<()> {
     for index in 0..before.len() {
         let target = folder::of_member(partial, index);
         fs::create_dir_all(&target).map_err(|cause| {
@@ -177,7 +162,7 @@ fn copy_members(node: &Remote, partial: &Path) -> io::Result<()> {
         return Err(error(ErrorKind::Interrupted, partial, what));
     }
     folder::of_members(partial).iter().try_for_each(|member| finish(member))?;
-    sync_folder(partial)
+    Inventory::take(partial)?.save(partial)
 }
 
 /// Copies the data directory of the member at `index`.
@@ -265,33 +250,6 @@ fn copy_tables(folder: &Path, partial: &Path) -> io::Result<bool> {
     Ok(is_complete)
 }
 
-/// Copies a table. Tables are immutable, so a hard link is used where possible.
-pub fn link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_other_file_system| write(&mut File::open(from)?, to).map(drop))
-}
-
-/// Copies all of `from` to a new file and syncs it. Returns the number of bytes copied.
-///
-/// The file is synced after each chunk. Otherwise, the node's next sync could stall until the file system flushes the
-/// entire new file.
-pub fn write(from: &mut impl Read, to: &Path) -> io::Result<u64> {
-    let failed = |cause: io::Error| error(cause.kind(), to, cause);
-    let mut file = File::create_new(to).map_err(failed)?;
-    let mut bytes = 0;
-    loop {
-        let piece = io::copy(&mut from.take(PIECE), &mut file).map_err(failed)?;
-        file.sync_all().map_err(failed)?;
-        bytes += piece;
-        if piece < PIECE {
-            return Ok(bytes);
-        }
-    }
-}
-
-pub fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}
-
 /// Marks the copy as stale and verifies it in full.
 fn finish(partial: &Path) -> io::Result<()> {
     let failed = |what: &dyn std::fmt::Display| error(ErrorKind::InvalidData, partial, what);
@@ -319,14 +277,4 @@ pub fn verify(folder: &Path, advice: &str) -> io::Result<()> {
             Err(error(ErrorKind::InvalidData, folder, what))
         }
     }
-}
-
-/// Returns the names of the node's files in a directory.
-pub fn files(folder: &Path) -> io::Result<Vec<FileName>> {
-    ReadOnly::new(folder).list().map_err(|cause| error(ErrorKind::Other, folder, cause))
-}
-
-/// Returns the path of a file in a directory.
-pub fn path_of(folder: &Path, file: FileName) -> PathBuf {
-    folder.join(file.to_string())
 }

@@ -14,8 +14,11 @@ use serde_json::{Value, json};
 use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::real::host::advice::Prospects;
 use crate::real::host::folder;
+use crate::real::tools::backup::inventory::Inventory;
 use crate::real::tools::findings;
 use crate::storage::inspect::{self, Finding, Inspection};
+
+const ANOTHER_BACKUP: &str = "This backup is damaged: use another copy of it, or take a new backup.";
 
 /// Read-only access to a data directory. Each read reopens the file; this is fast enough for a command-line tool.
 #[derive(Debug)]
@@ -92,8 +95,8 @@ pub struct Report {
 }
 
 /// Inspects the directory at `path`, including the directories of any additional members. If `verify` is true, reads
-/// and checks every byte. Fails if a running node is using the directory, because the files could change during the
-/// inspection.
+/// and checks every byte. A backup is also compared with its inventory. Fails if a running node is using the directory,
+/// because the files could change during the inspection.
 pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Error> {
     if folder::is_in_use(path) {
         let text = "the directory is in use by a running node: stop the node first";
@@ -108,8 +111,10 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
         let text = std::format!("the directory contains no node data: {elsewhere}");
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
+    let inventory = Inventory::read(path)?;
     let members = folder::of_members(path);
-    let inspect = |path: &Path| {
+    let inspect = |index: usize| {
+        let path = &members[index];
         let disk = &mut ReadOnly::new(path);
         let mut found = inspect::inspect(verify, disk).map_err(|error| {
             let advice =
@@ -117,16 +122,22 @@ pub fn look(path: &Path, verify: bool, as_json: bool) -> Result<Report, io::Erro
             io::Error::other(std::format!("{error}: {advice}"))
         })?;
         findings::add_own(&mut found, disk);
-        let advice = findings::advice(&found, Prospects::of(disk, members.len()));
-        io::Result::Ok((
-            text_of(&found, &advice, verify),
-            json_of(&found, &advice),
-            found.findings.is_empty(),
-        ))
+        let flaws =
+            inventory.as_ref().map(|inventory| inventory.check(&members[0], index, verify)).transpose()?;
+        let is_sound = found.findings.is_empty() && flaws.as_ref().is_none_or(Vec::is_empty);
+        let advice = match flaws {
+            Some(_) if !is_sound => [ANOTHER_BACKUP.into()].into(),
+            _ => findings::advice(&found, Prospects::of(disk, members.len())),
+        };
+        let mut json = json_of(&found, &advice);
+        (json["sound"], json["inventory_findings"]) = (is_sound.into(), json!(flaws));
+        let verdict = if is_sound { "sound" } else { "damaged" };
+        let text = std::format!("{}{verdict}\n", text_of(&found, flaws.as_deref(), &advice, verify));
+        io::Result::Ok((text, json, is_sound))
     };
-    let (mut text, mut json, mut is_sound) = inspect(path)?;
-    for member in members.iter().skip(1) {
-        let (own_text, own_json, is_member_sound) = inspect(member)?;
+    let (mut text, mut json, mut is_sound) = inspect(0)?;
+    for (index, member) in members.iter().enumerate().skip(1) {
+        let (own_text, own_json, is_member_sound) = inspect(index)?;
         is_sound &= is_member_sound;
         text += &std::format!("\n{}\n{own_text}", member.display());
         json["other_members"][member.display().to_string()] = own_json;
@@ -139,7 +150,8 @@ fn key(bytes: &[u8]) -> String {
     bytes.escape_ascii().to_string()
 }
 
-fn text_of(found: &Inspection, advice: &[String], verify: bool) -> String {
+/// `flaws` lists the differences from the inventory, if there is one.
+fn text_of(found: &Inspection, flaws: Option<&[String]>, advice: &[String], verify: bool) -> String {
     let mut text = String::new();
     let mut line = |args: std::fmt::Arguments<'_>| {
         let _cannot_fail = text.write_fmt(args);
@@ -177,10 +189,13 @@ fn text_of(found: &Inspection, advice: &[String], verify: bool) -> String {
             line(std::format_args!("        keys {} to {}", key(&range.first), key(&range.last)));
         }
     }
+    match flaws {
+        Some([]) => line(std::format_args!("the files match the backup's inventory")),
+        flaws => flaws.into_iter().flatten().for_each(|flaw| line(std::format_args!("INVENTORY: {flaw}"))),
+    }
     for advice in advice {
         line(std::format_args!("{advice}"));
     }
-    line(std::format_args!("{}", if found.findings.is_empty() { "sound" } else { "damaged" }));
     text
 }
 
@@ -206,7 +221,7 @@ fn json_of(found: &Inspection, advice: &[String]) -> Value {
         })
     });
     json!({
-        "sound": found.findings.is_empty(), "files": files.collect::<Vec<_>>(),
+        "files": files.collect::<Vec<_>>(),
         "tables": tables.collect::<Vec<_>>(), "log": log, "verified_bytes": found.verified_bytes,
         "findings": findings.collect::<Vec<_>>(), "advice": advice,
     })

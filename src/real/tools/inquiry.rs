@@ -18,12 +18,12 @@ use crate::real::tools::remote::Remote;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Sends the command in `line` and returns the reply text. Fails if the node replies with an error. The error kind is
-/// `PermissionDenied` if the node requires different credentials, and `Other` if the node rejects the command.
-/// Every error begins with the node's address.
+/// `PermissionDenied` if the node requires different credentials, `ResourceBusy` if the node is overloaded, and `Other`
+/// if the node rejects the command. Every error begins with the node's address.
 pub async fn ask(node: &Remote, line: &str) -> io::Result<String> {
     exchange(node, line).await.map_err(|error| {
         let advice = match error.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "",
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy | io::ErrorKind::Other => "",
             _ if node.has_tls() => {
                 "; check that --node is the client address of a running node, and that the --tls options match the \
                  node's `[tls]` settings"
@@ -88,6 +88,9 @@ fn text_of(reply: &str) -> io::Result<String> {
                 let error = error.trim_end_matches('.');
                 let advice = format!("{error}: set {PASSWORD} (and {USER} if the user is not `{DEFAULT}`)");
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, advice));
+            }
+            if error.starts_with("OVERLOADED ") {
+                return Err(io::Error::new(io::ErrorKind::ResourceBusy, error));
             }
             match error.strip_prefix("DENIED ") {
                 Some(error) => Err(io::Error::other(format!("{error}: see the --tls options"))),

@@ -14,14 +14,20 @@ use crate::real::config::NodeConfig;
 use crate::real::host::advice::OTHER_VERSION;
 use crate::real::host::disk::RealDisk;
 use crate::real::host::folder;
-use crate::real::tools::backup::{
-    error, files, layout_of, link, path_of, report, sync_folder, verify, write,
-};
+use crate::real::tools::backup::files::{error, files, link, path_of, sync_folder, write};
+use crate::real::tools::backup::inventory::{Inventory, SALVAGE};
+use crate::real::tools::backup::{layout_of, report, verify};
 use crate::real::tools::data::ReadOnly;
+
+const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup";
 
 /// Copies `backup` to the data directory specified in `config` and verifies the copy. The directory must be empty.
 /// If `layout` is set, the backup must have been taken under that layout alone. Returns the text to print.
 pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: bool) -> io::Result<String> {
+    let inventory = Inventory::read(backup)?;
+    if let Some(flaw) = inventory.as_ref().and_then(|inventory| inventory.check_members(backup)) {
+        return Err(error(ErrorKind::InvalidData, backup, format!("{flaw}; use another backup. {SALVAGE}")));
+    }
     let members = folder::of_members(backup);
     if members.len() > config.members.into() {
         let what =
@@ -34,16 +40,42 @@ pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: boo
     let _locks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
-    for (backup, target) in targets() {
+    for (index, (backup, target)) in targets().enumerate() {
         copy(backup, target, |file| file.kind != FileKind::Identity)?;
-        verify(target, "the backup cannot be used: empty the data directory and restore another backup")?;
+        inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
+        verify(target, UNUSABLE)?;
     }
     // The identities are copied last, ending with the first member's. A process cannot start without the first member's
     // identity, so it can never start from an incomplete copy.
     for (backup, target) in targets().rev() {
         copy(backup, target, |file| file.kind == FileKind::Identity)?;
     }
-    report(&config.data, false, as_json)
+    let doubt = inventory.is_none().then(|| doubt(members.len(), configs.len()));
+    report(&config.data, false, doubt.as_deref(), as_json)
+}
+
+/// Compares the copy of a member's files with the inventory. Reading the copy, not the backup, checks the copying too.
+fn check_copy(inventory: &Inventory, index: usize, backup: &Path, target: &Path) -> io::Result<()> {
+    let locate =
+        |file: FileName| path_of(if file.kind == FileKind::Identity { backup } else { target }, file);
+    match inventory.check_files(index, &files(backup)?, locate, true)?.first() {
+        None => Ok(()),
+        Some(flaw) => Err(error(ErrorKind::InvalidData, backup, format!("{flaw}; {UNUSABLE}. {SALVAGE}"))),
+    }
+}
+
+/// Returns the warning for a backup without an inventory.
+fn doubt(restored: usize, configured: usize) -> String {
+    let mut doubt = String::from(
+        "the backup has no inventory (an older release made it, or the inventory was lost), so a missing file or a \
+         shortened log can go unnoticed",
+    );
+    if restored < configured {
+        doubt += &format!(
+            ". Only {restored} of the {configured} configured members were restored, and the others will start empty"
+        );
+    }
+    doubt
 }
 
 /// If a slot moved between two nodes' backups, each backup may lack the slot's data.
