@@ -75,7 +75,12 @@ fn ours(keys: &[Vec<Timed>]) -> (bool, f64) {
         for timed in timed {
             let value = Bytes::from(timed.value.to_string().as_str());
             let values = if timed.value == 0 { vec![] } else { vec![value.clone()] };
-            let found = End::Found { values, context: Bytes::default(), sources: Sources::default() };
+            let found = End::Found {
+                values,
+                context: Bytes::default(),
+                sources: Sources::default(),
+                is_deleted: false,
+            };
             history.push(Operation {
                 lifetime: None,
                 client: timed.client as u32,

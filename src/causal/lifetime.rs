@@ -12,9 +12,12 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::time::WallTime;
+use crate::causal::clock::Clock;
+use crate::causal::done::Replaced;
 use crate::causal::dot::{Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value, Version};
-use crate::causal::types::part::{Holds, PartContent};
+use crate::causal::types::edit::{Edit, EditError, Edited, Update};
+use crate::causal::types::part::{Holds, PartContent, TypedPart};
 
 impl<V: Value> SiblingsOf<V> {
     /// Returns a version's expiry time. This is the time set by the original write, unless a client has since changed
@@ -29,10 +32,49 @@ impl<V: Value> SiblingsOf<V> {
     /// Returns the expiry time of the key as a whole. The parts of a convergent type expire with the key.
     pub fn until(&self) -> Option<WallTime> {
         let last = self.versions().iter().max_by_key(|version| (version.stamp, version.dot));
-        match last {
+        // A delete does not take away the expiry time of the parts that have survived it.
+        match last.filter(|version| version.value.is_some()) {
             Some(version) => self.version_until(version),
             None => self.last_change().and_then(|(_, until)| until),
         }
+    }
+
+    /// Returns the time by which all the key's data has expired, including siblings that a later write hides. Returns
+    /// `None` if some of the data never expires, or if there is no data.
+    pub fn ends(&self) -> Option<WallTime> {
+        let values = self.versions().iter().filter(|version| version.value.is_some());
+        let mut all = values
+            .map(|version| self.version_until(version))
+            .chain(self.has_live_parts().then(|| self.until()));
+        all.try_fold(None, |latest, until| Some(latest.max(Some(until?))))?
+    }
+
+    fn has_live_parts(&self) -> bool {
+        let is_value =
+            |part: &TypedPart| !matches!(part.content, PartContent::Cleared(_) | PartContent::Expires(_));
+        self.parts().iter().any(is_value)
+    }
+
+    /// Returns whether any of the key's data has expired by `now`.
+    pub fn has_expired_data(&self, now: WallTime) -> bool {
+        let (versions, parts) = self.expired(now);
+        !versions.is_empty() || parts
+    }
+
+    /// Returns the dots of the expired versions, and whether the parts have expired.
+    fn expired(&self, now: WallTime) -> (Vec<Dot>, bool) {
+        let ended = self.versions().iter().filter(|version| has_passed(self.version_until(version), now));
+        (
+            ended.map(|version| version.dot).collect(),
+            !self.parts().is_empty() && has_passed(self.until(), now),
+        )
+    }
+
+    /// Returns the latest timestamp among the versions and parts that `seen` covers.
+    pub fn last_stamp_within(&self, seen: &Clock) -> WallTime {
+        let versions = self.versions().iter().map(|version| (version.dot, version.stamp));
+        let all = versions.chain(self.parts().iter().map(|part| (part.dot, part.stamp)));
+        all.filter(|&(dot, _)| seen.covers(dot)).map(|(_, stamp)| stamp).max().unwrap_or_default()
     }
 
     /// Returns the latest change to the key's lifetime: its stamp and dot, and the new expiry time.
@@ -42,6 +84,14 @@ impl<V: Value> SiblingsOf<V> {
             _ => None,
         });
         changes.max()
+    }
+
+    /// Returns whether a Redis client sees the key at `now`. Such a client sees only the newest of several siblings.
+    pub fn exists(&self, now: WallTime) -> bool {
+        let last = self.versions().iter().max_by_key(|version| (version.stamp, version.dot));
+        let is_shown = |last: &Version<V>| last.value.is_some() && !has_passed(self.version_until(last), now);
+        last.is_some_and(is_shown)
+            || self.has_live_parts() && !has_passed(self.until(), now) && self.is_live(now)
     }
 
     /// Returns whether a client could read a value at `now`.
@@ -69,8 +119,23 @@ impl Siblings {
         Some(rest)
     }
 
+    /// Applies edits to the key as a client sees it at `now`: without expired data, and without values that a later
+    /// delete or a later, expired value hides.
+    pub fn edit_at(&mut self, write: Write, edits: &[Edit], now: WallTime) -> Result<Edited, EditError> {
+        if matches!(edits, [Edit { update: Update::Expire(_), .. }]) && !self.exists(now) {
+            // The siblings and tombstones stay, because a delete may need its tombstone for a second round.
+            let dot = self.number(write);
+            self.remember(write, dot, 1, Replaced::Nothing);
+            return Ok(Edited { dot, result: 0 });
+        }
+        let is_hidden = self.is_live(now) && !self.exists(now);
+        self.remove_expired(write, now);
+        self.drop_versions(|_| is_hidden);
+        self.edit(write, edits)
+    }
+
     /// Removes the data that has expired by `now`, so that the next edit does not build on it.
-    pub fn remove_expired(&mut self, write: Write, now: WallTime) {
+    fn remove_expired(&mut self, write: Write, now: WallTime) {
         let (versions, parts) = self.expired(now);
         self.drop_versions(|dot| versions.contains(&dot));
         if parts {
@@ -89,15 +154,6 @@ impl Siblings {
             version.until = until;
         }
     }
-
-    /// Returns the dots of the expired versions, and whether the parts have expired.
-    fn expired(&self, now: WallTime) -> (Vec<Dot>, bool) {
-        let ended = self.versions().iter().filter(|version| has_passed(self.version_until(version), now));
-        (
-            ended.map(|version| version.dot).collect(),
-            !self.parts().is_empty() && has_passed(self.until(), now),
-        )
-    }
 }
 
 fn has_passed(until: Option<WallTime>, now: WallTime) -> bool {
@@ -109,7 +165,6 @@ mod tests {
     use super::*;
     use crate::base::id::NodeId;
     use crate::causal::dot::Actor;
-    use crate::causal::types::edit::{Edit, Update};
 
     fn by(node: u64, stamp: u64) -> Write {
         let actor = Actor { node: NodeId(node), epoch: 0 };
@@ -117,8 +172,14 @@ mod tests {
     }
 
     fn edit(siblings: &mut Siblings, write: Write, update: Update) {
-        siblings.remove_expired(write, write.stamp);
-        siblings.edit(write, &[Edit { field: None, update }]).expect("the edit should succeed");
+        result(siblings, write, update);
+    }
+
+    fn result(siblings: &mut Siblings, write: Write, update: Update) -> i64 {
+        siblings
+            .edit_at(write, &[Edit { field: None, update }], write.stamp)
+            .expect("the edit should succeed")
+            .result
     }
 
     /// Returns siblings holding a value that was written at time 10 and expires at time 50.
@@ -127,6 +188,66 @@ mod tests {
         let dot = siblings.put(by(1, 10), None, Some("v".into()));
         siblings.expire_at(dot, Some(WallTime(50)));
         siblings
+    }
+
+    /// Returns [`value`] and a later, concurrent write.
+    fn with_sibling(sibling: Option<&str>, until: Option<u64>) -> Siblings {
+        let mut siblings = value();
+        let dot = siblings.put(by(2, 20), Some(&Clock::EMPTY), sibling.map(Bytes::from));
+        siblings.expire_at(dot, until.map(WallTime));
+        siblings
+    }
+
+    #[test]
+    fn a_key_ends_with_its_last_value_even_if_that_value_is_hidden() {
+        let all = [(None, None), (Some("w"), Some(30)), (Some("w"), Some(70)), (Some("w"), None)];
+        let ends = all.map(|(sibling, until)| with_sibling(sibling, until).ends().map(|ends| ends.0));
+        assert_eq!(ends, [Some(50), Some(50), Some(70), None]);
+    }
+
+    #[test]
+    fn an_edit_does_not_revive_a_hidden_value() {
+        for mut siblings in [with_sibling(None, None), with_sibling(Some("w"), Some(30))] {
+            let before = siblings.versions().to_vec();
+            assert_eq!(result(&mut siblings, by(1, 40), Update::Expire(None)), 0);
+            assert_eq!(siblings.versions(), before);
+            assert_eq!(result(&mut siblings, by(1, 41), Update::Count(1)), 1);
+        }
+    }
+
+    #[test]
+    fn an_expired_counter_hides_an_older_sibling() {
+        let mut siblings = with_sibling(Some("0"), Some(30));
+        edit(&mut siblings, by(2, 25), Update::Count(1));
+        assert!(siblings.exists(WallTime(29)) && !siblings.exists(WallTime(30)));
+        assert_eq!(result(&mut siblings, by(2, 40), Update::Count(1)), 1);
+    }
+
+    #[test]
+    fn a_reported_expiry_time_does_not_change_the_result_of_an_increment() {
+        let mut counted = Siblings::default();
+        counted.put(by(1, 10), None, Some("100".into()));
+        let (mut other, decrement) = (counted.clone(), Edit { field: None, update: Update::Count(-1) });
+        let dot = counted.edit(by(1, 11), core::slice::from_ref(&decrement)).expect("an integer").dot;
+        edit(&mut other, by(2, 11), Update::Expire(None));
+        let reported = other.beside(&counted).expect("the expiry time is news");
+        assert_eq!(counted.counted_with(&reported, dot, &decrement), 99);
+    }
+
+    #[test]
+    fn a_coordinator_whose_clock_is_behind_can_change_the_lifetime() {
+        let mut siblings = value();
+        edit(&mut siblings, by(2, 5), Update::Expire(None));
+        assert_eq!(siblings.until(), None);
+    }
+
+    #[test]
+    fn a_counter_that_survives_a_delete_keeps_its_expiry_time() {
+        let mut siblings = Siblings::default();
+        edit(&mut siblings, by(1, 10), Update::Count(1));
+        edit(&mut siblings, by(1, 11), Update::Expire(Some(WallTime(50))));
+        siblings.put(by(2, 20), Some(&Clock::EMPTY), None);
+        assert_eq!(siblings.until(), Some(WallTime(50)));
     }
 
     #[test]

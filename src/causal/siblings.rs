@@ -348,6 +348,13 @@ impl Siblings {
         }
     }
 
+    /// Merges a report from [`SiblingsOf::beside`] but keeps the plain values, because such a report omits them.
+    pub(in crate::causal) fn join_parts(&mut self, reported: &Siblings) {
+        let versions = self.versions.clone();
+        self.join(reported);
+        self.versions = versions;
+    }
+
     /// Replaces an actor's counter part with `earlier`, which must be an earlier part by the same actor.
     pub(in crate::causal) fn rewind(&mut self, earlier: &TypedPart) {
         let is_successor = |part: &&mut TypedPart| {

@@ -126,6 +126,12 @@ pub struct SweepProgress {
 }
 
 impl SweepProgress {
+    /// Returns the newest series that the node is known to have reached. After a restart, a node publishes no
+    /// `numbered` until it is sure of its series, but its floor shows how far the cluster has swept.
+    pub fn series(self) -> u32 {
+        self.numbered.max(self.known)
+    }
+
     /// Returns the field-wise minimum, that is, the progress that both nodes have made.
     pub fn least(self, other: SweepProgress) -> SweepProgress {
         SweepProgress {
@@ -178,7 +184,7 @@ impl Gossip {
     /// Returns the newest write series published by any node described in this message.
     pub fn newest_series(&self) -> u32 {
         let news = self.others.iter().chain([&self.sender]);
-        news.map(|news| news.standing.sweep.numbered).max().unwrap_or_default()
+        news.map(|news| news.standing.sweep.series()).max().unwrap_or_default()
     }
 }
 

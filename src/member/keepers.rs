@@ -51,6 +51,11 @@ impl Keepers {
         known.flatten().copied().collect()
     }
 
+    /// Returns the members that have hints. A member appears once for each of its targets.
+    pub fn all(&self) -> impl Iterator<Item = NodeId> {
+        self.0.values().flatten().copied()
+    }
+
     /// Returns true if no member has any hints, which is the usual case.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

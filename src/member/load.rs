@@ -23,7 +23,7 @@ const IDLE: usize = 50;
 pub struct Load {
     /// The node's highest [signal](crate::member::meter::Signals), in percent.
     pub busy: u8,
-    /// File system usage, in percent.
+    /// File system usage, in percent. A node that rejects writes for lack of space reports 100.
     pub fill: u8,
 }
 

@@ -24,6 +24,8 @@ pub struct Usage {
     pub refused: u64,
     /// File system usage, in percent.
     pub fill: u8,
+    /// The free space on the file system, in bytes, if it is known.
+    pub free: Option<u64>,
 }
 
 /// The signals behind a node's load. Each is a moving average, in percent of the time.
@@ -44,6 +46,8 @@ pub struct LoadMeter {
     /// The time at which the disk was last seen busy, or `None` if it is idle.
     disk_since: Option<Instant>,
     has_refused: bool,
+    /// Whether the node rejects writes for lack of disk space.
+    pub is_out_of_space: bool,
     /// The moving averages of the [`Signals`], in thousandths.
     averages: [u64; 3],
     pub slots: SlotVote,
@@ -75,7 +79,8 @@ impl LoadMeter {
             }
         }
         let Signals { thread, disk, refusing } = self.signals();
-        Load { busy: thread.max(disk).max(refusing), fill: usage.fill }
+        let fill = if self.is_out_of_space { 100 } else { usage.fill };
+        Load { busy: thread.max(disk).max(refusing), fill }
     }
 
     pub fn signals(&self) -> Signals {
@@ -134,7 +139,11 @@ mod tests {
         let load = |thread: u64, disk: u64, by_driver: u64, by_node: bool| {
             let mut meter = LoadMeter::default();
             let loads = (0..30).map(|round| {
-                let usage = Usage { worked: Duration(round * thread), refused: round * by_driver, fill: 0 };
+                let usage = Usage {
+                    worked: Duration(round * thread),
+                    refused: round * by_driver,
+                    ..Usage::default()
+                };
                 let load = meter.measure(usage, Instant(100 * round));
                 // The job continues into the next round.
                 meter.note_disk(false, Instant(100 * round + disk / 2));

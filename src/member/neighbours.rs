@@ -12,9 +12,9 @@ use crate::base::id::NodeId;
 /// The number of members that watch each node. A node can be declared down only if at least two of these members are
 /// up.
 pub const WATCHED: usize = 8;
-/// The maximum number of members that a node considers in each direction on the ring. This bounds the cost of a round
-/// even if almost all members are down.
-const LOOKED_AT_MAX: usize = 64;
+/// In each direction on the ring, a node watches members that are down only within this distance. This bounds the cost
+/// of a round even if almost all members are down.
+const DOWN_DISTANCE_MAX: usize = 64;
 const PLACE_SEED: u64 = 0x7761_7463_6865_7231;
 
 /// The set of all members, in ring order.
@@ -52,9 +52,10 @@ impl Ring {
 fn nearest(walk: impl Iterator<Item = NodeId>, down: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
     let mut near = Vec::with_capacity(WATCHED);
     let mut up = 0;
-    for node in walk.take(LOOKED_AT_MAX) {
-        near.push(node);
-        up += usize::from(!down(node));
+    for (distance, node) in walk.enumerate() {
+        let is_up = !down(node);
+        near.extend((is_up || distance < DOWN_DISTANCE_MAX).then_some(node));
+        up += usize::from(is_up);
         if up == WATCHED / 2 {
             break;
         }
@@ -70,6 +71,16 @@ mod tests {
         let mut ring = Ring::default();
         (1..=count).for_each(|node| ring.insert(NodeId(node)));
         ring
+    }
+
+    /// An autoscaler leaves hundreds of former members behind, all of which stay down.
+    #[test]
+    fn the_few_members_that_are_up_always_watch_each_other() {
+        let ring = ring(2_000);
+        for me in 1..=3 {
+            let watched = ring.neighbours(NodeId(me), |node| node.0 > 3);
+            assert!((1..=3).all(|node| node == me || watched.contains(&NodeId(node))), "{me}");
+        }
     }
 
     #[test]

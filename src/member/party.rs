@@ -316,7 +316,8 @@ fn a_member_that_is_down_is_still_contacted() {
     let mut party = Party::new(4);
     party.run(20, |_, _| true, |node| node != 3);
     let mut rng = Stream::new(5, "targets", 0);
-    let asked = (0..20).filter(|_| party.views[0].targets(&mut rng, 2).contains(&NodeId(3))).count();
+    let asked =
+        (0..20).filter(|_| party.views[0].targets(&mut rng, 2, |_| true).contains(&NodeId(3))).count();
     assert!(asked > 0);
 }
 
@@ -440,7 +441,7 @@ impl Crowd {
         for from in (0..self.party.views.len()).filter(|&node| awake(node)) {
             let Party { views, now, rng } = &mut self.party;
             views[from].beat(*now);
-            let (targets, watchers) = (views[from].targets(rng, 2), views[from].watchers(2));
+            let (targets, watchers) = (views[from].targets(rng, 2, |_| true), views[from].watchers(2));
             for to in targets.into_iter().map(|node| node.0 as usize) {
                 let wanted = self.tell(from, to, Audience::Anybody, &awake);
                 if awake(to) {

@@ -519,7 +519,12 @@ impl ClusterView {
     /// Chooses the members to contact in this round: `count` random members, and occasionally a silent member. Across
     /// the whole cluster, each silent member is contacted only a few times per round. Without this limit, a member
     /// whose replies are lost would receive messages from every other member in every round.
-    pub fn targets(&mut self, rng: &mut Stream, count: usize) -> Vec<NodeId> {
+    pub fn targets(
+        &mut self,
+        rng: &mut Stream,
+        count: usize,
+        is_in_layout: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
         let mut targets = Vec::with_capacity(count + 1);
         let mut at = 0;
         while at < self.deck.len() && targets.len() < count {
@@ -534,6 +539,13 @@ impl ClusterView {
         let (contacts, members) = (silent.len() * SILENT_CONTACTS, self.members.len());
         if !silent.is_empty() && (contacts >= members || rng.below(members as u64) < contacts as u64) {
             targets.extend(rng.pick(&silent));
+        }
+        // Former members accumulate over the years, and they must not delay the healing of a partition.
+        if silent.len() > SILENT_CONTACTS {
+            let listed: Vec<NodeId> = silent.iter().copied().filter(|&node| is_in_layout(node)).collect();
+            if listed.len() < silent.len() / 2 {
+                targets.extend(rng.pick(&listed));
+            }
         }
         targets
     }

@@ -14,9 +14,8 @@ use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::hints::Hints;
-use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::StoreError;
+use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, hint_store, keyspace, promises};
 use crate::ring::strong::StrongPrefixes;
 use crate::storage::OnDamage;
@@ -53,11 +52,10 @@ fn prepare_keys(strong: &StrongPrefixes, replica: &mut Replica, ctx: &mut Contex
     for key in &keys {
         let held = replica.store.load(key, ctx.disk)?;
         if let Some(next) = prepared(key, &held, strong) {
-            replica.store.save(key, fingerprint(&held), &next, ctx.disk)?;
+            replica.store.save(key, Previous::of(&held), &next, ctx.disk)?;
             ctx.fact(Fact::KeyRenumbered);
         } else {
-            promises::forget(key, &mut replica.store, ctx.disk)?;
-            replica.store.remove(key, ctx.disk)?;
+            promises::remove(key, true, &mut replica.store, ctx.disk)?;
             replica.numbering.has_dropped();
             ctx.fact(Fact::MisfitDropped);
         }

@@ -4,13 +4,16 @@
 //! replica in ring order. That replica proceeds just as a client would: it first reads the key from a quorum, because a
 //! client may have extended the key's lifetime through other replicas. The replica then deletes only the versions that
 //! the read's context covers. As a result, a concurrent write survives, and the replicas need not agree on the time.
+//!
+//! The index entry of a key may be earlier than the key's expiry time. When such an entry is due, the node moves it. A
+//! session whose lifetime is extended with every request therefore has only one entry.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::OpId;
-use crate::base::time::{Instant, WallTime};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::node::cleanup;
 use crate::node::consistency::Word;
 use crate::node::context::Context;
@@ -26,6 +29,8 @@ use crate::storage::OnDamage;
 const WINDOW_MIN: usize = 16;
 /// An operation is slow if it takes longer than its timeout divided by this number.
 const SLOW: u64 = 8;
+/// How long each replica leaves an expired key to the replica before it, which may have lost its index entry to damage.
+const TURN: Duration = Duration::from_secs(3600);
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,
 /// unless it is still busy with the previous pass.
@@ -69,12 +74,14 @@ impl ExpiredKeys {
         let entries = pass.entries(max, replica, ctx);
         let (mut reads, mut done) = (Vec::new(), 0);
         for (until, key) in entries {
-            let (is_expired, bytes) = examine(&key, until, pass.due, replica, ctx);
-            // A key has one index entry for each of its past expiry times, but one read is enough.
-            if is_expired && is_first(&key, ctx) && !self.open.values().any(|(open, _)| *open == key) {
+            let (ended, bytes) = examine(&key, until, pass.due, replica, ctx);
+            // A key can have several index entries, but one read is enough.
+            if ended.is_some_and(|ended| has_turn(&key, ended, pass.due, ctx))
+                && !self.open.values().any(|(open, _)| *open == key)
+            {
                 reads.push(self.begin(key.clone(), Command::Get { context: None }, ctx));
             }
-            if !is_expired {
+            if ended.is_none() {
                 self.advanced = ctx.now.mono;
             }
             done += weight(bytes);
@@ -165,32 +172,36 @@ impl ExpiryPass {
     }
 }
 
-/// Examines the index entry for `key` and `until`. Returns whether the key's locally stored value expired before `due`,
-/// and the size of that value. Removes the entry if the key has been overwritten, deleted or moved to other nodes.
+/// Examines the index entry for `key` and `until`. Returns the time at which the key's local data expired, if that time
+/// is not after `due`, and the size of the data. Otherwise, moves the entry to the key's current expiry time, if any.
 fn examine(
     key: &Bytes,
     until: WallTime,
     due: WallTime,
     replica: &mut Replica,
     ctx: &mut Context,
-) -> (bool, usize) {
-    let held = replica.store.look_at(key, ctx.disk, |held| {
-        let is_due = held.until().is_some_and(|until| until <= due);
-        (is_due && !held.is_live(due) && !held.holds_all().is_empty(), held.value_bytes())
+) -> (Option<WallTime>, usize) {
+    let store = &mut replica.store;
+    let held = store.look_at(key, ctx.disk, |held| {
+        (held.ends().filter(|_| !held.holds_all().is_empty()), held.value_bytes())
     });
     // If the data is damaged, treat the key as expired so that its index entry is kept.
-    let (is_expired, bytes) = held.unwrap_or((true, 0));
-    let is_expired = is_expired && ctx.is_replica(key);
-    if is_expired || replica.store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_err() {
-        replica.store.expires_from = replica.store.expires_from.min(until);
+    let (ends, bytes) = held.unwrap_or((Some(until), 0));
+    let ended = ends.filter(|&ends| ends <= due && ctx.is_replica(key));
+    let is_removed = ended.is_none()
+        && ends.is_none_or(|ends| ends <= due || store.index_expiry(key, ends, ctx.disk).is_ok())
+        && store.engine.put(&keyspace::expiry_key(until, key), None, ctx.disk).is_ok();
+    if !is_removed {
+        store.expires_from = store.expires_from.min(until);
     }
-    (is_expired, bytes)
+    (ended, bytes)
 }
 
-/// Returns whether this node is the key's first responsive replica.
-fn is_first(key: &Bytes, ctx: &Context) -> bool {
+/// Returns whether this node should delete a key that expired at `ended`. The first responsive replica does so at once.
+fn has_turn(key: &Bytes, ended: WallTime, due: WallTime, ctx: &Context) -> bool {
     let replicas = ctx.placement.map(|placement| placement.replicas(slot_of(key))).unwrap_or_default();
-    replicas.iter().copied().find(|&node| ctx.responds(node)) == Some(ctx.me())
+    let rank = replicas.iter().filter(|&&node| ctx.responds(node)).position(|&node| node == ctx.me());
+    rank.is_some_and(|rank| due.0.saturating_sub(ended.0) >= TURN.saturating_mul(rank as u64).0)
 }
 
 #[cfg(test)]
@@ -220,6 +231,20 @@ mod tests {
         bench.pass(bench.shared.config.clock_skew_max.saturating_mul(2));
         assert_eq!(bench.act(|replica, ctx| expiry.round(replica, ctx)).len(), 1);
         assert!(bench.act(|replica, ctx| expiry.round(replica, ctx)).is_empty(), "the key was read twice");
+    }
+
+    #[test]
+    fn each_replica_waits_one_turn_longer_than_the_replica_before_it() {
+        let mut bench = Bench::new(3);
+        bench.act(|_, ctx| {
+            let placement = ctx.placement.expect("the cluster has formed");
+            for rank in 0..3 {
+                let mut keys = (0u8..).map(|number| Bytes::new(&[number]));
+                let key = keys.find(|key| placement.replicas(slot_of(key))[rank] == ctx.me()).expect("a key");
+                let turns = [0, 1, 2].map(|turns| has_turn(&key, WallTime(0), WallTime(turns * TURN.0), ctx));
+                assert_eq!(turns, [rank == 0, rank <= 1, true]);
+            }
+        });
     }
 
     #[test]

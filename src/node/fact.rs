@@ -279,6 +279,8 @@ facts! {
     RefetchRepeated = "refetch_repeated",
     /// A table was damaged, and no other node had a copy of the data.
     DamageRemains = "damage_remains",
+    /// A table repair stopped because the damaged range holds more data than the node can keep in memory.
+    DamageTooLarge = "damage_too_large",
     /// The repair of a damaged table started over because the set of damaged ranges had changed.
     RepairRestarted = "repair_restarted",
     /// The Merkle trees of repaired slots could not be recomputed in a single round.
@@ -313,6 +315,10 @@ facts! {
     ReserveReleased = "reserve_released",
     /// The disk was no longer full, so the node resumed accepting writes.
     ReserveRestored = "reserve_restored",
+    /// The disk had so little free space that the node began to reject all writes except deletes.
+    SpaceShort = "space_short",
+    /// The disk had enough free space again, so the node resumed accepting all writes.
+    SpaceRegained = "space_regained",
     /// A node started to compact all its data in order to free the space of deleted values.
     ReclamationStarted = "reclamation_started",
     /// A node used the space in its reserve file to start up on a full disk.

@@ -32,6 +32,8 @@ use crate::storage::{KeyRange, Position, ReadError};
 pub struct Hints {
     index: HintIndex,
     handoffs: BTreeMap<OpId, Handoff>,
+    /// The series that a sweep is waiting for, and the index's version once all nodes had begun that series.
+    swept: Option<(u32, u64)>,
 }
 
 /// A hint that has been sent but not yet acknowledged.
@@ -54,7 +56,7 @@ impl Hints {
         let (first, last) = keyspace::hint_range();
         let all = KeyRange { first: Bytes::from(first), last: Bytes::from(last) };
         hint_store::index(&mut index, &all, store, disk)?;
-        Ok(Hints { index, handoffs: BTreeMap::new() })
+        Ok(Hints { index, handoffs: BTreeMap::new(), swept: None })
     }
 
     /// Indexes the hints in a key range that was unreadable at startup because of damage.
@@ -62,7 +64,23 @@ impl Hints {
         let known = self.index.len();
         // On error, the remaining hints are picked up at the next restart.
         let _ = hint_store::index(&mut self.index, range, &mut replica.store, ctx.disk);
-        ctx.out.facts.extend((self.index.len() > known).then_some(Fact::HintFound));
+        if self.index.len() > known {
+            self.swept = None;
+            ctx.fact(Fact::HintFound);
+        }
+    }
+
+    /// Returns whether this node has delivered the hints that it held at the first call for `series`. A sweep cannot
+    /// wait for later hints too, because a busy node may never be without hints.
+    pub fn has_delivered(&mut self, series: u32) -> bool {
+        self.swept.take_if(|(swept, _)| *swept != series);
+        let &mut (_, version) = self.swept.get_or_insert((series, self.index.version()));
+        !self.index.owes(version)
+    }
+
+    /// Forgets which hints a sweep is waiting for, because another cluster numbers its series independently.
+    pub fn leave_cluster(&mut self) {
+        self.swept = None;
     }
 
     /// Keeps a hint for `target` and replies once the hint is on disk. If this node's earlier hints for the key contain
@@ -164,7 +182,7 @@ impl Hints {
             }
         }
         let is_full = is_full(&self.index, ctx);
-        if target == ctx.me() || is_full {
+        if target == ctx.me() || is_full || replica.store.admit(siblings).is_err() {
             ctx.out.facts.extend(is_full.then_some(Fact::HintsFull));
             ctx.fact(Fact::HintDropped);
             return None;

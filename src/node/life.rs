@@ -91,6 +91,7 @@ pub fn on_gossip(
         at.replica.numbering.confirm_by_gossip(from);
     }
     cluster.on_gossip(sender, gossip, &mut shared.rng, env);
+    at.replica.numbering.note_sweep(gossip.sender.standing.sweep);
     if !at.replica.numbering.is_current() {
         begin_due_series(shared, cluster, at, env)?;
     }
@@ -155,14 +156,15 @@ pub fn begin_series(
     Ok(())
 }
 
-/// Updates the identity file if this step has completed a disk rebuild or revealed that this node lost some of its own
-/// writes. `durable` is the last durable log position.
+/// Tells the engine how much disk space is free. Updates the identity file if this step has completed a disk rebuild or
+/// revealed that this node lost some of its own writes. `durable` is the last durable log position.
 pub fn settle(
     durable: Position,
     shared: &mut Shared,
     at: &mut Mechanisms,
     env: &mut Env,
 ) -> Result<(), DiskError> {
+    at.replica.store.engine.note_free(env.usage.free);
     if !at.replica.store.engine.is_full() {
         note_loss(shared, &mut at.replica, env)?;
     }

@@ -67,7 +67,7 @@ impl ListRange {
 
 impl KeyEntry {
     pub fn new<V: Value>(key: &[u8], siblings: &SiblingsOf<V>, now: WallTime) -> KeyEntry {
-        let holds = siblings.holds_all().last().copied().filter(|_| siblings.is_live(now));
+        let holds = siblings.holds_all().last().copied().filter(|_| siblings.exists(now));
         KeyEntry { key: Bytes::new(key), stamp: siblings.last_stamp(), holds }
     }
 }

@@ -8,8 +8,8 @@ use crate::base::invariant::{Broken, holds};
 use crate::causal::siblings::Siblings;
 use crate::disk::DiskError;
 use crate::node::context::Context;
-use crate::node::coordinate::Coordinator;
 use crate::node::coordinate::answer::Asker;
+use crate::node::coordinate::{Coordinator, HOPS_MAX};
 use crate::node::dissolve;
 use crate::node::duplicate::DuplicateCheck;
 use crate::node::expiry::ExpiredKeys;
@@ -142,6 +142,7 @@ impl Mechanisms {
                 ctx.out.facts.extend(self.replica.store.engine.reclaim().then_some(Fact::ReclamationStarted));
             }
             Timer::Jobs => self.replica.store.engine.pause_jobs(false),
+            Timer::Reclaim => self.replica.reclaim_urgently(ctx),
             Timer::Reserve => self.replica.restore_reserve(ctx),
             Timer::Count => {
                 for range in self.repair.recount.count(&mut self.replica, ctx) {
@@ -173,15 +174,15 @@ impl Mechanisms {
     }
 
     /// Coordinates a request that did not come from a client. The outcome arrives as if this node had forwarded the
-    /// request to itself.
+    /// request to itself. The request is never passed on, because another node would treat it as a client's.
     fn act_alone(&mut self, op: OpId, request: Request, ctx: &mut Context) {
         let (asker, zone) = (Asker::Peer { node: ctx.me(), op }, ctx.zone().clone());
-        self.coordinator.begin(asker, 0, &zone, request, &mut self.replica, ctx);
+        self.coordinator.begin(asker, HOPS_MAX, &zone, request, &mut self.replica, ctx);
     }
 
     /// Performs this node's next step in the sweep of deleted keys.
     pub fn sweep(&mut self, ctx: &mut Context) {
-        self.repair.sweep.round(!self.hints.is_empty(), &mut self.replica, ctx);
+        self.repair.sweep.round(|series| self.hints.has_delivered(series), &mut self.replica, ctx);
     }
 
     /// Removes the data for slots that have moved to other nodes. Returns whether all such data is gone.
@@ -208,6 +209,7 @@ impl Mechanisms {
         }
         self.coordinator.abandon(ctx);
         self.repair.leave_cluster(ctx.now.mono);
+        self.hints.leave_cluster();
         dissolve::prepare(strong, &mut self.hints, &mut self.replica, ctx)
     }
 

@@ -320,7 +320,7 @@ impl fmt::Display for Rejection {
             }
             Rejection::Stopping => f.write_str("the node is stopping"),
             Rejection::DiskFull => {
-                f.write_str("this node's disk is full; the node will accept writes once space is available")
+                f.write_str("this node's disk is full; delete keys, free up space or add nodes")
             }
         }
     }

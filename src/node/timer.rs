@@ -43,6 +43,8 @@ pub enum Timer {
     Jobs,
     /// Restore a chunk of the reserved space after a disk-full condition.
     Reserve,
+    /// Free the space of deleted values while the disk is short of space.
+    Reclaim,
     /// Compute the next batch of missing Merkle trees.
     Count,
     /// Save the next batch of recomputed Merkle trees.
@@ -73,9 +75,9 @@ impl Timer {
         )
     }
 
-    /// Returns whether the timer starts a step of a [cleanup](crate::node::cleanup).
+    /// Returns whether the timer starts a step of a [cleanup](crate::node::cleanup) or of computing the Merkle trees.
     fn is_cleanup(self) -> bool {
-        matches!(self, Timer::Surplus | Timer::Expiry | Timer::Tombstones)
+        matches!(self, Timer::Surplus | Timer::Expiry | Timer::Tombstones | Timer::Count)
     }
 
     /// Returns the interval of a periodic timer.

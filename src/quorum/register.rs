@@ -82,7 +82,8 @@ impl Promise {
     /// new state replaces `held`. All changes must be durable before the reply leaves the node.
     pub fn reply(&mut self, held: &Arc<Siblings>, ask: &RegisterAsk) -> RegisterAnswer {
         let own = held.ballot();
-        let is_vote = own.is_none_or(|own| own != self.copied);
+        // The record of a copy is written before the copy itself, so `held` may still be an older copy.
+        let is_vote = own.is_none_or(|own| own > self.copied);
         let least = self.least.max(own.map(RegisterBallot::next).unwrap_or_default());
         match ask {
             RegisterAsk::Look => RegisterAnswer::Holds { state: held.clone(), is_vote },
@@ -219,10 +220,10 @@ impl Poll {
     }
 
     /// Returns the highest ballot reported in any rejection, or `None` if the remaining replicas can still form a
-    /// majority.
-    pub fn outbid(&self) -> Option<RegisterBallot> {
-        let left = self.replicas.all() & !self.refused;
-        (!self.need.met(left)).then_some(self.outbid)
+    /// majority. Among the replicas that have not replied, only those for which `may_reply` returns true count.
+    pub fn outbid(&self, may_reply: impl Fn(NodeId) -> bool) -> Option<RegisterBallot> {
+        let left = || (self.replied() | self.replicas.mask(may_reply)) & !self.refused;
+        (self.refused != 0 && !self.need.met(left())).then_some(self.outbid)
     }
 }
 

@@ -84,6 +84,8 @@ struct Hint {
     since: WallTime,
     /// A version number that changes whenever a write is added to the hint.
     version: u64,
+    /// A lower bound on the versions whose writes the target has not stored yet.
+    undelivered: u64,
     /// The version currently being handed off, if any. A newer version waits until the hand-off completes, so that a
     /// hot key counts only once towards the window.
     sent: Option<u64>,
@@ -101,12 +103,14 @@ impl HintIndex {
 
     /// Adds or updates a hint whose size is now `bytes` and whose oldest write was stored at `since`.
     pub fn insert(&mut self, target: NodeId, key: Bytes, bytes: usize, since: WallTime) {
-        let sent = self.take(target, &key).and_then(|before| before.sent);
+        let before = self.take(target, &key);
         self.next_version += 1;
+        let sent = before.and_then(|before| before.sent);
+        let undelivered = before.map_or(self.next_version, |before| before.undelivered);
         self.bytes += bytes;
         self.by_age.insert((since, target, key.clone()));
         self.places.insert((slot_of(&key), key.clone()));
-        let hint = Hint { bytes, since, version: self.next_version, sent };
+        let hint = Hint { bytes, since, version: self.next_version, undelivered, sent };
         let queue = self.targets.entry(target).or_default();
         queue.hints.insert(key, hint);
         queue.in_flight += usize::from(sent.is_some());
@@ -237,8 +241,23 @@ impl HintIndex {
     /// deleted, and false if a write has been added to the hint in the meantime.
     pub fn delivered(&mut self, target: NodeId, key: &Bytes, version: u64) -> bool {
         self.failed(target, key, version);
-        let hint = self.targets.get(&target).and_then(|queue| queue.hints.get(key));
-        hint.is_some_and(|hint| hint.version == version)
+        let Some(hint) = self.targets.get_mut(&target).and_then(|queue| queue.hints.get_mut(key)) else {
+            return false;
+        };
+        if version < hint.version {
+            hint.undelivered = hint.undelivered.max(version + 1);
+        }
+        hint.version == version
+    }
+
+    /// Returns the version of the latest change to any hint.
+    pub fn version(&self) -> u64 {
+        self.next_version
+    }
+
+    /// Returns whether any write that was added to a hint up to `version` has yet to be delivered.
+    pub fn owes(&self, version: u64) -> bool {
+        self.targets.values().flat_map(|queue| queue.hints.values()).any(|hint| hint.undelivered <= version)
     }
 
     /// Records that the hand-off of `version` has failed. The hint is resent when the cursor next reaches it.

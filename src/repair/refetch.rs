@@ -221,7 +221,7 @@ impl Refetch {
     /// Returns the next part to request from `node`, or `None` if the node has finished sending or the refetch has
     /// exceeded its memory limit.
     pub fn question(&self, node: NodeId) -> Option<Part> {
-        let told = self.open.get(&node).filter(|_| self.held <= self.held_max)?;
+        let told = self.open.get(&node).filter(|_| !self.is_too_large())?;
         let part = self.parts.get(told.part)?;
         Some(Part { from: told.from.clone(), to: part.to.clone() })
     }
@@ -261,6 +261,11 @@ impl Refetch {
         self.held = (self.held + new + found.value_bytes()).saturating_sub(before);
     }
 
+    /// Returns whether the refetch has stopped because it exceeds its memory limit.
+    pub fn is_too_large(&self) -> bool {
+        self.held > self.held_max
+    }
+
     /// Returns whether any replica has reported damage of its own.
     pub fn is_shared(&self) -> bool {
         !self.damaged.is_empty()
@@ -291,7 +296,7 @@ impl Refetch {
     /// Returns the merged data from all replicas, or `None` if a replica has not finished sending or the memory limit
     /// has been exceeded.
     pub fn found(&self) -> Option<&BTreeMap<Bytes, Siblings>> {
-        (self.open.is_empty() && self.held <= self.held_max).then_some(&self.found)
+        (self.open.is_empty() && !self.is_too_large()).then_some(&self.found)
     }
 }
 

@@ -263,12 +263,7 @@ impl Judge {
                     self.ghost.note_bad_disk(*host);
                     self.ghost.replaced += 1;
                 }
-                Observation::RewriteStarted { host } => {
-                    // If read errors triggered the repair, the rewrite itself destroys the table's hints. The judge
-                    // therefore audits the promises now, as it does before any other data loss.
-                    self.audit.audit(hosts, now);
-                    self.ghost.note_renewal(*host);
-                }
+                Observation::RewriteStarted { host } => self.rewriting(world, *host),
                 Observation::OldCopyNoticed { host } => self.noticed(*host, now),
                 Observation::Reborn { host } => self.ghost.note_reborn(*host, now),
                 Observation::DamageShared { host } => self.vote_ledger.excuse(*host),
@@ -280,6 +275,20 @@ impl Judge {
                 Observation::Unexplained { host, kind, what } => {
                     self.violations.push(Finding::new(kind, what.clone()).on_host(*host).at(now));
                 }
+            }
+        }
+    }
+
+    /// If read errors have triggered a table repair, the rewrite itself destroys the unreadable data, which may include
+    /// hints and last copies. The judge therefore audits the promises now, as it does before any other data loss.
+    fn rewriting(&mut self, world: &World, host: usize) {
+        self.audit.audit(world.hosts(), world.now());
+        self.ghost.note_renewal(host);
+        if world.has_failed_reads(host) {
+            // The disk does not show which blocks have failed, so any write that only this node holds may be lost.
+            let lost = self.ghost.lost(world, Some((host, &SimDisk::new())));
+            if !lost.versions.is_empty() {
+                self.ghost.note(Harm { at: world.now(), node: host, forgets: true }, lost);
             }
         }
     }

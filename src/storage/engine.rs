@@ -18,6 +18,7 @@ use crate::disk::{Disk, DiskError, FileName, SyncTarget};
 use crate::storage::cache::{BlockId, Cache, ReadEvents};
 use crate::storage::config::{Config, LEVEL0_STALL};
 use crate::storage::error::{OpenError, Operation, Poisoned, ReadError, WriteError};
+use crate::storage::headroom::Headroom;
 use crate::storage::job::Job;
 use crate::storage::journal::Journal;
 use crate::storage::levels::{Levels, ManifestEdit};
@@ -148,6 +149,9 @@ pub struct Engine {
     unscrubbed: Vec<u64>,
     /// The file number of the most recently scrubbed table.
     scrubbed: u64,
+    /// The file number at which the rotation of scrubs starts over. Without this limit, a busy store would only ever
+    /// scrub its new tables.
+    scrubs_until: u64,
     /// The file number of the last table in which a scrub found a damaged filter. A compaction rewrites the table.
     unfiltered: Option<u64>,
     /// The blocks known to be damaged. Tables with damaged blocks are not compacted.
@@ -165,6 +169,7 @@ pub struct Engine {
     flushed: Position,
     jobs_paused: bool,
     reserve: Reserve,
+    headroom: Headroom,
     reclaim: Reclaim,
     next_file: u64,
     next_ticket: u64,
@@ -198,6 +203,7 @@ impl Engine {
             scrub: None,
             unscrubbed: Vec::new(),
             scrubbed: 0,
+            scrubs_until: 0,
             unfiltered: None,
             damaged,
             suspects: None,
@@ -205,6 +211,7 @@ impl Engine {
             settled: false,
             jobs_paused: false,
             reserve,
+            headroom: Headroom::default(),
             next_file,
             next_ticket: 0,
             next_job: 0,
@@ -232,7 +239,7 @@ impl Engine {
         self.wal.appended()
     }
 
-    /// Returns the position up to which all writes would survive a process crash, but not necessarily a power failure.
+    /// Returns the position up to which all writes have been appended to the log file, which may not be synced yet.
     pub fn written(&self) -> Position {
         self.wal.written()
     }

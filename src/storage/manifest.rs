@@ -184,7 +184,7 @@ pub fn read_current(disk: &mut dyn Disk) -> Result<Option<Current>, OpenError> {
 }
 
 /// The decoded contents of a manifest.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Contents {
     pub levels: Levels,
     /// The last edit, without its tables. Its `damaged` field lists all known damage in live tables, including damage
@@ -192,6 +192,8 @@ pub struct Contents {
     pub rest: ManifestEdit,
     /// Whether the file ends with an invalid frame.
     pub is_torn: bool,
+    /// The file numbers of the tables that the edits have removed.
+    pub removed: Vec<u64>,
 }
 
 /// Reads the manifest that `current` refers to.
@@ -202,7 +204,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
         Err(DiskError::NotFound) => return Err(corrupt(0, "the file is missing")),
         reader => reader?,
     };
-    let mut contents = Contents { levels: Levels::default(), rest: ManifestEdit::default(), is_torn: false };
+    let mut contents = Contents::default();
     let (mut offset, mut edits, mut damaged) = (0, 0, Vec::new());
     loop {
         match reader.look(offset)? {
@@ -221,6 +223,7 @@ pub fn read(current: Current, disk: &mut dyn Disk) -> Result<Contents, OpenError
                 }
                 contents.levels = contents.levels.apply(&edit).map_err(|what| corrupt(offset, what))?;
                 damaged.extend_from_slice(&edit.damaged);
+                contents.removed.extend_from_slice(&edit.removed);
                 contents.rest = ManifestEdit { added: Vec::new(), removed: Vec::new(), ..edit };
                 offset = end;
             }

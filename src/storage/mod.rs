@@ -30,6 +30,7 @@ mod config;
 mod engine;
 mod error;
 mod frame;
+mod headroom;
 pub mod inspect;
 mod job;
 mod journal;

@@ -12,6 +12,8 @@ pub struct Reclaim {
     /// The number of deletes since level 0 was last compacted. A busy store compacts level 0 so often that it rarely
     /// needs a reclamation.
     pub deletes: u64,
+    /// Whether the store is short of space, and a reclamation might free some.
+    pub is_owed: bool,
     /// Whether a reclamation is waiting to freeze the memtable.
     pub is_wanted: bool,
     /// The last write that the latest reclamation covers.
@@ -21,7 +23,7 @@ pub struct Reclaim {
 impl Reclaim {
     pub fn new(levels: &Levels) -> Reclaim {
         let deletes = levels.level(0).iter().fold(0, |sum: u64, table| sum.saturating_add(table.deletes));
-        Reclaim { deletes, is_wanted: false, until: None }
+        Reclaim { deletes, is_owed: false, is_wanted: false, until: None }
     }
 
     pub fn note_compaction(&mut self, choice: &Choice) {

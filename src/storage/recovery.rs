@@ -79,20 +79,48 @@ pub struct Opened {
     pub recovery: Recovery,
 }
 
-/// Recovers the store. If the disk is full, deletes the reserve and retries.
+/// Recovers the store. If the disk is full, deletes the reserve and the output of unfinished jobs, and retries.
 pub fn open(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
-    let before = disk.list()?;
-    match attempt(config, disk) {
-        Err(OpenError::Disk(DiskError::Full)) if reserve::release(disk) => {
-            // Delete the files from the first attempt to free space. That attempt removed only unneeded files.
-            for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
-                disk.remove(file)?;
-            }
-            let opened = attempt(config, disk)?;
-            Ok(Opened { recovery: Recovery { used_reserve: true, ..opened.recovery }, ..opened })
+    match attempt_or_undo(config, disk) {
+        Err(OpenError::Disk(DiskError::Full)) => {
+            let used_reserve = reserve::release(disk);
+            remove_unfinished_tables(disk)?;
+            let opened = attempt_or_undo(config, disk)?;
+            Ok(Opened { recovery: Recovery { used_reserve, ..opened.recovery }, ..opened })
         }
         result => result,
     }
+}
+
+/// Attempts a recovery. If the disk is full, removes the new files, unless `current` already refers to them.
+fn attempt_or_undo(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
+    let before = disk.list()?;
+    let result = attempt(config, disk);
+    if matches!(result, Err(OpenError::Disk(DiskError::Full))) {
+        let current = manifest::read_current(disk)?.map(|it| FileName::new(FileKind::Manifest, it.manifest));
+        if current.is_none_or(|manifest| before.contains(&manifest)) {
+            for file in disk.list()?.into_iter().filter(|file| !before.contains(file)) {
+                disk.remove(file)?;
+            }
+        }
+    }
+    result
+}
+
+/// Removes the tables that the manifest has never listed. Those that an edit has removed must stay, because that edit
+/// may not be durable. Does nothing if the manifest or the list of tables is incomplete.
+fn remove_unfinished_tables(disk: &mut dyn Disk) -> Result<(), OpenError> {
+    // A failed attempt may have replaced `current`, in which case the previous manifest still matters until this sync.
+    disk.sync(SyncTarget::Directory)?;
+    let files = disk.list()?;
+    let Survey { contents, live, has_all_tables, .. } = read(&files, disk)?;
+    let is_unfinished = |file: &FileName| {
+        file.kind == FileKind::Table && !live.contains(file) && !contents.removed.contains(&file.number)
+    };
+    if has_all_tables && !contents.is_torn {
+        files.into_iter().filter(is_unfinished).try_for_each(|file| disk.remove(file))?;
+    }
+    Ok(())
 }
 
 fn attempt(config: &Config, disk: &mut dyn Disk) -> Result<Opened, OpenError> {
@@ -153,7 +181,7 @@ struct Survey {
 fn read(files: &[FileName], disk: &mut dyn Disk) -> Result<Survey, OpenError> {
     let Some(current) = manifest::read_current(disk)? else {
         check_is_new(files, disk)?;
-        let contents = Contents { levels: Levels::default(), rest: ManifestEdit::default(), is_torn: false };
+        let contents = Contents::default();
         let (replay, live) = (Replay::after(Position(0)), BTreeSet::new());
         return Ok(Survey { contents, replay, live, has_all_tables: true });
     };

@@ -430,3 +430,21 @@ fn an_invalid_repair_is_rejected() {
     assert_eq!(store.engine.suspects(&mut store.disk), []);
     history.check(&mut store);
 }
+
+#[test]
+fn the_scrubs_of_a_busy_store_return_to_its_old_tables() {
+    let config = kvsim::storage::Config { level0_tables: 100, memtable_bytes: 100, ..small() };
+    let mut store = Store::must_open(config, SimDisk::new());
+    let round = |store: &mut Store<SimDisk>, number: u32| {
+        store.put(&format!("key-{number}"), Some(&"x".repeat(200)));
+        store.pump().expect("the disk works");
+        store.engine.scrub();
+        store.pump().expect("a scrub never poisons the engine");
+    };
+    (0..3).for_each(|number| round(&mut store, number));
+    let files = store.disk.list().expect("the disk works");
+    let oldest = files.into_iter().find(|file| file.kind == FileKind::Table).expect("a table");
+    assert!(store.disk.flip_bit(oldest, 80));
+    (3..12).for_each(|number| round(&mut store, number));
+    assert!(store.engine.is_damaged());
+}

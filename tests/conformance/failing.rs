@@ -166,6 +166,24 @@ fn a_failed_append_or_sync_poisons_the_engine_and_a_restart_recovers_a_prefix() 
     }
 }
 
+/// One of these syncs follows the replacement of `current`, so the files of the failed attempt are already in use.
+#[test]
+fn a_recovery_survives_a_sync_that_reports_a_full_disk() {
+    for after in 0.. {
+        let (mut real, mut history) = (Real::new(), History::default());
+        let mut store = Store::must_open(config(), Failing::new(real.make().without_syncs()));
+        assert!(history.put(&mut store, "key", Some("value".into())) && store.pump().is_ok());
+        history.observe(&store);
+        let mut disk = Failing::new(real.reopen(store.disk.disk).without_syncs());
+        disk.failure = Some(Failure { what: What::Sync, after, times: 1, error: DiskError::Full });
+        let mut store = Store::must_open(config(), disk);
+        history.recovered(&mut store);
+        if store.disk.failed == 0 {
+            return assert!(after > 4);
+        }
+    }
+}
+
 /// An fsync call fails, and the process exits. The next process reads the unsynced writes from cached pages that the
 /// kernel has marked clean. Before the new process serves these writes, it copies them to a new file and syncs that
 /// file. It never syncs the old log again.

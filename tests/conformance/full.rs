@@ -209,3 +209,15 @@ fn the_reserve_has_its_configured_size() {
     let mut store = Store::must_open(small(), disk);
     assert_eq!(store.disk.len(reserve), Ok(small().reserve_bytes));
 }
+
+#[test]
+fn a_store_opens_although_an_unfinished_job_has_used_up_the_reserved_space() {
+    let mut store = Store::must_open(small(), SimDisk::new());
+    let mut history = History::default();
+    write(&mut store, &mut history, 0..100);
+    let mut disk = store.disk;
+    disk.set_capacity(Some(disk.used()));
+    disk.remove(FileName::new(FileKind::Reserve, 0)).expect("the reserve exists");
+    assert!(disk.append(FileName::new(FileKind::Table, 900), &[7; 5_000]).is_err());
+    history.recovered(&mut Store::must_open(small(), disk));
+}

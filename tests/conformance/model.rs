@@ -1,11 +1,11 @@
 //! Model-based tests with random operations, crashes and restarts.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use kvsim::base::checksum::state_hash;
 use kvsim::base::rng::Stream;
 use kvsim::sim::world::disk::{SimDisk, SyncMark, Unsynced};
-use kvsim::storage::{Job, JobId, Progress, SyncTicket};
+use kvsim::storage::{Config, Job, JobId, Progress, SyncTicket};
 use proptest::prelude::*;
 
 use crate::driver::{Store, small};
@@ -166,6 +166,33 @@ proptest! {
         let world = ops.into_iter().fold(World::new(), World::apply);
         let disk = world.store.disk.clone();
         world.reopen(disk);
+    }
+}
+
+/// Writes within a moving window of keys build a deep tree whose tables overlap only in part. If deletes are rare, they
+/// linger in the middle levels. Mistakes in the choice of compactions show only in such a tree.
+#[test]
+fn a_deep_tree_matches_its_model_through_compactions_and_reclamations() {
+    for seed in 0..cases() / 8 {
+        let mut draws = Stream::new(seed.into(), "test.deep", 0);
+        let (level_fanout, level0_tables) = (2 + draws.below(2), 1 + draws.below(2) as u32);
+        let config =
+            Config { memtable_bytes: 300, table_bytes: 1_200, level_fanout, level0_tables, ..small() };
+        let (mut store, mut model) = (Store::must_open(config, SimDisk::new()), BTreeMap::new());
+        let deletes_one_in = [3, 15, 30][seed as usize % 3];
+        for step in 0..800 {
+            let is_delete = draws.below(deletes_one_in) == 0;
+            let key = format!("{:04}", 1_000 + step - draws.below(if is_delete { 200 } else { 8 }));
+            let value = (!is_delete).then(|| format!("{:x}", draws.next()));
+            store.put(&key, value.as_deref());
+            model.insert(key, value);
+            store.pump().expect("the disk works");
+            if step % 200 == 199 {
+                let expected = model.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+                assert!(store.all().into_iter().eq(expected), "seed {seed}, step {step}");
+                store.engine.reclaim();
+            }
+        }
     }
 }
 

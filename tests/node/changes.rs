@@ -8,6 +8,8 @@ use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
 use kvsim::node::message::Message;
+use kvsim::node::wire::Sender;
+use kvsim::ring::layout::LayoutId;
 use kvsim::sim::world::disk::SimDisk;
 
 use crate::table::Table;
@@ -307,4 +309,37 @@ fn a_change_without_room_for_a_takeover_ends_when_an_empty_node_assumes_the_lost
     start_empty(&mut table, 5, 5, config);
     assert_eq!(table.members(1), Some(vec![1, 2, 3, 5, 34]), "{:?}", table.nodes[&1].look().status());
     assert!(keys.iter().all(|key| table.get(5, key).0 == ["v"]));
+}
+
+#[test]
+fn a_member_learns_that_a_change_has_ended_even_if_the_newcomer_has_died_since() {
+    let mut table = Table::new(4);
+    table.fill(20, "value");
+    table.slow_disks.insert(5);
+    table.add(5);
+    table.advance(Duration::from_secs(8));
+    assert_eq!(table.members(1), None);
+    table.partition(&[1]);
+    table.release_syncs(5, Ok(()));
+    table.advance(Duration::from_secs(20));
+    assert!(table.members(2).is_some() && table.members(1).is_none());
+    table.crash(5);
+    table.advance(Duration::from_secs(20));
+    table.heal();
+    table.advance(Duration::from_secs(30));
+    assert_eq!(table.members(1), Some(vec![1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn a_forced_layout_does_not_wait_for_a_layout_that_only_a_dead_member_had() {
+    let mut table = Table::new(3);
+    let sender = table.nodes[&1].sender();
+    let from = Sender { layout: LayoutId { version: 2, ..sender.layout }, ..sender };
+    table.step(3, Input::Peer { from, message: Message::LayoutWanted });
+    table.crash(1);
+    table.crash(2);
+    table.advance(Duration::from_secs(20));
+    force(&mut table, 3, &[1, 2]);
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.members(3), Some(vec![3]));
 }

@@ -410,3 +410,28 @@ fn a_member_that_is_down_is_not_removed_while_another_replica_is_damaged() {
     table.advance(Duration::from_secs(20));
     assert_eq!(table.members(1), Some(vec![1, 2]));
 }
+
+/// The newcomer has no data of its own, so its empty reply says nothing about the unreadable keys.
+#[test]
+fn a_joining_node_does_not_make_the_only_replica_give_up_an_unreadable_block() {
+    let mut table =
+        Table::with(1, |config| (config.storage.block_bytes, config.storage.cache_bytes) = (256, 0));
+    (0..KEYS).for_each(|number| drop(table.put(1, &key(number), "value")));
+    restart(&mut table, 1);
+    table.advance(Duration::from_secs(2));
+    let disk = table.disks.get_mut(&1).expect("a disk");
+    let mut files = disk.list().expect("the disk works").into_iter();
+    let file = files.rfind(|file| file.kind == FileKind::Table).expect("a table");
+    disk.fail_reads(file, 1_000, None);
+    assert!(!unknown(&mut table, 1).is_empty());
+    table.add(2);
+    table.advance(Duration::from_secs(20));
+    let mut lasting = table.clone();
+    lasting.now += Duration::from_secs(3_600);
+    lasting.advance(Duration::from_secs(20));
+    assert_eq!(lasting.members(1), Some(vec![1, 2]), "a lasting error must not block the change for ever");
+    table.disks.get_mut(&1).expect("a disk").fail_reads(file, 1_000, Some(0));
+    table.advance(Duration::from_secs(20));
+    assert_eq!(table.members(1), Some(vec![1, 2]));
+    assert!(unknown(&mut table, 1).is_empty() && unknown(&mut table, 2).is_empty());
+}

@@ -7,7 +7,10 @@ use kvsim::causal::types::view::{Leaf, View};
 use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Expiry, Options, Outcome, Request};
 
-use crate::table::{Table, edit, get};
+use crate::table::{Table, edit, get, noise};
+
+/// The prefix of the expiry index in the storage engine.
+const EXPIRY_INDEX: u8 = 3;
 
 fn put(key: &str, value: &str, expiry: Expiry) -> Request {
     let command = Command::Put { value: Bytes::from(value), context: None, expiry };
@@ -91,4 +94,90 @@ fn expired_values_are_deleted_from_every_disk_unless_their_lifetime_was_extended
         assert_eq!(values(&mut table, node, "stays"), [("v".into(), Some(late))]);
     }
     assert_eq!(table.count(Fact::ExpiredDeleted), 2);
+}
+
+#[test]
+fn an_edit_on_a_replica_that_missed_an_extension_keeps_the_data() {
+    let mut table = Table::new(3);
+    let (early, late) = (after(&table, 10), after(&table, 60));
+    table.request(1, edit("set", None, Update::Add("a".into()))).expect("written");
+    table.request(1, edit("set", None, Update::Expire(Some(early)))).expect("written");
+    table.advance(Duration::from_millis(9_990));
+    table.partition(&[2]);
+    table.request(1, edit("set", None, Update::Expire(Some(late)))).expect("written");
+    table.heal();
+    table.now += Duration::from_millis(20);
+    assert_eq!(table.peek(2, "set").until(), Some(early));
+    table.request(2, edit("set", None, Update::Add("b".into()))).expect("written");
+    let Some(Outcome::Typed { view, until, .. }) = table.request(3, get("set")) else { panic!("no set") };
+    assert_eq!((view, until), (View::Leaf(Leaf::Set(vec!["a".into(), "b".into()])), Some(late)));
+}
+
+/// A cache is usually refilled just after its entry has expired.
+#[test]
+fn a_write_during_the_deletion_of_an_expired_value_stays_visible() {
+    let mut table = Table::new(3);
+    table.request(1, put("k", "old", Expiry::At(after(&table, 1)))).expect("written");
+    let [first, second, third] = table.replicas("k").0[..] else { panic!("three replicas") };
+    table.advance(Duration::from_millis(1_900));
+    [second, third].into_iter().for_each(|node| table.put_to_sleep(node));
+    while table.nodes[&first].look().status().open_ops == 0 {
+        table.advance(Duration::from_millis(1));
+    }
+    let until = after(&table, 5);
+    table.ask(first, put("k", "new", Expiry::At(until)));
+    table.advance(Duration::from_millis(1));
+    [second, third].into_iter().for_each(|node| table.wake(node));
+    assert_eq!(table.count(Fact::ExpiredDeleted), 1);
+    let read = table.request(second, get("k"));
+    assert!(
+        matches!(&read, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1),
+        "{read:?}"
+    );
+    table.advance(Duration::from_secs(10));
+    assert!(table.peek(third, "k").is_deleted());
+}
+
+#[test]
+fn a_session_that_is_extended_again_and_again_has_one_index_entry() {
+    let mut table = Table::new(3);
+    for _ in 0..30 {
+        table.request(1, put("k", "v", Expiry::At(after(&table, 10)))).expect("written");
+        table.advance(Duration::from_secs(1));
+        assert_eq!(table.engine_keys(2, EXPIRY_INDEX), 1);
+    }
+    table.advance(Duration::from_secs(15));
+    assert!(table.peek(2, "k").is_deleted() && table.engine_keys(2, EXPIRY_INDEX) == 0);
+}
+
+/// Node 2 cannot store the extension, so it would take the set for expired.
+#[test]
+fn a_replica_that_is_short_of_space_does_not_coordinate_an_edit() {
+    let mut table = Table::new(3);
+    table.measures_space = true;
+    (0..4).for_each(|number| drop(table.put(1, &format!("ballast{number}"), &noise(8_000, number))));
+    table.request(1, edit("set", None, Update::Add("a".into()))).expect("written");
+    table.request(1, edit("set", None, Update::Expire(Some(after(&table, 10))))).expect("written");
+    let disk = table.disks.get_mut(&2).expect("a disk");
+    disk.set_capacity(Some(disk.used() + 10_000));
+    table.advance(Duration::from_secs(1));
+    table.request(1, edit("set", None, Update::Expire(None))).expect("written");
+    table.advance(Duration::from_millis(9_500));
+    assert!(table.peek(2, "set").until().is_some());
+    table.request(2, edit("set", None, Update::TakeOut("x".into()))).expect("written");
+    assert!(!table.peek(1, "set").is_deleted());
+}
+
+#[test]
+fn a_replica_that_has_missed_a_write_can_set_or_keep_its_expiry_time() {
+    let mut table = Table::new(3);
+    let (until, home) = (after(&table, 60), table.replicas("set").0[0]);
+    table.partition(&[home]);
+    table.request(1 + home % 3, edit("set", None, Update::Add("a".into()))).expect("written");
+    table.request(1 + home % 3, put("k", "v", Expiry::At(until))).expect("written");
+    table.heal();
+    let expired = table.request(home, edit("set", None, Update::Expire(Some(until))));
+    assert!(matches!(expired, Some(Outcome::Written { result: 1, .. })), "{expired:?}");
+    table.request(home, put("k", "w", Expiry::Keep)).expect("written");
+    assert_eq!(values(&mut table, home, "k"), [("w".into(), Some(until))]);
 }

@@ -94,3 +94,24 @@ fn an_operators_change_pauses_the_policy_even_if_every_node_restarts() {
     table.advance(Duration::from_secs(10));
     assert_eq!(size(&table), Some(3));
 }
+
+#[test]
+fn the_hints_of_a_dead_former_member_do_not_keep_the_cluster_from_shrinking() {
+    let mut table = Table::with(6, |config| config.shrink_after = SHRINK_AFTER);
+    let key = (0..).map(|number| format!("k{number}")).find(|key| table.replicas(key).0[..2] == [6, 1]);
+    table.partition(&[1]);
+    table.put(6, &key.expect("a key of nodes 6 and 1"), "value");
+    table.advance(Duration::from_secs(5));
+    let keeper = (2..=6).find(|node| table.nodes[node].look().status().hints > 0).expect("a keeper");
+    table.crash(keeper);
+    table.heal();
+    table.advance(Duration::from_secs(15));
+    table.step(
+        1,
+        Input::Order(Orders { nodes: [(NodeId(keeper), Order::ForceLeave)].into(), ..Orders::default() }),
+    );
+    table.advance(SHRINK_AFTER.saturating_mul(5));
+    for node in table.nodes.values() {
+        assert!(node.look().status().nodes_wanted < 5, "{:?}", node.look().status());
+    }
+}

@@ -2,7 +2,7 @@
 
 use kvsim::base::bytes::Bytes;
 use kvsim::base::id::RequestId;
-use kvsim::base::time::Duration;
+use kvsim::base::time::{Duration, WallTime};
 use kvsim::causal::types::edit::Update;
 use kvsim::node::message::Message;
 use kvsim::node::pace::PATIENCE_MAX;
@@ -192,4 +192,24 @@ fn a_change_takes_three_round_trips_once_the_home_is_known_to_be_silent() {
     assert!(matches!(table.put(next, KEY, "new"), Some(Outcome::Written { .. })));
     let asked = table.delivered.iter().filter(|(.., message)| matches!(message, Message::Register { .. }));
     assert_eq!(asked.count(), 3, "expected a rejected prepare, a successful prepare and a vote");
+}
+
+#[test]
+fn a_new_expiry_time_changes_the_revision() {
+    let (mut table, [home, ..]) = cluster();
+    let (_, revision) = table.get(home, KEY);
+    table.request(home, edit(KEY, None, Update::Expire(Some(WallTime(u64::MAX))))).expect("written");
+    let outcome = table.request(home, put_with(KEY, "new", Some(revision)));
+    assert_eq!(outcome, Some(Outcome::Rejected(Rejection::Changed)));
+}
+
+#[test]
+fn a_sweep_removes_the_promises_for_keys_that_never_had_a_value() {
+    const PROMISES: u8 = 5;
+    let mut table = Table::with(3, |config| config.sweep_every = Duration::from_secs(5));
+    table.request(1, edit(KEY, None, Update::Expire(None))).expect("answered");
+    assert_eq!(table.engine_keys(2, PROMISES), 1);
+    table.advance(Duration::from_secs(30));
+    assert_eq!(table.engine_keys(2, PROMISES), 0);
+    assert!(matches!(table.put(1, KEY, "new"), Some(Outcome::Written { .. })));
 }

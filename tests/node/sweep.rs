@@ -1,15 +1,23 @@
 //! Tests for sweeps: the cluster removes the tombstones of deleted keys, and no deleted value reappears.
 
+use std::sync::Arc;
+
 use kvsim::base::bytes::Bytes;
+use kvsim::base::id::NodeId;
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::disk::{Disk, FileKind};
+use kvsim::member::gossip::Join;
+use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
+use kvsim::node::input::Input;
+use kvsim::node::message::{Message, NO_REPLY};
 use kvsim::node::request::{Command, Options, Outcome, Request};
 use kvsim::quorum::tally::Level;
+use kvsim::sim::world::disk::SimDisk;
 
-use crate::table::{Table, at, edit, get, put_with, strict};
+use crate::table::{Table, at, edit, get, noise, put_with, strict};
 
 const EVERY: Duration = Duration::from_secs(5);
 
@@ -259,4 +267,130 @@ fn a_sweep_that_waits_for_a_day_is_overdue_until_it_completes() {
     );
     table.boot(config).expect("the node restarts");
     assert_eq!(skip(&mut table, 0), (0, 0, 2));
+}
+
+#[test]
+fn a_cluster_that_has_filled_its_disks_recovers_once_clients_delete_keys() {
+    let mut table = Table::with(3, |config| {
+        (config.storage.memtable_bytes, config.storage.table_bytes) = (20_000, 10_000);
+        config.storage.reserve_bytes = 60_000;
+    });
+    table.measures_space = true;
+    table.disks.values_mut().for_each(|disk| disk.set_capacity(Some(900_000)));
+    let write = |table: &mut Table, number: usize| {
+        matches!(table.put(1, &format!("k{number}"), &noise(2_000, number)), Some(Outcome::Written { .. }))
+    };
+    let mut stored = 0;
+    // Each pause lets the nodes compact their data, which makes room for a few more writes.
+    for _ in 0..4 {
+        stored += (stored..).take_while(|&number| write(&mut table, number)).count();
+        table.advance(Duration::from_secs(5));
+    }
+    assert!(stored > 250 && !write(&mut table, stored), "{stored}");
+    assert_eq!(table.nodes[&1].look().status().load.fill, 100);
+    (0..stored).step_by(4).for_each(|number| delete(&mut table, 1, &format!("k{number}")));
+    table.advance(Duration::from_secs(5));
+    assert!((stored..stored + 20).all(|number| write(&mut table, number)));
+    assert_eq!(table.count(Fact::ReserveReleased), 0);
+}
+
+/// Node 1 coordinates an increment just before each frame that it receives, so no peer's hashes ever match on arrival.
+#[test]
+fn a_hot_counter_does_not_hold_up_the_sweep() {
+    let mut table = table();
+    let hot = (0..).map(|number| format!("hot{number}")).find(|key| table.replicas(key).0[0] == 1);
+    let hot = hot.expect("node 1 is the home of some key");
+    table.put(1, "key", "value");
+    delete(&mut table, 1, "key");
+    for _ in 0..150 {
+        table.put_to_sleep(1);
+        table.advance(Duration::from_millis(200));
+        table.ask(1, edit(&hot, None, Update::Count(1)));
+        table.wake(1);
+        table.step(1, Input::Wake);
+        table.deliver();
+    }
+    assert_eq!(storing(&mut table, "key"), [0; 0]);
+}
+
+/// Node 2 is not sure of its own series after the power cut, so only its floor shows how far the cluster has swept.
+#[test]
+fn an_old_copy_of_a_disk_that_starts_beside_a_restarted_peer_loses_no_new_write() {
+    let mut table = table();
+    let copy = table.disks[&3].clone();
+    for _ in 0..6 {
+        table.put(1, "key", "value");
+        delete(&mut table, 1, "key");
+        table.advance(Duration::from_secs(30));
+    }
+    let configs = [2, 3, 1].map(|node| table.crash(node));
+    table.disks.insert(3, copy);
+    for config in configs {
+        table.boot(Config { sweep_every: Duration::from_secs(600), ..config }).expect("it starts");
+        table.advance(Duration::from_secs(5));
+    }
+    table.advance(Duration::from_secs(20));
+    assert!(matches!(table.put(3, "new", "value"), Some(Outcome::Written { .. })));
+    assert_eq!(storing(&mut table, "new"), [1, 2, 3]);
+}
+
+#[test]
+fn a_spare_that_has_missed_sweeps_starts_a_new_series_at_once() {
+    let mut table = Table::with(4, |config| {
+        let is_spare = config.node == Some(NodeId(4));
+        config.founders = 3;
+        (config.join, config.sweep_every) =
+            if is_spare { (Join::Spare, Duration::from_secs(600)) } else { (Join::Auto, EVERY) };
+    });
+    table.advance(Duration::from_secs(5));
+    table.partition(&[4]);
+    for _ in 0..4 {
+        table.put(1, "key", "value");
+        delete(&mut table, 1, "key");
+        table.advance(Duration::from_secs(30));
+    }
+    table.heal();
+    table.advance(Duration::from_secs(10));
+    let members = table.nodes[&4].look().status().members;
+    assert!(members[3].standing.sweep.numbered >= members[0].standing.sweep.known, "{members:?}");
+}
+
+#[test]
+fn a_lone_node_sweeps_although_its_clock_used_to_be_a_year_ahead() {
+    let (mut table, year) = (Table::new(1), Duration::from_secs(365 * 86_400));
+    let (config, now) = (Config { sweep_every: EVERY, ..table.crash(1) }, table.now);
+    table.disks.insert(1, SimDisk::new());
+    table.now += year;
+    table.boot(config.clone()).expect("it starts");
+    table.advance(Duration::from_secs(5));
+    table.crash(1);
+    table.now = now;
+    table.boot(config).expect("it starts");
+    table.advance(Duration::from_secs(40));
+    table.put(1, "key", "value");
+    table.ahead.insert(1, year);
+    delete(&mut table, 1, "key");
+    table.ahead.clear();
+    table.advance(Duration::from_secs(40));
+    assert_eq!(storing(&mut table, "key"), [0; 0]);
+}
+
+#[test]
+fn a_steady_trickle_of_hints_does_not_hold_up_the_sweep() {
+    let mut table = table();
+    table.put(1, "key", "value");
+    table.put(1, "other", "value");
+    delete(&mut table, 1, "key");
+    let siblings = Arc::new(table.peek(1, "other"));
+    for _ in 0..3_000 {
+        let hint = Message::Hint {
+            op: NO_REPLY,
+            target: NodeId(3),
+            key: "other".into(),
+            siblings: siblings.clone(),
+        };
+        table.step(1, Input::Peer { from: table.nodes[&2].sender(), message: hint });
+        table.advance(Duration::from_millis(10));
+    }
+    assert_eq!(storing(&mut table, "key"), [0; 0]);
 }

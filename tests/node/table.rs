@@ -9,6 +9,7 @@ use kvsim::base::time::{Duration, Instant, Now, WallTime};
 use kvsim::causal::siblings::Siblings;
 use kvsim::causal::types::edit::{Edit, Update};
 use kvsim::disk::DiskError;
+use kvsim::member::meter::Usage;
 use kvsim::node::Node;
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
@@ -21,7 +22,7 @@ use kvsim::node::wire::{OLDEST, Sender};
 use kvsim::quorum::need::Knob;
 use kvsim::quorum::tally::Level;
 use kvsim::sim::world::disk::{SimDisk, Unsynced};
-use kvsim::storage::SyncRequest;
+use kvsim::storage::{Engine, SyncRequest};
 
 pub const CLUSTER: &str = "table";
 
@@ -46,6 +47,8 @@ pub struct Table {
     unread: Vec<(u64, u64, Sender, Message)>,
     /// How far each node's wall clock is ahead of `now`.
     pub ahead: BTreeMap<u64, Duration>,
+    /// Whether the nodes learn how much space is free on their disks.
+    pub measures_space: bool,
     held: Vec<(u64, SyncRequest)>,
     /// The number of completed syncs.
     pub syncs: usize,
@@ -109,6 +112,7 @@ impl Table {
             asleep: BTreeSet::new(),
             unread: Vec::new(),
             ahead: BTreeMap::new(),
+            measures_space: false,
             held: Vec::new(),
             syncs: 0,
             replies: BTreeMap::new(),
@@ -279,7 +283,8 @@ impl Table {
         let ahead = self.ahead.get(&id).copied().unwrap_or_default();
         let now = Now { mono: self.now, wall: WallTime((self.now + ahead).0) };
         let (Some(node), Some(disk)) = (self.nodes.get_mut(&id), self.disks.get_mut(&id)) else { return };
-        node.step(input, &mut Env::new(now, disk, &mut out));
+        let usage = Usage { free: disk.free().filter(|_| self.measures_space), ..Usage::default() };
+        node.step(input, &mut Env { usage, ..Env::new(now, disk, &mut out) });
         self.drain(id, out);
     }
 
@@ -361,6 +366,13 @@ impl Table {
         self.nodes.get_mut(&node).expect("it runs").store().load(key.as_bytes(), disk).expect("readable")
     }
 
+    /// Counts the durable entries with the given prefix in a node's storage engine.
+    pub fn engine_keys(&self, node: u64, prefix: u8) -> usize {
+        let mut disk = self.disks[&node].clone();
+        let (mut engine, _) = Engine::open(Default::default(), &mut disk).expect("the disk is intact");
+        engine.scan(&[prefix], &[prefix + 1], usize::MAX, &mut disk).expect("the disk is intact").len()
+    }
+
     /// Returns a key's replicas and the remaining nodes.
     pub fn replicas(&self, key: &str) -> (Vec<u64>, Vec<u64>) {
         let first = self.nodes.values().next().expect("a node");
@@ -377,6 +389,12 @@ impl Table {
 /// Returns the zone of `node` in a cluster with `zones` zones.
 pub fn zone(node: u64, zones: u64) -> Zone {
     Zone(format!("z{}", node % zones).as_str().into())
+}
+
+/// Returns a value that does not compress.
+pub fn noise(len: usize, seed: usize) -> String {
+    let mut draws = Stream::new(seed as u64, "noise", 0);
+    (0..len).map(|_| char::from(b'!' + draws.below(90) as u8)).collect()
 }
 
 pub fn get(key: &str) -> Request {

@@ -231,3 +231,14 @@ fn typed_values_survive_a_crash_of_all_nodes() {
     assert_eq!(leaf(&mut table, 3, "tags"), set(&["a"]));
     assert_eq!(result(table.request(1, count("hits", 1))), 8);
 }
+
+/// The later increment carries its actor's whole total, so the delete could not remove the count that was read.
+#[test]
+fn a_delete_with_a_context_is_rejected_if_the_counter_has_advanced() {
+    let mut table = Table::new(3);
+    table.request(1, edit("hits", None, Update::Count(10))).expect("written");
+    let Some(Outcome::Typed { context, .. }) = table.request(1, get("hits")) else { panic!("no counter") };
+    table.request(1, edit("hits", None, Update::Count(1))).expect("written");
+    let delete = Request { command: Command::Delete { context: Some(context) }, ..get("hits") };
+    assert_eq!(table.request(2, delete), Some(Outcome::Rejected(Rejection::Changed)));
+}

@@ -255,3 +255,26 @@ fn a_node_can_be_restored_only_from_its_own_backup() {
     one.start();
     assert_eq!(one.connect().insist(&["GET", "key"]), Value::from("value"));
 }
+
+/// Each restart begins a new series, so the revision from after the backup is in a later series than the backup.
+#[test]
+fn the_revisions_of_a_restored_node_exceed_those_issued_since_the_backup() {
+    let (scratch, ports) = (Scratch::new(), free_ports(2));
+    let mut node = Node::new(scratch.0.join("n"), ports[0], ports[1], &ports[1..], "");
+    let revision = |node: &mut Node| -> u64 {
+        node.start();
+        node.connect().insist(&["SET", "strong:lock", "me"]);
+        let Value::Array(found) = node.connect().insist(&["KV.GET", "strong:lock"]) else {
+            panic!("no array")
+        };
+        String::from_utf8_lossy(found[0].bytes()).parse().expect("a revision")
+    };
+    let (mut last, backup) = (revision(&mut node), scratch.0.join("backup"));
+    back_up(&node, &backup);
+    for _ in 0..3 {
+        assert_eq!(node.terminate().code(), Some(0));
+        last = revision(&mut node);
+    }
+    replace(&mut node, &backup);
+    assert!(revision(&mut node) > last);
+}

@@ -166,6 +166,7 @@ fn record(ops: &[Op], nodes: &[u64]) -> Vec<Operation> {
                 values: values.iter().map(|one| value(*one)).collect(),
                 context: token(told),
                 sources: Default::default(),
+                is_deleted: false,
             },
             (What::Write(_), Some(told)) => End::Written {
                 dot: dot(number),

@@ -130,7 +130,7 @@ impl<V: Value> SiblingsOf<V> {
     /// coordinator could return the same number.
     pub fn counted_with(&self, reported: &Siblings, dot: Dot, edit: &Edit) -> i64 {
         let mut merged = self.to_owned();
-        merged.join(reported);
+        merged.join_parts(reported);
         if let Some(own) = self.parts().iter().find(|part| part.dot == dot) {
             merged.rewind(own);
         }
@@ -265,6 +265,9 @@ impl Siblings {
             }
             Update::Expire(until) => {
                 let live = !self.holds_all().is_empty();
+                // The change applies only to versions with earlier stamps, and their coordinator's clock may be ahead.
+                let stamp = write.stamp.max(WallTime(self.last_stamp().0.saturating_add(1)));
+                let write = Write { stamp, ..write };
                 self.take_parts(field, |part| matches!(part.content, PartContent::Expires(_)));
                 let dot = live.then(|| self.leave(write, field, PartContent::Expires(*until)));
                 Ok((dot, i64::from(live)))

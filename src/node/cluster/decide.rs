@@ -5,7 +5,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::base::id::NodeId;
+use crate::base::id::{Generation, NodeId};
 use crate::base::rng::Stream;
 use crate::node::cluster::decision::{Decision, DecisionStep};
 use crate::node::message::Message;
@@ -14,6 +14,9 @@ use crate::ring::layout::{Layout, LayoutId};
 
 /// The maximum number of gossip rounds that a proposer waits between attempts.
 const PAUSE_MAX: u64 = 4;
+/// The number of ballot rounds per attempt. The proposer's generation selects one of them, because a proposer that
+/// could not store its own vote would otherwise reuse a ballot for another layout after a restart.
+const ROUNDS_PER_ATTEMPT: u64 = 1 << 20;
 
 /// Outgoing messages, each paired with its recipient.
 pub type Messages = Vec<(NodeId, Message)>;
@@ -36,12 +39,14 @@ pub struct Proposer {
 impl Proposer {
     /// Starts an attempt to make `next` the successor of the `current` layout, unless this proposer is backing off.
     /// Call this method in every gossip round until a decision is reached.
-    pub fn propose(&mut self, me: NodeId, current: &Layout, next: Layout) -> Messages {
+    pub fn propose(&mut self, me: NodeId, life: Generation, current: &Layout, next: Layout) -> Messages {
         if self.pause > 0 {
             self.pause -= 1;
             return Messages::new();
         }
-        (self.round, self.pause) = (self.round + 1, self.attempts.min(PAUSE_MAX));
+        let first = (self.round / ROUNDS_PER_ATTEMPT + 1).saturating_mul(ROUNDS_PER_ATTEMPT);
+        self.round = first.saturating_add(u64::from(life.count) % ROUNDS_PER_ATTEMPT);
+        self.pause = self.attempts.min(PAUSE_MAX);
         self.attempts += 1;
         let ballot = Ballot { round: self.round, node: me };
         let id = next.id();
@@ -89,4 +94,21 @@ fn ask(voters: &Layout, next: LayoutId, ballot: Ballot, ask: &Ask<Layout>) -> Me
         (node, Message::Decision(Box::new(decision)))
     };
     voters.nodes().map(message).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::Bench;
+
+    #[test]
+    fn a_restarted_proposer_never_reuses_a_ballot() {
+        let layout = Bench::new(3).placement.layout().clone();
+        let rounds = [1, 2].map(|life| {
+            let mut proposer = Proposer { round: 7, ..Proposer::default() };
+            proposer.propose(NodeId(1), Generation::nth(life), &layout, layout.clone());
+            proposer.round
+        });
+        assert!(7 < rounds[0] && rounds[0] < rounds[1], "{rounds:?}");
+    }
 }

@@ -61,6 +61,9 @@ const FIRST_FANOUT: usize = 16;
 const WATCHERS: usize = 2;
 /// The number of gossip rounds a node waits for its first seed to found the cluster.
 const PATIENCE: u32 = 5;
+/// A node that [cannot end a change](Cluster::awaits_silent_node) requests the layouts after one in this many gossip
+/// messages.
+const ASK_ONE_IN: u64 = 16;
 
 #[derive(Clone, Debug, Hash)]
 pub struct Cluster {
@@ -73,6 +76,8 @@ pub struct Cluster {
     notes: Notes,
     /// The ID of the newest layout reported by any member.
     layout_heard: LayoutId,
+    /// The node that last reported `layout_heard`, unless that node has since reported another layout.
+    reporter: Option<NodeId>,
     /// The ID of the last layout that this node [ignored](Cluster::ignores).
     ignored: LayoutId,
     proposer: Proposer,
@@ -129,6 +134,7 @@ impl Cluster {
             seeds: Seed::all(config),
             placement: notes.history.as_ref().and_then(|history| env.placement_during(history, None)),
             layout_heard: notes.history.as_ref().map(History::id).unwrap_or_default(),
+            reporter: None,
             ignored: LayoutId::default(),
             is_returning: notes.history.is_some(),
             notes,
@@ -201,7 +207,9 @@ impl Cluster {
     /// halves of a cluster that have forgotten each other.
     pub fn gossip_round(&mut self, rng: &mut Stream, out: &mut Outbox) {
         let fanout = if core::mem::take(&mut self.is_returning) { FIRST_FANOUT } else { FANOUT };
-        for node in self.view.targets(rng, fanout) {
+        let is_member =
+            |node| self.placement.as_ref().is_none_or(|placement| placement.member(node).is_some());
+        for node in self.view.targets(rng, fanout, is_member) {
             self.gossip_to(node, Audience::Anybody, rng, out);
         }
         for node in self.view.watchers(WATCHERS) {
@@ -238,8 +246,14 @@ impl Cluster {
         if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
             self.layout_heard = gossip.layout;
         }
+        self.reporter = match gossip.layout == self.layout_heard {
+            true => Some(from),
+            false => self.reporter.filter(|&node| node != from),
+        };
         let is_other_cluster = gossip.layout.version > 0 && gossip.layout.founding != self.layout().founding;
-        if gossip.layout.is_newer_than(self.layout()) || is_other_cluster {
+        let may_have_ended =
+            gossip.layout == self.layout() && self.awaits_silent_node() && rng.below(ASK_ONE_IN) == 0;
+        if gossip.layout.is_newer_than(self.layout()) || is_other_cluster || may_have_ended {
             env.out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
         if gossip.wants_reply || self.witness.unchecked(from, &self.view).is_some() {
@@ -252,6 +266,16 @@ impl Cluster {
         }
     }
 
+    /// Returns whether the change in progress is waiting for a report from a node that is down. The other members may
+    /// have received that report and ended the change, which their gossip does not show.
+    fn awaits_silent_node(&self) -> bool {
+        let changing = self.placement.as_ref().filter(|placement| placement.history().is_changing());
+        changing.is_some_and(|placement| {
+            let is_awaited = |node| self.view.standing(node).whole != placement.id();
+            placement.fetchers().any(|node| self.view.is_down(node) && is_awaited(node))
+        })
+    }
+
     /// Forgets the version of a node that has closed its connection. The node may return with an older build, which
     /// would close this node's connection on receiving a new kind of message.
     pub fn on_closed(&mut self, node: NodeId) {
@@ -261,7 +285,7 @@ impl Cluster {
     /// Asks `from` for the layouts in force if its reported `layout` is the newest so far.
     pub fn hear_of(&mut self, layout: LayoutId, from: NodeId, out: &mut Outbox) {
         if layout.is_newer_than(self.layout_heard) && layout != self.ignored {
-            self.layout_heard = layout;
+            (self.layout_heard, self.reporter) = (layout, Some(from));
             out.sends.push(Send { to: Target::Node(from), message: Message::LayoutWanted });
         }
     }
@@ -290,7 +314,7 @@ impl Cluster {
     /// Returns the newest write series published by any known node.
     pub fn newest_series(&self) -> u32 {
         let nodes = self.view.members().into_iter().map(|(card, _)| card.node);
-        nodes.map(|node| self.view.standing(node).sweep.numbered).max().unwrap_or_default()
+        nodes.map(|node| self.view.standing(node).sweep.series()).max().unwrap_or_default()
     }
 
     /// Records that this node is now running under a higher generation.
@@ -509,7 +533,9 @@ impl Cluster {
 
     /// Returns the layouts forced by an operator, if such an order is pending and still justified.
     pub fn forced(&mut self, me: NodeId) -> Option<History> {
-        let is_current = !self.layout_heard.is_newer_than(self.layout());
+        // A newer layout is worth waiting for only if a node that has it is still running.
+        let is_current = !self.layout_heard.is_newer_than(self.layout())
+            || self.reporter.is_none_or(|node| !self.view.usable(node));
         let forced = force::without(&self.orders.gone, me, self.placement.as_ref()?, &self.view);
         if forced.is_none() {
             self.orders.gone.clear();
@@ -553,7 +579,9 @@ impl Cluster {
             if is_automatic { self.scaling.due(me, placement, &self.view) } else { Orders::default() };
         orders.add(self.orders.clone());
         match plan::next(me, placement, &orders, is_automatic, &self.view, is_silent) {
-            Some(Ok(next)) => self.proposer.propose(identity.node, placement.layout(), next),
+            Some(Ok(next)) => {
+                self.proposer.propose(identity.node, identity.generation, placement.layout(), next)
+            }
             Some(Err(_)) | None => Messages::new(),
         }
     }

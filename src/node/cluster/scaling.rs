@@ -157,7 +157,8 @@ impl Scaling {
         let mut total = ClusterLoad {
             members: layout.members().len(),
             is_disturbed: placement.history().is_changing(),
-            has_hints: !view.keepers().is_empty(),
+            // A former member that is down never reports that its hints are gone.
+            has_hints: view.keepers().all().any(|node| !view.is_down(node) || layout.member(node).is_some()),
             is_paused: self.pause_left > Duration::ZERO,
             ..ClusterLoad::default()
         };

@@ -20,7 +20,7 @@ use crate::base::invariant::Broken;
 use crate::base::limits::{EDITS_MAX, KEY_MAX, PerReplica, siblings_bytes_max};
 use crate::base::time::Duration;
 use crate::causal::siblings::Siblings;
-use crate::causal::types::edit::{Edit, Update, edits_are_valid};
+use crate::causal::types::edit::{Edit, edits_are_valid};
 use crate::node::arrivals::Arrival;
 use crate::node::consistency::{Consistency, Options, TIMEOUT_MAX, Word};
 use crate::node::context::Context;
@@ -43,7 +43,7 @@ use crate::ring::token::slot_of;
 
 /// The maximum number of times a request may be forwarded. Without this limit, nodes with different layouts could
 /// forward a request in a loop forever.
-const HOPS_MAX: u8 = 2;
+pub const HOPS_MAX: u8 = 2;
 /// The maximum number of reads, and of writes, that a full coordinator scans (oldest first) for an operation to evict.
 /// The limit keeps rejections cheap.
 const ROOM_SEARCH: usize = 256;
@@ -99,7 +99,8 @@ impl Coordinator {
         if !request.command.is_write() {
             return self.reads.begin(asker, route, request, consistency, replica, ctx);
         }
-        if is_for_home(&request, hops, route, &consistency, replica, ctx)
+        if hops == 0
+            && is_for_home(&request, route, &consistency)
             && let Some(home) = home(route, &request, ctx)
         {
             return self.forwards.begin(asker, hops, route, request, consistency, Some(home), ctx);
@@ -280,7 +281,7 @@ impl Coordinator {
         self.writes.expire(op, replica, ctx);
         self.reads.expire(op, replica, ctx);
         self.forwards.expire(op, ctx);
-        self.registers.expire(op, ctx);
+        self.registers.expire(op, replica, ctx);
         self.listings.end(op, ctx);
     }
 
@@ -329,32 +330,11 @@ fn home(route: &Route, request: &Request, ctx: &mut Context) -> Option<NodeId> {
 
 /// Returns whether the key's home should coordinate a write to an ordinary key. If two replicas coordinate concurrent
 /// increments, both may return the same number, and neither may return the 1 that tells a rate limiter to set an expiry
-/// time. That expiry time may in turn reach a replica before the counter does. A client that waits for less than a
-/// majority, or that names zones, prefers to save the hop.
-fn is_for_home(
-    request: &Request,
-    hops: u8,
-    route: &Route,
-    consistency: &Consistency,
-    replica: &mut Replica,
-    ctx: &mut Context,
-) -> bool {
-    let Command::Edit { edits } = &request.command else { return false };
-    let (n, now) = (route.placement.layout().n, ctx.now.wall);
-    if !consistency.w.needed(n).is_ok_and(|needed| needed > n / 2) {
-        return false;
-    }
-    match edits[..] {
-        [Edit { update: Update::Expire(_), .. }] => {
-            hops < HOPS_MAX
-                && route.placement.owns(ctx.me(), route.slot)
-                && matches!(
-                    replica.store.look_at(&request.key, ctx.disk, |held| held.is_live(now)),
-                    Ok(false)
-                )
-        }
-        _ => hops == 0 && edits.iter().any(Edit::counts),
-    }
+/// time. A client that waits for less than a majority, or that names zones, prefers to save the hop.
+fn is_for_home(request: &Request, route: &Route, consistency: &Consistency) -> bool {
+    let n = route.placement.layout().n;
+    matches!(&request.command, Command::Edit { edits } if edits.iter().any(Edit::counts))
+        && consistency.w.needed(n).is_ok_and(|needed| needed > n / 2)
 }
 
 /// Returns whether a register read requires fewer than a majority of the `n` replicas. Such a read may return a stale

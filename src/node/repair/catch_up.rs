@@ -94,7 +94,7 @@ pub fn invite(peer: Sender, last: Slot, differing: usize, replica: &Replica, ctx
 /// Returns whether this node would benefit from an expedited repair. It would not if its disk is full, because the same
 /// values would be rejected repeatedly, or if a transfer in progress will deliver the missing values anyway.
 fn may_hurry(replica: &Replica, ctx: &Context) -> bool {
-    !replica.store.engine.is_full() && replica.is_whole(ctx)
+    !replica.store.engine.is_full() && !replica.store.engine.is_short_of_space() && replica.is_whole(ctx)
 }
 
 /// Returns whether flushes or compactions are falling behind.

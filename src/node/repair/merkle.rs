@@ -11,11 +11,11 @@ use crate::base::limits::BATCH_BYTES;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::{Message, NO_REPLY};
+use crate::node::repair::large_slots::LargeSlots;
 use crate::node::replica::{Replica, pages};
 use crate::repair::compare::{self, Difference};
 use crate::repair::exchange::{self, Exchange};
 use crate::repair::page::{Listing, Page, Span};
-
 use crate::ring::placement::Placement;
 
 #[derive(Clone, Debug, Hash)]
@@ -28,11 +28,12 @@ pub struct MerkleRepair {
     /// than with one random replica per round. In the meantime, the node keeps serving reads. If it had to wait for all
     /// replicas first, one replica that stayed down after a power cut would keep the others out of service.
     tail_compared: Option<BTreeSet<NodeId>>,
+    large: LargeSlots,
 }
 
 impl MerkleRepair {
     pub fn new(is_tail_uncertain: bool) -> MerkleRepair {
-        MerkleRepair { tail_compared: is_tail_uncertain.then(BTreeSet::new) }
+        MerkleRepair { tail_compared: is_tail_uncertain.then(BTreeSet::new), large: LargeSlots::default() }
     }
 
     /// Starts a comparison with a randomly chosen replica.
@@ -42,6 +43,42 @@ impl MerkleRepair {
         let Some(&peer) = ctx.rng.pick(&peers) else { return };
         open(peer, placement, replica, ctx);
         self.compare_tail(peer, &peers, placement, replica, ctx);
+    }
+
+    /// Sends a peer the keys in a leaf whose hash differs between the two nodes.
+    pub fn list(&mut self, to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
+        if span.after.is_none() && !self.large.admits(span.slot, ctx.now.mono, ctx.rng) {
+            return;
+        }
+        if let Some(listing) = self.read(&span, replica, ctx) {
+            ctx.fact(Fact::ExchangeDiffered);
+            ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));
+        }
+    }
+
+    /// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this
+    /// node lacks.
+    pub fn compare(&mut self, with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
+        if let Some(mine) = self.read(&page.span, replica, ctx) {
+            let Difference { send: wanted, messages } = compare::compare(page, mine);
+            deliver(with, &wanted, replica, ctx);
+            messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
+        }
+    }
+
+    /// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list so that the peer
+    /// does not treat the leaf's keys as missing.
+    fn read(&mut self, span: &Span, replica: &mut Replica, ctx: &mut Context) -> Option<Listing> {
+        let listed = pages::list(&mut replica.store, span, ctx.config.limits.exchange_keys, ctx.disk);
+        let listed = listed.map(|(listing, scanned)| {
+            self.large.note_scan(span.slot, scanned, span.after.is_none() && listing.end, ctx.now.mono);
+            listing
+        });
+        ctx.out.facts.extend(match &listed {
+            Ok(listing) => (!listing.end).then_some(Fact::LeafContinued),
+            Err(_) => Some(Fact::DamageRefused),
+        });
+        listed.ok()
     }
 
     fn compare_tail(
@@ -79,24 +116,6 @@ fn open(peer: NodeId, placement: &Placement, replica: &Replica, ctx: &mut Contex
     }
 }
 
-/// Sends a peer the keys in a leaf whose hash differs between the two nodes.
-pub fn list(to: NodeId, span: Span, replica: &mut Replica, ctx: &mut Context) {
-    if let Some(listing) = read(&span, replica, ctx) {
-        ctx.fact(Fact::ExchangeDiffered);
-        ctx.send(to, Message::exchange(Exchange::Keys(Page { span, listing })));
-    }
-}
-
-/// Compares a peer's keys with the local ones. Sends the versions that the peer lacks and requests those that this node
-/// lacks.
-pub fn compare(with: NodeId, page: Page, replica: &mut Replica, ctx: &mut Context) {
-    if let Some(mine) = read(&page.span, replica, ctx) {
-        let Difference { send: wanted, messages } = compare::compare(page, mine);
-        deliver(with, &wanted, replica, ctx);
-        messages.into_iter().for_each(|message| ctx.send(with, Message::exchange(message)));
-    }
-}
-
 /// Sends the siblings of `keys` to a peer, which merges them into its own data. Stops after sending [`BATCH_BYTES`],
 /// leaving the remaining keys for the next round. Also skips the keys that the replica
 /// [withholds](Replica::withholds).
@@ -115,17 +134,6 @@ pub fn deliver(to: NodeId, keys: &[Bytes], replica: &mut Replica, ctx: &mut Cont
             ctx.send(to, Message::Store { op: NO_REPLY, key: key.clone(), siblings, early: false });
         }
     }
-}
-
-/// Lists the keys of a leaf. If the leaf cannot be read, returns `None` instead of an empty list so that the peer does
-/// not treat the leaf's keys as missing.
-fn read(span: &Span, replica: &mut Replica, ctx: &mut Context) -> Option<Listing> {
-    let listed = pages::list(&mut replica.store, span, ctx.config.limits.exchange_keys, ctx.disk);
-    ctx.out.facts.extend(match &listed {
-        Ok(listing) => (!listing.end).then_some(Fact::LeafContinued),
-        Err(_) => Some(Fact::DamageRefused),
-    });
-    listed.ok()
 }
 
 #[cfg(test)]
@@ -157,7 +165,7 @@ mod tests {
         let (size, key) = (3 << 20, bench.key(true));
         let siblings = written(&"v".repeat(size));
         bench
-            .act(|replica, ctx| replica.store.save(&key, None, &siblings, ctx.disk))
+            .act(|replica, ctx| replica.store.save(&key, Default::default(), &siblings, ctx.disk))
             .expect("there is space");
         let keys = alloc::vec![key; 10];
         bench.act(|replica, ctx| deliver(NodeId(2), &keys, replica, ctx));

@@ -18,6 +18,7 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod large_slots;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
@@ -150,14 +151,17 @@ impl Repair {
         if is_opening && self.agreement.note(from, messages.first(), placement, ctx.now.mono) {
             replica.numbering.has_keys_of(from, placement.partners(me));
         }
+        if let Some(&Exchange::Agreed { series, groups, .. }) = messages.first() {
+            self.sweep.on_matched(from, series, groups, replica, ctx);
+        }
         let is_full = |message: &Exchange| matches!(message, Exchange::Leaves(all) if all.len() == slots_max);
         ctx.out.facts.extend(messages.iter().any(is_full).then_some(Fact::ExchangeFull));
         let (sent, work) = (messages.first().and_then(Exchange::last_slot), actions.len());
         messages.into_iter().for_each(|message| ctx.send(from, Message::exchange(message)));
         for action in actions {
             match action {
-                Action::List(span) => merkle::list(from, span, replica, ctx),
-                Action::Compare(page) => merkle::compare(from, page, replica, ctx),
+                Action::List(span) => self.merkle.list(from, span, replica, ctx),
+                Action::Compare(page) => self.merkle.compare(from, page, replica, ctx),
                 Action::Send { keys, .. } => merkle::deliver(from, &keys, replica, ctx),
                 Action::Gather(part) => {
                     if let Some(content) =
@@ -289,7 +293,9 @@ mod tests {
         let key = bench.key(true);
         let slot = slot_of(&key);
         bench
-            .act(|replica, ctx| replica.store.save(&key, None, &written("value"), ctx.disk).map(drop))
+            .act(|replica, ctx| {
+                replica.store.save(&key, Default::default(), &written("value"), ctx.disk).map(drop)
+            })
             .expect("the disk has space");
         bench.sync();
         // Reopening the engine flushes the data from the log to a table.
@@ -340,7 +346,7 @@ mod tests {
         for (request, waiting) in requests {
             let dot = siblings.write(spare, &siblings.clock().clone(), WallTime(0), Some("value".into()));
             bench.act(|replica, ctx| {
-                let position = replica.store.save(&key, None, &siblings, ctx.disk);
+                let position = replica.store.save(&key, Default::default(), &siblings, ctx.disk);
                 replica.note_numbered(dot, position.expect("the disk has space"));
                 (0..2).for_each(|_| repair.on_exchange(sender, request.clone(), replica, ctx));
             });
@@ -356,7 +362,9 @@ mod tests {
         let mut bench = Bench::new(5);
         let key = bench.key(true);
         bench
-            .act(|replica, ctx| replica.store.save(&key, None, &written("value"), ctx.disk).map(drop))
+            .act(|replica, ctx| {
+                replica.store.save(&key, Default::default(), &written("value"), ctx.disk).map(drop)
+            })
             .expect("the disk has space");
         bench.sync();
         let mut repair = Repair::new(false, Vec::new(), Sweep::new(0, bench.now.mono));

@@ -109,7 +109,9 @@ mod tests {
         let mut bench = Bench::new(3);
         let key = bench.key(true);
         bench
-            .act(|replica, ctx| replica.store.save(&key, None, &written("value"), ctx.disk).map(drop))
+            .act(|replica, ctx| {
+                replica.store.save(&key, Default::default(), &written("value"), ctx.disk).map(drop)
+            })
             .expect("the disk has space");
         bench.sync();
         let tree = bench.replica.store.forest.leaves(slot_of(&key));

@@ -109,10 +109,7 @@ impl SurplusRemoval {
             }
             if !is_own {
                 self.hinted = Some(key.clone());
-                if ctx.is_strong(key) {
-                    promises::forget(key, &mut replica.store, ctx.disk)?;
-                }
-                replica.store.remove(key, ctx.disk)?;
+                promises::remove(key, ctx.is_strong(key), &mut replica.store, ctx.disk)?;
                 self.hinted = None;
             }
             self.next.1 = [&key[..], &[0]].concat().into();

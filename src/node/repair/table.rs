@@ -36,6 +36,7 @@ use alloc::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::base::id::{NodeId, Slot};
+use crate::base::time::{Duration, Instant};
 use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
@@ -46,9 +47,17 @@ use crate::repair::refetch::{Content, Part, Refetch};
 use crate::ring::placement::Placement;
 use crate::storage::{Position, RepairError, Suspect};
 
+/// How long a node waits for read errors to pass before it gives up the only copy of a block. The transfer to the new
+/// replicas waits for that block too.
+const READ_ERRORS_PASS: Duration = Duration::from_secs(3600);
+
 /// The table repair in progress, if any.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct TableRepair(Option<TableRepairTask>);
+pub struct TableRepair {
+    task: Option<TableRepairTask>,
+    /// The time since which the repair has been waiting because it [relies on newcomers](relies_on_newcomers).
+    waits_since: Option<Instant>,
+}
 
 #[derive(Clone, Debug, Hash)]
 struct TableRepairTask {
@@ -70,27 +79,35 @@ impl TableRepair {
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
         let Some(placement) = ctx.placement else { return };
         if !replica.store.engine.is_damaged() || self.check_again(replica, ctx) {
+            self.waits_since = None;
             return;
         }
         let suspects = replica.store.engine.suspects(ctx.disk);
-        let current = self.0.as_ref().map(|job| job.suspect.table);
+        let current = self.task.as_ref().map(|job| job.suspect.table);
         let under_way = suspects.iter().find(|suspect| Some(suspect.table) == current);
         let Some(suspect) = under_way.or(suspects.first()).cloned() else { return };
-        match &self.0 {
+        let waits =
+            relies_on_newcomers(&suspect, ctx.me(), placement) && replica.store.engine.may_pass(ctx.disk);
+        self.waits_since = waits.then(|| self.waits_since.unwrap_or(ctx.now.mono));
+        if self.waits_since.is_some_and(|since| ctx.now.mono.since(since) < READ_ERRORS_PASS) {
+            self.task = None;
+            return ctx.fact(Fact::DamageRemains);
+        }
+        match &self.task {
             Some(job) if job.suspect == suspect && job.is_under(placement) => {
                 // All replicas have replied, but some of the requested data is damaged on all of them. The damage may
                 // be transient, so the node retries.
                 if job.refetch.found().is_some() && !job.is_answered(ctx.me(), placement) {
-                    self.0 = TableRepairTask::begin(suspect, placement, ctx);
+                    self.task = TableRepairTask::begin(suspect, placement, ctx);
                     ctx.fact(Fact::RefetchRepeated);
                 }
             }
             _ => {
-                self.0 = TableRepairTask::begin(suspect, placement, ctx);
-                ctx.fact(if self.0.is_some() { Fact::DamageFound } else { Fact::DamageRemains });
+                self.task = TableRepairTask::begin(suspect, placement, ctx);
+                ctx.fact(if self.task.is_some() { Fact::DamageFound } else { Fact::DamageRemains });
             }
         }
-        let Some(job) = &self.0 else { return };
+        let Some(job) = &self.task else { return };
         let usable = job.refetch.open().filter(|&node| ctx.usable(node));
         for node in usable.collect::<Vec<_>>() {
             job.ask(node, ctx);
@@ -102,7 +119,7 @@ impl TableRepair {
     pub fn check_again(&mut self, replica: &mut Replica, ctx: &mut Context) -> bool {
         let has_passed = replica.store.engine.look_again(ctx.disk) > 0;
         if has_passed {
-            self.0 = None;
+            self.task = None;
             ctx.fact(Fact::DamagePassed);
         }
         has_passed
@@ -110,16 +127,17 @@ impl TableRepair {
 
     /// Returns whether this repair has requested `part` from `node`.
     pub fn has_asked(&self, node: NodeId, part: &Part) -> bool {
-        self.0.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
+        self.task.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
     }
 
     /// Handles an incoming page for this repair and requests the next one.
     pub fn on_content(&mut self, from: NodeId, content: Content, ctx: &mut Context) {
-        let Some(job) = &mut self.0 else { return };
+        let Some(job) = &mut self.task else { return };
         if job.refetch.take(from, content) {
             if job.refetch.found().is_some() {
                 ctx.fact(Fact::DamageRefetched);
             }
+            ctx.out.facts.extend(job.refetch.is_too_large().then_some(Fact::DamageTooLarge));
             job.ask(from, ctx);
         }
     }
@@ -128,9 +146,9 @@ impl TableRepair {
     /// Completes the repair once the new table is durable. Called in every step, before new jobs are passed to the
     /// driver.
     pub fn advance(&mut self, replica: &mut Replica, ctx: &mut Context) {
-        let Some(job) = &mut self.0 else { return };
+        let Some(job) = &mut self.task else { return };
         if !replica.store.engine.is_suspect(job.suspect.table) {
-            self.0 = None;
+            self.task = None;
             ctx.fact(Fact::DamageRepaired);
             return;
         }
@@ -164,7 +182,7 @@ impl TableRepair {
             Err(RepairError::Busy) => {}
             // The next round starts over with the remaining damage.
             Err(_) => {
-                self.0 = None;
+                self.task = None;
                 ctx.fact(Fact::RepairRestarted);
             }
         }
@@ -172,7 +190,7 @@ impl TableRepair {
 
     /// Returns the replicas that have not sent all their data yet, or `None` if no table is under repair.
     pub fn waits_for(&self) -> Option<Vec<NodeId>> {
-        self.0.as_ref().map(|job| job.refetch.open().collect())
+        self.task.as_ref().map(|job| job.refetch.open().collect())
     }
 }
 
@@ -194,6 +212,15 @@ pub fn has_sources(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool
     let parts = parts(suspect);
     let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
     slots.all(|slot| sources(slot, me, placement).next().is_some())
+}
+
+/// Returns whether the only other replicas of an affected slot have just gained that slot. Such replicas get their data
+/// from this node, so their replies must not replace a block that may become readable again.
+fn relies_on_newcomers(suspect: &Suspect, me: NodeId, placement: &Placement) -> bool {
+    let parts = parts(suspect);
+    let mut slots = parts.iter().flat_map(Part::slots).filter(|&slot| placement.owns(me, slot));
+    placement.history().is_changing()
+        && slots.any(|slot| sources(slot, me, placement).all(|node| placement.gains(node, slot)))
 }
 
 impl TableRepairTask {

@@ -10,7 +10,7 @@
 //! | stage | what is true of a node that has completed the stage |
 //! |---|---|
 //! | `numbered` | It assigns its new writes to this series, and all operations that it started earlier have finished. |
-//! | `delivered` | It had no hints left after `numbered`, so each older write is either on a replica or lost. |
+//! | `delivered` | It has delivered the hints that it held by then, so each older write is on a replica or lost. |
 //! | `compared` | It has found that its data matches every other replica's and has synced that data to disk. |
 //! | `known` | It has recorded that every replica has every older write: the [floor](crate::node::replica::floor). |
 //!
@@ -42,9 +42,8 @@ use crate::node::cleanup;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
-use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::{StoreError, weight};
+use crate::node::replica::store::{Previous, StoreError, weight};
 use crate::node::replica::{Replica, keyspace, promises};
 use crate::node::timer::Timer;
 use crate::repair::exchange::{self, Exchange};
@@ -53,6 +52,8 @@ use crate::storage::{OnDamage, Position};
 
 /// How long a sweep may wait before the node warns about it.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
+/// A stamp this far in the future comes from a wrong clock. It must not keep a tombstone until that time.
+const BOGUS_STAMP: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug, Hash)]
 pub struct Sweep {
@@ -167,8 +168,14 @@ impl Sweep {
         (self.first_op, self.began) = (Some(first_op), now);
     }
 
-    /// Completes any stages that are ready and removes tombstones.
-    pub fn round(&mut self, has_hints: bool, replica: &mut Replica, ctx: &mut Context) {
+    /// Completes any stages that are ready and removes tombstones. `has_delivered` returns whether the node has
+    /// delivered the hints that it held when all nodes had reached a series.
+    pub fn round(
+        &mut self,
+        has_delivered: impl FnOnce(u32) -> bool,
+        replica: &mut Replica,
+        ctx: &mut Context,
+    ) {
         if replica.numbering.is_current()
             && self.first_op.is_none_or(|first| !ctx.timers.has_op_before(first))
         {
@@ -182,7 +189,10 @@ impl Sweep {
             return;
         };
         let least = self.least(placement, ctx);
-        if least.numbered > self.progress.delivered && !has_hints && !replica.store.engine.is_damaged() {
+        if least.numbered > self.progress.delivered
+            && !replica.store.engine.is_damaged()
+            && has_delivered(least.numbered)
+        {
             self.progress.delivered = least.numbered;
         }
         if least.delivered > self.progress.compared && is_whole(placement, replica, ctx) {
@@ -233,14 +243,7 @@ impl Sweep {
         let (me, layout) = (ctx.me(), placement.id().number());
         let is_shared = |node, slot| placement.owns(node, slot) && placement.owns(me, slot);
         let (now, position) = (ctx.now.mono, replica.store.appended());
-        let comparison = match self.comparison.take() {
-            Some(comparison) if (comparison.series, comparison.layout) == (series, layout) => comparison,
-            _ => {
-                let left = placement.partners(me).map(|node| (node, u128::MAX)).collect();
-                Comparison { series, layout, left, asked: Instant::ZERO, position }
-            }
-        };
-        let comparison = self.comparison.insert(comparison);
+        let comparison = self.comparison(series, placement, me, position);
         if comparison.left.is_empty() {
             if comparison.position <= replica.store.engine.durable() {
                 self.progress.compared = series;
@@ -260,6 +263,37 @@ impl Sweep {
             }
             *left > 0
         });
+    }
+
+    /// Returns the comparison for `series`, which starts now unless it is already in progress.
+    fn comparison(
+        &mut self,
+        series: u32,
+        placement: &Placement,
+        me: NodeId,
+        position: Position,
+    ) -> &mut Comparison {
+        let layout = placement.id().number();
+        self.comparison.take_if(|comparison| (comparison.series, comparison.layout) != (series, layout));
+        self.comparison.get_or_insert_with(|| {
+            let left = placement.partners(me).map(|node| (node, u128::MAX)).collect();
+            Comparison { series, layout, left, asked: Instant::ZERO, position }
+        })
+    }
+
+    /// Counts the groups that matched in a peer's comparison towards this node's own. If the peer coordinates a steady
+    /// stream of writes to a key, its hashes arrive in step with those writes, but this node's hashes always arrive
+    /// late.
+    pub fn on_matched(&mut self, from: NodeId, series: u32, groups: u128, replica: &Replica, ctx: &Context) {
+        let Some(placement) = ctx.placement.filter(|placement| !placement.history().is_changing()) else {
+            return;
+        };
+        let is_due = series > self.progress.compared && series == self.progress.delivered;
+        if is_due && is_whole(placement, replica, ctx) {
+            let position = replica.store.appended();
+            self.comparison(series, placement, ctx.me(), position).position = position;
+            self.on_agreed(from, series, groups);
+        }
     }
 
     /// Records that a replica has the same data as this node in the given groups of slots.
@@ -391,26 +425,26 @@ fn sweep_key(
 ) -> Result<usize, StoreError> {
     let series = sweep.removes.min(replica.store.floor_of(key));
     let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
-    let (is_deleted, is_old, is_long) = replica.store.look_at(key, ctx.disk, |held| {
+    let is_recent = |at: WallTime| at > recent && at.0.saturating_sub(ctx.now.wall.0) < BOGUS_STAMP.0;
+    let (is_empty, is_deleted, is_old, is_long) = replica.store.look_at(key, ctx.disk, |held| {
         let is_counter = held.parts().iter().any(TypedPart::is_of_counter);
         let series = if is_counter { series.min(sweep.removes_counters) } else { series };
-        let is_old = held.clock().is_before(series) && held.last_coordinated() <= recent;
-        (held.is_deleted() && !held.is_empty(), is_old, held.clock().is_long())
+        let is_old = held.clock().is_before(series) && !is_recent(held.last_coordinated());
+        (held.is_empty(), held.is_deleted() && !held.is_empty(), is_old, held.clock().is_long())
     })?;
     if is_deleted && !is_old {
         return Ok(0);
     }
     let mut rewritten = 0;
     if is_deleted {
-        if ctx.is_strong(key) {
-            promises::forget(key, &mut replica.store, ctx.disk)?;
-        }
-        replica.store.remove(key, ctx.disk)?;
+        promises::remove(key, ctx.is_strong(key), &mut replica.store, ctx.disk)?;
         ctx.fact(Fact::TombstoneRemoved);
+    } else if is_empty && ctx.is_strong(key) {
+        promises::remove(key, true, &mut replica.store, ctx.disk)?;
     } else if is_long {
         // Every replica makes the same change, so the trees match again without a repair.
         let mut held = replica.store.load(key, ctx.disk)?;
-        let (before, entries) = (fingerprint(&held), held.clock().len());
+        let (before, entries) = (Previous::of(&held), held.clock().len());
         held.raise_floor(series);
         if held.clock().len() < entries {
             replica.store.save(key, before, &held, ctx.disk)?;
@@ -452,10 +486,10 @@ mod tests {
             let op = ctx.begin_op(deadline);
             sweep.begin_series(ctx.begin_question(), ctx.now.mono);
             replica.numbering.look_around(ctx);
-            sweep.round(false, replica, ctx);
+            sweep.round(|_| true, replica, ctx);
             assert_eq!(sweep.progress().numbered, 0);
             ctx.end_op(op, deadline);
-            sweep.round(false, replica, ctx);
+            sweep.round(|_| true, replica, ctx);
             assert_eq!(sweep.progress().numbered, ctx.identity.series);
         });
     }

@@ -50,6 +50,8 @@ use crate::storage::{JobError, JobId, JobResult, Position, ReadEvents, SyncTicke
 const SPACE_AGAIN: Duration = Duration::from_secs(3);
 /// The delay between chunks within one attempt to restore the reserved space.
 const NEXT_PIECE: Duration = Duration::from_millis(1);
+/// The least interval between reclamations while the disk is short of space.
+const RECLAIM_AGAIN: Duration = Duration::from_secs(1);
 
 /// A single node's data.
 #[derive(Clone, Debug, Hash)]
@@ -65,6 +67,8 @@ pub struct Replica {
     waiting_page: Position,
     /// Whether the disk was full after the last step.
     was_full: bool,
+    /// Whether the disk was short of space after the last step.
+    was_short: bool,
     /// Whether the newest log contains the notes that no other replica can restore.
     are_notes_logged: bool,
 }
@@ -82,6 +86,7 @@ impl Replica {
             last_spare,
             waiting_page,
             was_full: false,
+            was_short: false,
             are_notes_logged: false,
         }
     }
@@ -354,6 +359,14 @@ impl Replica {
         }
     }
 
+    /// Frees the space of deleted values while the disk is short of space.
+    pub fn reclaim_urgently(&mut self, ctx: &mut Context) {
+        ctx.out.facts.extend(self.store.engine.reclaim_urgently().then_some(Fact::ReclamationStarted));
+        if self.store.engine.is_short_of_space() {
+            ctx.timers.set(ctx.now.mono + RECLAIM_AGAIN, Timer::Reclaim);
+        }
+    }
+
     /// Reports any rare engine events that have occurred since the last step.
     pub fn note_events(&mut self, ctx: &mut Context) {
         let ReadEvents { evicted, retried, filter_lost } = self.store.engine.take_events();
@@ -362,12 +375,20 @@ impl Replica {
         if is_full && !was_full {
             ctx.timers.replace(ctx.now.mono + SPACE_AGAIN, Timer::Reserve);
         }
+        let is_short = self.store.engine.is_short_of_space();
+        let was_short = core::mem::replace(&mut self.was_short, is_short);
+        if is_short && !was_short {
+            ctx.timers.replace(ctx.now.mono + RECLAIM_AGAIN, Timer::Reclaim);
+        }
+        ctx.meter.is_out_of_space = is_full || is_short;
         let events = [
             (evicted, Fact::CacheEvicted),
             (retried, Fact::ReadRetried),
             (filter_lost, Fact::FilterLost),
             (is_full && !was_full, Fact::ReserveReleased),
             (was_full && !is_full, Fact::ReserveRestored),
+            (is_short && !was_short, Fact::SpaceShort),
+            (was_short && !is_short, Fact::SpaceRegained),
         ];
         ctx.out.facts.extend(events.into_iter().filter_map(|(is_true, fact)| is_true.then_some(fact)));
     }

@@ -18,9 +18,10 @@ use crate::base::bytes::Bytes;
 use crate::base::id::NodeId;
 use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
-use crate::base::time::{Duration, WallTime};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::causal::clock::Clock;
 use crate::causal::dot::{Actor, Dot, SERIES_MAX, base_beyond_sweeps, base_of_series, next_base};
+use crate::member::gossip::SweepProgress;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::identity::Identity;
@@ -49,6 +50,8 @@ pub struct Numbering {
     heard_from: BTreeSet<NodeId>,
     /// Whether enough nodes have confirmed the current run to prove that the node's series has not been swept.
     is_current: bool,
+    /// The time of the first call to [`Numbering::look_around`] that found a layout.
+    looks_since: Option<Instant>,
     /// The lower bound on the counters of new writes while `is_current` is false.
     interim_base: u64,
     /// Whether this node may have dropped the data of a reassigned slot, in this run or an earlier one. If the node
@@ -105,6 +108,7 @@ impl Numbering {
             confirmed_by: BTreeSet::new(),
             heard_from: BTreeSet::new(),
             is_current: false,
+            looks_since: None,
             interim_base,
             has_dropped: identity.generation.count > 1,
             restored_by: (identity.sure_since > 1).then(BTreeSet::new),
@@ -153,17 +157,25 @@ impl Numbering {
     pub fn look_around(&mut self, ctx: &Context) {
         let Some(placement) = ctx.placement.filter(|_| !self.is_current) else { return };
         let members = placement.layout().members();
-        let age = Duration(ctx.now.wall.0.saturating_sub(placement.layout().founding.at.0));
+        // The wall clock may have been set back since the cluster was founded.
+        let waited = ctx.now.mono.since(*self.looks_since.get_or_insert(ctx.now.mono));
+        let age = Duration(ctx.now.wall.0.saturating_sub(placement.layout().founding.at.0)).max(waited);
         if members.len() == 1 && age < ctx.config.gossip_every.saturating_mul(FOUNDING_ROUNDS) {
             return;
         }
-        let is_known = |node| node == ctx.me() || self.heard_from.contains(&node);
+        let progress = |node| ctx.view.standing(node).sweep;
+        let is_known = |node| node == ctx.me() || self.heard_from.contains(&node) && progress(node).known > 0;
         let known = members.iter().filter(|member| is_known(member.node)).count();
-        let newest = self.heard_from.iter().map(|&node| ctx.view.standing(node).sweep.numbered).max();
-        let newest = newest.unwrap_or_default();
+        let heard = self.heard_from.iter().map(|&node| progress(node));
         let is_first = ctx.identity.generation.count == 1 && ctx.identity.is_known_to(placement.layout());
-        let is_enough = is_first || newest > 0 || 2 * known > members.len();
-        self.is_current = is_enough && newest <= self.series();
+        let is_enough = is_first || heard.clone().any(|it| it.numbered > 0) || 2 * known > members.len();
+        self.is_current = is_enough && heard.into_iter().all(|it| it.series() <= self.series());
+    }
+
+    /// Records a peer's progress. A sweep does not wait for a spare that is down, so it may have passed this node's
+    /// series.
+    pub fn note_sweep(&mut self, progress: SweepProgress) {
+        self.is_current &= progress.delivered <= self.series();
     }
 
     /// Returns whether this node's series is known not to have been swept.
@@ -304,8 +316,13 @@ impl Numbering {
         let spare = self.life.spare();
         let held = last_used(spare, known, counting);
         let is_from_earlier_run = |actor| {
-            let run_base = if is_beyond_sweeps(known, actor) { self.interim_base } else { self.run_base };
-            known.highest(actor) <= run_base
+            let last = Dot { actor, counter: known.highest(actor) };
+            if !is_beyond_sweeps(known, actor) {
+                return last.counter <= self.run_base;
+            }
+            // The series beyond sweeps wrap around, so an earlier run may have used a higher one.
+            last.counter <= self.interim_base
+                || last.series() != Dot { actor, counter: self.interim_base }.series()
         };
         let must_ask = match certainty {
             Certainty::Stored => true,
@@ -411,7 +428,8 @@ fn last_used(life: Actor, known: &Clock, counting: &[Actor]) -> Option<Actor> {
 mod tests {
     use super::*;
     use crate::base::id::Generation;
-    use crate::node::testing::Bench;
+    use crate::member::gossip::{Gossip, News, Standing};
+    use crate::node::testing::{Bench, card};
 
     const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -599,6 +617,10 @@ mod tests {
         let identity = &mut bench.shared.identity;
         (identity.series, identity.generation) = (2, Generation::nth(2));
         let (mut numbering, mut clock) = (Numbering::new(identity, 1), Clock::default());
+        let standing =
+            Standing { sweep: SweepProgress { known: 1, ..SweepProgress::default() }, ..Standing::default() };
+        let news = News { card: card(2), heartbeat: 2, keeps_for: Default::default(), standing };
+        bench.view.merge(NodeId(2), &Gossip::of(news, bench.placement.id()), bench.now.mono);
         bench.act(|_, ctx| {
             numbering.look_around(ctx);
             assert_eq!(numbering.actor(&clock, &[], Certainty::Stored, &REPLICAS), None);

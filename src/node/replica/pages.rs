@@ -22,15 +22,22 @@ const JUMP_AFTER: usize = 16;
 /// The maximum number of seeks per page. Each seek searches every table level again.
 const JUMPS_MAX: usize = 32;
 
-/// Lists up to `max` keys from a Merkle leaf in key order, each with the fingerprint of its siblings.
-pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> Result<Listing, ReadError> {
+/// Lists up to `max` keys from a Merkle leaf in key order, each with the fingerprint of its siblings. Also returns
+/// the number of entries that the scan has read.
+pub fn list(
+    store: &mut Store,
+    span: &Span,
+    max: usize,
+    disk: &mut dyn Disk,
+) -> Result<(Listing, usize), ReadError> {
     let (mut from, to) = keyspace::slot_range(span.slot);
     if let Some(after) = &span.after {
         from.extend_from_slice(after);
         from.push(0);
     }
-    let mut listing = Listing { entries: Vec::new(), end: true };
+    let (mut listing, mut scanned) = (Listing { entries: Vec::new(), end: true }, 0);
     store.scan_with(OnDamage::Fail, &from, &to, disk, |_, engine_key, value| {
+        scanned += 1;
         let parsed = keyspace::parse_data_key(engine_key).filter(|(_, key)| span.contains(key));
         let (Some((_, key)), Ok(siblings)) = (parsed, keyspace::decode_value::<SiblingsRef>(value)) else {
             return true;
@@ -41,7 +48,7 @@ pub fn list(store: &mut Store, span: &Span, max: usize, disk: &mut dyn Disk) -> 
         }
         listing.end
     })?;
-    Ok(listing)
+    Ok((listing, scanned))
 }
 
 /// Returns the keys of a slot from `from` onwards, and deducts their [`weight`] from `budget` until it is used up.

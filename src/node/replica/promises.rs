@@ -75,14 +75,28 @@ pub fn note_copy(
     save(key, &Promise { copied, ..promise }, store, disk)
 }
 
-/// Deletes the promise for a register that is about to be removed. A proposal made before the removal must not
-/// resurrect the register, so the replica continues to ignore older ballots.
-pub fn forget(key: &Bytes, store: &mut Store, disk: &mut dyn Disk) -> Result<(), StoreError> {
+/// Removes a key and, if the key `is_strong`, its promise. A proposal made before the removal must not resurrect the
+/// register, so the replica continues to ignore older ballots, even if only some of these writes succeed.
+pub fn remove(
+    key: &Bytes,
+    is_strong: bool,
+    store: &mut Store,
+    disk: &mut dyn Disk,
+) -> Result<(), StoreError> {
+    if !is_strong {
+        return store.remove(key, disk);
+    }
     let held = store.load(key, disk)?;
-    let least =
-        load(key, &held, store, disk)?.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default());
+    let promise = load(key, &held, store, disk)?;
+    let least = promise.least.max(held.ballot().map(RegisterBallot::next).unwrap_or_default());
     if least > swept(store, disk)? {
         store.write(keyspace::SWEPT_BALLOT, &least, disk)?;
+    }
+    if !held.is_empty() {
+        if least > promise.least {
+            save(key, &Promise { least, ..promise }, store, disk)?;
+        }
+        store.remove(key, disk)?;
     }
     store.promises.remove(key);
     let promise_key = |buffer: &mut _| keyspace::promise_key(key, buffer);
@@ -143,7 +157,7 @@ mod tests {
             for (key, round) in [(&removed, 9), (&other, 5)] {
                 let promise = Promise { least: ballot(round), ..Promise::default() };
                 save(key, &promise, store, ctx.disk).expect("the disk works");
-                forget(key, store, ctx.disk).expect("the disk works");
+                remove(key, true, store, ctx.disk).expect("the disk works");
             }
             assert_eq!(least(&removed, store, ctx.disk), ballot(9));
             assert!(least(&other, store, ctx.disk) >= ballot(5));

@@ -15,7 +15,7 @@ use crate::base::recent::Recent;
 use crate::base::time::WallTime;
 use crate::causal::ballot::RegisterBallot;
 use crate::causal::dot::{Actor, Dot};
-use crate::causal::siblings::{Siblings, SiblingsRef};
+use crate::causal::siblings::{Siblings, SiblingsOf, SiblingsRef, Value};
 use crate::disk::Disk;
 use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::floor::Floor;
@@ -129,6 +129,19 @@ impl From<WriteError> for StoreError {
             WriteError::Full => StoreError::Full,
             WriteError::TooLarge => StoreError::TooLarge,
         }
+    }
+}
+
+/// What [`Store::save`] needs to know about the siblings that it replaces.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Previous {
+    fingerprint: Option<u128>,
+    ends: Option<WallTime>,
+}
+
+impl Previous {
+    pub fn of<V: Value>(siblings: &SiblingsOf<V>) -> Previous {
+        Previous { fingerprint: fingerprint(siblings), ends: siblings.ends() }
     }
 }
 
@@ -335,38 +348,58 @@ impl Store {
         in_log_order(&self.syncing, self.engine.durable(), self.engine.appended())
     }
 
-    /// Replaces a key's stored siblings. `before` must be the fingerprint of the set being replaced. If `after` is
-    /// empty, nothing is stored for the key.
+    /// Rejects a write other than a delete while the disk is [short of space](Engine::is_short_of_space). `news` is the
+    /// data that the write brings.
+    pub fn admit(&self, news: &Siblings) -> Result<(), StoreError> {
+        if self.engine.is_short_of_space() && !news.is_deleted() { Err(StoreError::Full) } else { Ok(()) }
+    }
+
+    /// Replaces a key's stored siblings. If `after` is empty, nothing is stored for the key.
     pub fn save(
         &mut self,
         key: &Bytes,
-        before: Option<u128>,
+        before: Previous,
         after: &Siblings,
         disk: &mut dyn Disk,
     ) -> Result<Position, StoreError> {
         let slot = slot_of(key);
-        // The index entry is written first so that a crash cannot leave an expiring key unindexed.
-        if let Some(until) = after.until() {
-            self.expires_from = self.expires_from.min(until);
-            self.engine.put(&keyspace::expiry_key(until, key), Some(&[]), disk)?;
+        // The index entry is written first so that a crash cannot leave an expiring key unindexed. An extension of the
+        // lifetime needs no entry, because the node moves the existing entry when it is due.
+        let is_indexed =
+            |ends| before.ends.is_some_and(|before| (self.expires_from..=ends).contains(&before));
+        if let Some(ends) = after.ends().filter(|&ends| !is_indexed(ends)) {
+            self.index_expiry(key, ends, disk)?;
         }
         if is_swept_later(after) {
-            self.is_all_swept = false;
-            let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
-            self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
+            self.index_for_sweep(key, disk)?;
         }
         let data_key = |buffer: &mut Vec<u8>| keyspace::data_key(slot, key, buffer);
         let position = self.with_key(data_key, |store, key| match after.is_empty() {
             true => Ok(store.engine.put(key, None, disk)?),
             false => store.write(key, after, disk).map(|(_, position)| position),
         })?;
-        if before.is_some() && after.is_deleted() && !after.is_empty() {
+        if before.fingerprint.is_some() && after.is_deleted() && !after.is_empty() {
             self.engine.note_delete();
         }
-        self.update_tree(slot, key, before, fingerprint(after));
+        self.update_tree(slot, key, before.fingerprint, fingerprint(after));
         self.unsynced.insert(key.clone(), position);
         self.syncing.push_back((position, key.clone()));
         Ok(position)
+    }
+
+    /// Makes the node check at time `at` whether `key` has expired.
+    pub fn index_expiry(&mut self, key: &[u8], at: WallTime, disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.expires_from = self.expires_from.min(at);
+        self.engine.put(&keyspace::expiry_key(at, key), Some(&[]), disk)?;
+        Ok(())
+    }
+
+    /// Makes the next sweep examine `key`.
+    pub fn index_for_sweep(&mut self, key: &[u8], disk: &mut dyn Disk) -> Result<(), StoreError> {
+        self.is_all_swept = false;
+        let index_key = |buffer: &mut Vec<u8>| keyspace::deleted_key(key, buffer);
+        self.with_key(index_key, |store, index_key| store.engine.put(index_key, Some(&[]), disk))?;
+        Ok(())
     }
 
     /// Deletes a key and its clock, as if the key had never been written.
@@ -404,7 +437,7 @@ impl Store {
             let ahead = news.clock().ahead_of(held.clock(), life);
             let is_swept = merged.is_none() && held.is_empty() && !news.is_empty();
             let swept = is_swept.then(|| held.to_owned());
-            (ahead, fingerprint(held), merged, held.beside(news).map(Box::new), swept)
+            (ahead, Previous::of(held), merged, held.beside(news).map(Box::new), swept)
         })?;
         *missing = ahead;
         let Some(merged) = merged else {
@@ -413,6 +446,7 @@ impl Store {
         if !merged.is_valid() {
             return Err(StoreError::TooLarge);
         }
+        self.admit(news)?;
         let position = self.save(key, before, &merged, disk)?;
         Ok(Merged { changed: true, position, beside, swept })
     }
@@ -426,9 +460,10 @@ impl Store {
         disk: &mut dyn Disk,
     ) -> bool {
         let (slot, _, news) = entry;
-        let is_plain = news.ballot().is_none() && news.until().is_none() && !news.is_empty();
+        let is_plain = news.ballot().is_none() && news.ends().is_none() && !news.is_empty();
         is_plain
             && !is_swept_later(news)
+            && !self.engine.is_short_of_space()
             && self.current_forest().is_some()
             && self.floor.of(slot) == 0
             && self.ingestion.add(entry, rewritten_max, &mut self.engine, disk)

@@ -9,8 +9,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
-use crate::node::replica::fingerprint::fingerprint;
-use crate::node::replica::store::StoreError;
+use crate::node::replica::store::{Previous, StoreError};
 use crate::node::replica::{Replica, note_error, promises};
 use crate::quorum::register::{RegisterAnswer, RegisterAsk};
 use crate::ring::layout::Layout;
@@ -79,13 +78,23 @@ fn vote(
     let before = promises::load(key, &held, store, ctx.disk)?;
     let mut promise = before;
     let answer = promise.reply(&held, ask);
+    if let (RegisterAnswer::Accepted, RegisterAsk::Accept(state)) = (&answer, ask)
+        && state.value_bytes() > held.value_bytes()
+    {
+        // A proposer may have to write a register's current value again before it can delete the value.
+        store.admit(state)?;
+    }
     if promise != before {
+        if held.is_empty() {
+            // If the proposer stores nothing, only a sweep can remove the record.
+            store.index_for_sweep(key, ctx.disk)?;
+        }
         promises::save(key, &promise, store, ctx.disk)?;
     }
     if let (RegisterAnswer::Accepted, RegisterAsk::Accept(state)) = (&answer, ask)
         && held.ballot() != state.ballot()
     {
-        store.save(key, fingerprint(&held), state, ctx.disk)?;
+        store.save(key, Previous::of(&held), state, ctx.disk)?;
     }
     if let RegisterAnswer::Holds { is_vote, .. } = answer
         && held.is_empty()

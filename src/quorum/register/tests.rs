@@ -236,7 +236,7 @@ impl Run {
         let poll = &mut open.poll;
         poll.take(NodeId(node), answer);
         match open.phase.clone() {
-            _ if poll.outbid().is_some() => self.ask(at, Phase::Promise),
+            _ if poll.outbid(|_| true).is_some() => self.ask(at, Phase::Promise),
             Phase::Look => match (poll.agreed(), poll.newest()) {
                 (Some(state), _) => self.finish(at, &state),
                 (None, Some(newest)) if poll.waits_for().is_empty() && newest.ballot().is_some() => {

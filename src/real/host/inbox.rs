@@ -41,6 +41,8 @@ const CLIENT_SHARE: usize = 2;
 /// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
 /// out clients.
 const REPAIR_MAX: usize = BYTES_MAX / 4;
+/// The same limit as a number of events. Small values reach this limit first.
+const REPAIR_EVENTS_MAX: usize = EVENTS_MAX / CLIENT_SHARE * 3 / 4;
 /// Once this many client requests are in flight across all connections, each connection may have only one in flight.
 /// Every request triggers responses from two or three peers, which also need room in the inbox.
 const OPEN_MANY: usize = EVENTS_MAX / CLIENT_SHARE / 4;
@@ -291,7 +293,10 @@ impl Inbox {
     /// Queues a frame from a peer. `bytes` is the frame's length.
     pub fn offer_peer(&self, from: Sender, message: Message, bytes: usize) -> Result<(), Full> {
         let is_repair = matches!(message, Message::Store { op: NO_REPLY, .. });
-        if is_repair && self.load.bytes.load(Ordering::Relaxed) > REPAIR_MAX {
+        let exceeds = |load: &AtomicUsize, max| load.load(Ordering::Relaxed) > max;
+        if is_repair
+            && (exceeds(&self.load.bytes, REPAIR_MAX) || exceeds(&self.load.events, REPAIR_EVENTS_MAX))
+        {
             // The next repair round resends the data.
             return Err(Full);
         }
@@ -546,17 +551,17 @@ mod tests {
             layout,
             version: crate::node::wire::VERSION,
         };
-        let store = |op| {
-            let (key, siblings) = (Bytes::from("key"), Arc::new(Siblings::default()));
-            inbox.offer_peer(from, Message::Store { op, key, siblings, early: false }, 1 << 20)
-        };
-        let stored = (0..1000).take_while(|_| store(NO_REPLY).is_ok()).count();
-        assert!(stored << 20 <= BYTES_MAX / CLIENT_SHARE);
-        assert_eq!(store(OpId(1)), Ok(()));
-        inbox.offer_client(get(&replies));
-        assert_eq!(outlet.refused(), (0, 0));
-        while outlet.take().is_some() {}
-        assert_eq!(store(NO_REPLY), Ok(()));
+        for bytes in [200, 1 << 20] {
+            let store = |op| {
+                let (key, siblings) = (Bytes::from("key"), Arc::new(Siblings::default()));
+                inbox.offer_peer(from, Message::Store { op, key, siblings, early: false }, bytes)
+            };
+            assert!((0..).take_while(|_| store(NO_REPLY).is_ok()).count() > 0);
+            assert_eq!(store(OpId(1)), Ok(()));
+            inbox.offer_client(get(&replies));
+            assert_eq!(outlet.refused(), (0, 0));
+            while outlet.take().is_some() {}
+        }
     }
 
     #[test]

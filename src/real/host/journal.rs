@@ -62,7 +62,15 @@ pub fn log(facts: &[Fact], generation: u32, look: Look) {
             Fact::ReserveReleased => warn!(
                 "the disk is full, so this node cannot store writes: free up space or expand the file system"
             ),
-            Fact::ReserveRestored => info!("the disk has space again, so this node can store writes"),
+            Fact::ReserveRestored => info!("the disk has space again"),
+            Fact::SpaceShort => warn!(
+                "the disk is almost full, so this node stores only deletes: delete keys, free up space or add nodes"
+            ),
+            Fact::SpaceRegained => info!("the disk is no longer almost full: all writes resume"),
+            Fact::DamageTooLarge => warn!(
+                "the damage is too extensive to repair: stop this node, move its data directory aside, and start it \
+                 at the same address with an empty one"
+            ),
             Fact::DamageFound => {
                 warn!(
                     "a table is damaged: fetching its keys from the other replicas; check the health of the disk"

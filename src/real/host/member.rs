@@ -80,7 +80,10 @@ impl Member {
                 config.node.value_max,
                 seat.runtime.clone(),
             )
-            .retrying_every(Duration::from_nanos(config.node.gossip_every.as_nanos())),
+            .timed(
+                Duration::from_nanos(config.node.gossip_every.as_nanos()),
+                Duration::from_nanos(config.node.consistency.timeout.as_nanos()),
+            ),
             syncs: Syncs::new(disk.clone(), inbox.clone(), seat.clone())?,
             jobs: jobs::spawn(&disk, &inbox)?,
             node,

@@ -60,7 +60,10 @@ fn is_named(member: &MemberStatus, name: &str) -> bool {
 fn subject(name: &str, order: Order, status: &Status) -> Result<NodeId, String> {
     // A node that has lost its disk has the same address as its former identity.
     let named = status.members.iter().filter(|member| is_named(member, name));
-    let Some(found) = named.max_by_key(|member| member.slots.is_some() == order.leaves()) else {
+    let fits = |member: &&MemberStatus| {
+        (member.slots.is_some() == order.leaves(), member.is_awaited == order.leaves())
+    };
+    let Some(found) = named.max_by_key(fits) else {
         return Err(format!(
             "ERR unknown node {name}: give its ID or its peer address, as listed by `kvnode cluster status`"
         ));

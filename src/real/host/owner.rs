@@ -148,8 +148,13 @@ impl Owner {
     async fn turn(&mut self) -> Option<Ended> {
         let deadline = self.node.next_wake();
         let wait = deadline.map(|deadline| self.clock.until(deadline));
-        let mut next =
-            if wait == Some(Duration::ZERO) { self.outlet.take() } else { self.outlet.next(wait).await };
+        let mut next = if wait == Some(Duration::ZERO) {
+            // If each step of a cleanup outlasts its pause, a timer is always due, but the connections must still run.
+            tokio::task::yield_now().await;
+            self.outlet.take()
+        } else {
+            self.outlet.next(wait).await
+        };
         let (mut left, mut has_polled) = (BATCH, false);
         while let Some(event) = next {
             left = left.saturating_sub(weight(&event));

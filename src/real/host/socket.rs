@@ -70,9 +70,17 @@ impl Listener {
 pub async fn connect(address: &str, patience: Duration) -> io::Result<Stream> {
     let stream = tokio::time::timeout(patience, TcpStream::connect(address)).await??;
     tune(&stream, &TcpKeepalive::new().with_time(SILENCE / 2).with_interval(SILENCE / 4))?;
-    #[cfg(target_os = "linux")]
-    SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE))?;
+    fail_after(&stream, SILENCE)?;
     Ok(stream)
+}
+
+/// Makes a connection fail, and discard its unsent data, once the other end has acknowledged nothing for `silence`.
+/// This function has no effect on systems other than Linux.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub fn fail_after(stream: &Stream, silence: Duration) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    SockRef::from(stream).set_tcp_user_timeout(Some(silence))?;
+    Ok(())
 }
 
 /// Disables Nagle's algorithm, which would only delay small requests and replies. Enables keepalive so that a

@@ -3,31 +3,44 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::{thread, time};
 
 use crate::base::time::{Duration, Instant};
 use crate::member::meter::Usage;
 use crate::real::host::seat::Idle;
 
-const FILL_EVERY: time::Duration = time::Duration::from_secs(5);
+/// A fast writer can use up a small disk's [headroom](crate::storage) within a second.
+const FILL_EVERY: time::Duration = time::Duration::from_millis(100);
+/// The value of [`Space::free`] while the free space is unknown.
+const UNKNOWN: u64 = u64::MAX;
 
 #[derive(Debug)]
 pub struct Gauges {
     idle: Arc<Idle>,
     /// The idle time from before the measurement began.
     idle_before: time::Duration,
-    fill: Arc<AtomicU8>,
+    space: Arc<Space>,
+}
+
+/// The latest measurement of the file system.
+#[derive(Debug)]
+struct Space {
+    fill: AtomicU8,
+    free: AtomicU64,
 }
 
 impl Gauges {
     /// Starts measuring. The file system is polled on a separate thread, because the system call may hang.
     pub fn spawn(folder: PathBuf, idle: Arc<Idle>) -> io::Result<Gauges> {
-        let gauges = Gauges { idle_before: idle.total(), idle, fill: Arc::default() };
-        let shared = Arc::downgrade(&gauges.fill);
+        let space = Arc::new(Space { fill: AtomicU8::new(0), free: AtomicU64::new(UNKNOWN) });
+        let gauges = Gauges { idle_before: idle.total(), idle, space };
+        let shared = Arc::downgrade(&gauges.space);
         thread::Builder::new().name("fill".into()).spawn(move || {
-            while let Some(percent) = shared.upgrade() {
-                percent.store(fill(&folder).unwrap_or(0), Ordering::Relaxed);
+            while let Some(space) = shared.upgrade() {
+                let (fill, free) = measure(&folder).unwrap_or((0, UNKNOWN));
+                space.fill.store(fill, Ordering::Relaxed);
+                space.free.store(free, Ordering::Relaxed);
                 thread::sleep(FILL_EVERY);
             }
         })?;
@@ -38,13 +51,16 @@ impl Gauges {
     pub fn read(&self, now: Instant, (requests, frames): (u64, u64)) -> Usage {
         let idle = self.idle.total().saturating_sub(self.idle_before);
         let worked = Duration(now.0.saturating_sub(idle.as_nanos() as u64));
-        Usage { worked, refused: requests + frames, fill: self.fill.load(Ordering::Relaxed) }
+        let free = Some(self.space.free.load(Ordering::Relaxed)).filter(|&free| free != UNKNOWN);
+        Usage { worked, refused: requests + frames, fill: self.space.fill.load(Ordering::Relaxed), free }
     }
 }
 
-/// Returns a file system's usage as a percentage. Like `df`, this function ignores blocks reserved for root.
-fn fill(folder: &Path) -> Option<u8> {
+/// Returns a file system's usage as a percentage and its free space in bytes, or `None` if it reports no size. Like
+/// `df`, this function ignores blocks reserved for root.
+fn measure(folder: &Path) -> Option<(u8, u64)> {
     let system = rustix::fs::statvfs(folder).ok()?;
     let used = u128::from(system.f_blocks.saturating_sub(system.f_bfree));
-    (100 * used).checked_div(used + u128::from(system.f_bavail)).map(|percent| percent as u8)
+    let percent = (100 * used).checked_div(used + u128::from(system.f_bavail))?;
+    Some((percent as u8, system.f_bavail.saturating_mul(system.f_frsize)))
 }

@@ -2,14 +2,15 @@
 //! [`peer`](crate::real::peers::peer) module is the receiving side.
 //!
 //! The core tolerates lost frames, so a frame is dropped if the queue is full, the address is unknown or the connection
-//! fails. However, frames must not arrive *late*. Queued frames are therefore dropped when a connection attempt fails.
-//! For the same reason, a connection is closed if the peer acknowledges nothing for [`SILENCE`]. Without this limit,
-//! TCP could deliver the frames up to two minutes after a long partition heals.
+//! fails. However, frames should not arrive *late*: a write whose client has already received a timeout could undo that
+//! client's later writes. A link therefore has a *patience*, which equals the node's request timeout. The link closes a
+//! connection whose peer has acknowledged nothing for that long, so that TCP does not deliver the frames when a
+//! partition heals. It also drops the frames that have waited too long for a connection.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::vec::Vec;
 
 use tokio::io::AsyncReadExt;
@@ -23,7 +24,7 @@ use crate::base::limits::{MEMBERS_MAX, frame_max};
 use crate::node::message::Message;
 use crate::node::outbox::Target;
 use crate::node::wire::{self, Sender};
-use crate::real::host::socket::{SILENCE, connect};
+use crate::real::host::socket::{SILENCE, connect, fail_after};
 use crate::real::peers::record::{Keys, spare_capacity};
 use crate::real::peers::trust::Trust;
 use crate::real::tls::transport::Transport;
@@ -36,6 +37,8 @@ const CONNECT: Duration = Duration::from_secs(2);
 /// The minimum and maximum backoff after a failed connection attempt. The backoff doubles with each consecutive
 /// failure.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+/// The least patience. TCP needs this long for two retransmissions.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The number of consecutive connection failures after which a warning is logged.
 const FAILURES: usize = 4;
@@ -47,12 +50,18 @@ pub struct Links {
     trust: Trust,
     /// Once this many bytes are queued for one peer, further frames are dropped.
     queue_max: usize,
-    backoff_max: Duration,
+    timing: Timing,
     runtime: Handle,
     nodes: BTreeMap<NodeId, Address>,
     links: BTreeMap<Address, Link>,
     /// The queues that have just become non-empty. The next flush wakes their links.
     fresh: Vec<Arc<Queue>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Timing {
+    backoff_max: Duration,
+    patience: Duration,
 }
 
 #[derive(Debug)]
@@ -104,12 +113,15 @@ impl Links {
     pub fn new(cluster: ClusterId, trust: Trust, value_max: u32, runtime: Handle) -> Links {
         let (nodes, links) = (BTreeMap::new(), BTreeMap::new());
         let queue_max = QUEUED_MAX * frame_max(value_max as usize);
-        Links { cluster, trust, queue_max, backoff_max: BACKOFF.1, runtime, nodes, links, fresh: Vec::new() }
+        let timing = Timing { backoff_max: BACKOFF.1, patience: SILENCE };
+        Links { cluster, trust, queue_max, timing, runtime, nodes, links, fresh: Vec::new() }
     }
 
-    /// Shortens the backoff so that a link with queued frames tries to connect at least once per `interval`.
-    pub fn retrying_every(self, interval: Duration) -> Links {
-        Links { backoff_max: interval.clamp(BACKOFF.0, BACKOFF.1), ..self }
+    /// Makes a link with queued frames try to connect at least once per `interval`, and give up on frames after about
+    /// `patience`.
+    pub fn timed(self, interval: Duration, patience: Duration) -> Links {
+        let backoff_max = interval.clamp(BACKOFF.0, BACKOFF.1);
+        Links { timing: Timing { backoff_max, patience: patience.clamp(PATIENCE_MIN, SILENCE) }, ..self }
     }
 
     /// Sets the address of `node`. Closes the link to its previous address unless another node uses that address.
@@ -148,7 +160,7 @@ impl Links {
             if self.links.len() >= 2 * MEMBERS_MAX {
                 return false;
             }
-            let link = Link::new(&self.runtime, address.clone(), self.trust.clone(), self.backoff_max);
+            let link = Link::new(&self.runtime, address.clone(), self.trust.clone(), self.timing);
             self.links.insert(address.clone(), link);
         }
         let queue = &self.links[address].queue;
@@ -173,22 +185,31 @@ impl Links {
 }
 
 impl Link {
-    fn new(runtime: &Handle, address: Address, trust: Trust, backoff_max: Duration) -> Link {
+    fn new(runtime: &Handle, address: Address, trust: Trust, timing: Timing) -> Link {
         let queue = Arc::new(Queue::default());
-        let task = runtime.spawn(drive(address, trust, backoff_max, queue.clone())).abort_handle();
+        let task = runtime.spawn(drive(address, trust, timing, queue.clone())).abort_handle();
         Link { queue, task }
     }
 }
 
 /// Waits until frames are queued, then connects to `address` and sends them.
-async fn drive(address: Address, trust: Trust, backoff_max: Duration, queue: Arc<Queue>) {
+async fn drive(address: Address, trust: Trust, timing: Timing, queue: Arc<Queue>) {
     // `refusals` determines which credential is tried next. Two counters, both reset on success, determine when a
     // warning is logged: `in_a_row` for refusals and `failures` for other failures.
     let (mut pause, mut refusals, mut in_a_row, mut failures) = (BACKOFF.0, 0, 0, 0);
+    // The start of the previous attempt, if frames were queued during that attempt.
+    let mut queued_since = None;
     loop {
-        let frames = queue.take(Vec::new()).await;
-        match open(&address, &trust, refusals).await {
+        let mut frames = queue.take(Vec::new()).await;
+        let began = Instant::now();
+        match open(&address, &trust, refusals, timing.patience).await {
             Ok((stream, keys)) => {
+                if queued_since.take().unwrap_or(began).elapsed() >= timing.patience {
+                    frames.clear();
+                }
+                if began.elapsed() >= timing.patience {
+                    queue.frames().clear();
+                }
                 debug!("connected to {address}");
                 (pause, in_a_row, failures) = (BACKOFF.0, 0, 0);
                 if let Err(error) = carry(stream, keys, frames, &queue).await {
@@ -209,15 +230,21 @@ async fn drive(address: Address, trust: Trust, backoff_max: Duration, queue: Arc
                     false => debug!("cannot connect to {address}: {error}"),
                 }
                 let _early = tokio::time::timeout(pause, queue.retry.notified()).await;
-                pause = (pause * 2).min(backoff_max);
-                // Frames queued during the backoff are still fresh enough to send on the next attempt.
+                pause = (pause * 2).min(timing.backoff_max);
+                queued_since = (!queue.is_empty()).then_some(began);
             }
         }
     }
 }
 
-async fn open(address: &Address, trust: &Trust, refusals: usize) -> io::Result<(Transport, Keys)> {
+async fn open(
+    address: &Address,
+    trust: &Trust,
+    refusals: usize,
+    patience: Duration,
+) -> io::Result<(Transport, Keys)> {
     let stream = connect(&address.0, CONNECT).await?;
+    fail_after(&stream, patience)?;
     tokio::time::timeout(CONNECT, trust.open(stream, refusals)).await?
 }
 
@@ -293,6 +320,27 @@ mod tests {
             }
         }
         panic!("the link did not connect within ten seconds");
+    }
+
+    #[tokio::test]
+    async fn a_frame_that_has_waited_too_long_for_a_connection_is_dropped() {
+        let secrets = Secrets::default();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is available");
+        let address = listener.local_addr().expect("the listener has an address");
+        let to = Target::Address(Address(address.to_string().into()));
+        let mut links = Links::new(CLUSTER, secrets.clone().into(), VALUE_MAX, Handle::current());
+        links.timing.patience = Duration::from_millis(200);
+        let mut stream = accepted(&listener, &mut links, &to).await;
+        links.send(SENDER, &to, &Message::LayoutWanted);
+        tokio::time::sleep(links.timing.patience).await;
+        let keys = answer(&mut stream, &secrets).await.expect("the cluster has no secret");
+        let (mut stream, mut bytes) = (Incoming::new(stream, keys), Vec::new());
+        let late = tokio::time::timeout(Duration::from_millis(100), stream.read(&mut bytes)).await;
+        assert!(late.is_err(), "{late:?}");
+        links.send(SENDER, &to, &Message::LayoutWanted);
+        links.flush();
+        stream.read(&mut bytes).await.expect("the connection is open");
+        assert_eq!(bytes, frame());
     }
 
     /// The peer is initially down. It starts, closes the connection, and finally moves to a different address.

@@ -201,6 +201,12 @@ impl Handle {
             match self.ask(Vec::from([request.clone()])).await?.pop() {
                 Some(Outcome::Written { result, .. }) => return Ok(Some(result)),
                 Some(Outcome::Rejected(Rejection::Changed)) => return Ok(None),
+                // A concurrent increment has turned the string into a counter.
+                Some(Outcome::Rejected(Rejection::Type { .. }))
+                    if matches!(request.command, Command::Put { context: Some(_), .. }) =>
+                {
+                    return Ok(None);
+                }
                 Some(Outcome::Rejected(Rejection::Unseen)) if attempts < ATTEMPTS => attempts += 1,
                 Some(failure) => return Err(self.error(&failure)),
                 None => unreachable!("every request must have an outcome"),

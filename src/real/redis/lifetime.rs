@@ -79,6 +79,11 @@ pub fn option<'a, 'b>(
     }
 }
 
+/// Returns the number of milliseconds remaining until the given time, or zero if that time has passed.
+pub fn rest(until: WallTime) -> i64 {
+    (millis(until) - millis(wall())).max(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

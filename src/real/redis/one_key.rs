@@ -12,7 +12,7 @@ use crate::real::host::clock::wall;
 use crate::real::redis::commands::expiry::{self, Conditions};
 use crate::real::redis::commands::{server, strings};
 use crate::real::redis::held::Held;
-use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis};
+use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis, rest};
 use crate::real::redis::resp::Value;
 use crate::real::redis::word::{SYNTAX, integer, is, quoted, upper};
 
@@ -96,8 +96,8 @@ impl OneKey {
             ("EXPIREAT", [time, options @ ..]) => self.expire(SECONDS_AT, time, options),
             ("PEXPIREAT", [time, options @ ..]) => self.expire(MILLIS_AT, time, options),
             ("PERSIST", []) => Ok(Value::Integer(self.until.take().is_some().into())),
-            ("PTTL", []) => Ok(self.time(expiry::rest)),
-            ("TTL", []) => Ok(self.time(|until| expiry::seconds(expiry::rest(until)))),
+            ("PTTL", []) => Ok(self.time(rest)),
+            ("TTL", []) => Ok(self.time(|until| expiry::seconds(rest(until)))),
             ("PEXPIRETIME", []) => Ok(self.time(millis)),
             ("EXPIRETIME", []) => Ok(self.time(|until| expiry::seconds(millis(until)))),
             _ => Err(unknown(name)),

@@ -188,6 +188,7 @@ fn status(reply: &Value) -> String {
         out += "to rejoin, a removed node needs an empty data directory and a current member first in its `seeds`\n";
     }
     out += &doubts(members);
+    out += &full_disks(members);
     out += &sweep(reply);
     if number("slots_short") > 0 {
         let _infallible = writeln!(out, "{} of 16384 slots are short of copies", number("slots_short"));
@@ -249,6 +250,16 @@ fn scaling(reply: &Value) -> String {
         );
     }
     out
+}
+
+/// Describes the nodes that reject writes for lack of space.
+fn full_disks(members: &[Value]) -> String {
+    let full = members.iter().filter(|member| member["state"] == "up" && member["disk_percent"] == 100);
+    let nodes = spaced(&full.map(|member| member["node"].clone()).collect());
+    let advice = "delete keys, free up space or add nodes";
+    nodes
+        .map(|nodes| format!("WARNING: no disk space for new writes on {nodes}: {advice}\n"))
+        .unwrap_or_default()
 }
 
 /// Describes what the sweep of deleted keys is waiting for.

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::string::{String, ToString};
+use std::time::SystemTime;
 use std::vec::Vec;
 
 use crate::disk::{FileKind, FileName};
@@ -20,6 +21,10 @@ use crate::real::tools::backup::{layout_of, report, verify};
 use crate::real::tools::data::ReadOnly;
 
 const UNUSABLE: &str = "the backup cannot be used: empty the data directory and restore another backup";
+/// The number of series that a restore skips for restarts, and the most that it skips for sweeps. A cluster has about
+/// eight million series in all.
+const RESTARTS: u32 = 1_000;
+const SWEEPS_MAX: u128 = 200_000;
 
 /// Copies `backup` to the data directory specified in `config` and verifies the copy. The directory must be empty.
 /// If `layout` is set, the backup must have been taken under that layout alone. Returns the text to print.
@@ -37,21 +42,43 @@ pub fn run(backup: &Path, config: &NodeConfig, layout: Option<u32>, as_json: boo
     let configs: Vec<NodeConfig> = config.of_members().collect();
     // The directory locks are held until the restore has finished.
     let locks = members.iter().zip(&configs).map(|(backup, config)| prepare(backup, config));
-    let _locks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
+    let mut disks = locks.collect::<io::Result<Vec<RealDisk>>>()?;
     layout.map_or(Ok(()), |layout| check_layout(backup, layout))?;
     let targets = || members.iter().zip(configs.iter().map(|config| &config.data));
     for (index, (backup, target)) in targets().enumerate() {
-        copy(backup, target, |file| file.kind != FileKind::Identity)?;
+        copy(backup, target)?;
         inventory.as_ref().map_or(Ok(()), |inventory| check_copy(inventory, index, backup, target))?;
         verify(target, UNUSABLE)?;
     }
-    // The identities are copied last, ending with the first member's. A process cannot start without the first member's
-    // identity, so it can never start from an incomplete copy.
-    for (backup, target) in targets().rev() {
-        copy(backup, target, |file| file.kind == FileKind::Identity)?;
+    // The identities are written last, ending with the first member's. A process cannot start without the first
+    // member's identity, so it can never start from an incomplete copy.
+    for (member, disk) in members.iter().zip(&mut disks).rev() {
+        let taken = match inventory.as_ref() {
+            Some(inventory) => inventory.taken,
+            None => path_of(member, FileName::new(FileKind::Identity, 0)).metadata()?.modified()?,
+        };
+        restore_identity(member, disk, series_since(taken, config))?;
     }
     let doubt = inventory.is_none().then(|| doubt(members.len(), configs.len()));
     report(&config.data, false, doubt.as_deref(), as_json)
+}
+
+/// Returns a generous estimate of the number of write series that the cluster may have begun since `taken`. Each sweep
+/// and each restart begins one.
+fn series_since(taken: SystemTime, config: &NodeConfig) -> u32 {
+    let age = taken.elapsed().unwrap_or_default().as_millis();
+    let sweeps = age.checked_div(config.node.sweep_every.as_millis().into()).unwrap_or(0);
+    RESTARTS + (2 * sweeps).min(SWEEPS_MAX) as u32
+}
+
+/// Writes the identity from `backup` with a series that is `skipped` higher. Clients may still hold contexts and
+/// revisions from after the backup, which must not cover or outrank the writes of a restored cluster.
+fn restore_identity(backup: &Path, disk: &mut RealDisk, skipped: u32) -> io::Result<()> {
+    let found = identity::read(&mut ReadOnly::new(backup)).ok().flatten();
+    let mut identity = found.ok_or_else(|| error(ErrorKind::InvalidData, backup, UNUSABLE))?;
+    let series = identity.series.saturating_add(skipped);
+    identity::begin_series(&mut identity, series, disk)
+        .map_err(|cause| error(ErrorKind::Other, disk.folder(), cause))
 }
 
 /// Compares the copy of a member's files with the inventory. Reading the copy, not the backup, checks the copying too.
@@ -126,8 +153,9 @@ fn prepare(backup: &Path, config: &NodeConfig) -> io::Result<RealDisk> {
     Ok(disk)
 }
 
-fn copy(backup: &Path, target: &Path, is_wanted: impl Fn(&FileName) -> bool) -> io::Result<()> {
-    for file in files(backup)?.into_iter().filter(is_wanted) {
+/// Copies all files except the identity.
+fn copy(backup: &Path, target: &Path) -> io::Result<()> {
+    for file in files(backup)?.into_iter().filter(|file| file.kind != FileKind::Identity) {
         match file.kind {
             FileKind::Table => link(&path_of(backup, file), &path_of(target, file))?,
             _ => drop(write(&mut File::open(path_of(backup, file))?, &path_of(target, file))?),

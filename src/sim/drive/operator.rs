@@ -108,9 +108,9 @@ fn complete_commits(world: &mut World, index: usize) {
 /// These nodes cannot return, and the budget has verified that they took no acknowledged write with them.
 fn force_takeover(world: &mut World, index: usize) {
     world.repeat_order(index);
+    let newest = ghost::newest_placement(world);
     let forced = members(world).find_map(|by| {
-        let host = &world.hosts()[by];
-        let node = host.node.as_ref().filter(|node| node.placement() == host.placement.as_ref())?;
+        let node = world.hosts()[by].node.as_ref().filter(|node| node.placement() == newest)?;
         Some((by, node.force().filter(|orders| orders.gone.iter().all(|&gone| world.is_replaced(gone)))?))
     });
     if let Some((by, orders)) = forced {

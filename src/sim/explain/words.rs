@@ -145,6 +145,7 @@ pub fn timer(timer: Timer) -> &'static str {
         Timer::Scrub => "it is time to check a table",
         Timer::Jobs => "it is time to retry jobs",
         Timer::Reserve => "it is time to reserve disk space",
+        Timer::Reclaim => "it is time to free disk space",
         Timer::Count => "it is time to compute hashes",
         Timer::SaveTrees => "it is time to save hashes",
         Timer::Transfer => "it is time to continue a transfer",

@@ -11,6 +11,7 @@
 //!   an `srem` removes.
 //! - `values`: the values that a `get` returned. For a counter, the list contains the counter's value; for a set, it
 //!   contains the members.
+//! - `deleted`: true if the newest sibling that a `get` found is deleted or expired. May be omitted otherwise.
 //! - `result`: the result of an edit (`incr`, `sadd` or `srem`). This is the counter's new value, or the number of
 //!   members added or removed.
 //! - `request`: a write's identifier, consisting of the client's number and a client-chosen request number. All
@@ -80,6 +81,8 @@ struct Line {
     outcome: Class,
     #[serde(default)]
     values: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_false")]
+    deleted: bool,
     #[serde(default)]
     context_out: Option<String>,
     #[serde(default)]
@@ -141,6 +144,7 @@ pub fn to_line(operation: &Operation) -> String {
         end_ns: operation.end.map(|end| end.0),
         outcome: operation.class(),
         values: Vec::new(),
+        deleted: false,
         context_out: None,
         dot: None,
         acks: 0,
@@ -153,7 +157,8 @@ pub fn to_line(operation: &Operation) -> String {
         why: None,
     };
     match &operation.result {
-        End::Found { values, context, sources } => {
+        End::Found { values, context, sources, is_deleted } => {
+            line.deleted = *is_deleted;
             (line.replicas, line.unheard) = (sources.replicas, sources.unheard);
             line.values = values.iter().map(|value| text(value)).collect();
             line.context_out = Some(hex(context));
@@ -195,6 +200,7 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
             values: line.values.iter().map(|value| Bytes::from(value.as_str())).collect(),
             context: context.unwrap_or_default(),
             sources: Sources { replicas: line.replicas, unheard: line.unheard },
+            is_deleted: line.deleted,
         },
         (Class::Ok, _, None, None) => End::Done,
         (Class::Ok, _, Some(context), Some(dot)) => {
@@ -353,6 +359,7 @@ mod tests {
                     values: vec![Bytes::from("a"), Bytes::from("b")],
                     context: context.clone(),
                     sources: Default::default(),
+                    is_deleted: false,
                 },
             ),
             (

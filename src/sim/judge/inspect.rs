@@ -135,6 +135,12 @@ pub trait Inspect {
         self.placement().is_some_and(|placement| placement.layout().member(self.id()).is_some())
     }
 
+    /// Returns whether this node has left the cluster and still has its data.
+    fn has_old_data(&self) -> bool {
+        let members = self.node().look().status().members;
+        members.iter().any(|member| member.node == self.id() && member.standing.has_old_data)
+    }
+
     /// Returns whether this node could carry out all of `orders` in its next proposal.
     fn accepts(&self, orders: &Orders) -> bool {
         let Some(Ok(next)) = self.node().look().after_orders(orders) else { return false };

@@ -83,7 +83,11 @@ fn is_expected(world: &World, node: usize) -> bool {
     let ordered = world.last_order_for(node).and_then(|index| world.effects()[index].began);
     match world.is_wanted(node) {
         _ if world.scenario().has_open_membership() => is_member(world, node),
-        Some(true) => true,
+        // A node that has left cannot be admitted again until its disk is wiped. A latecomer may have left before the
+        // commit that was meant to admit it, because it started in time to become a founder.
+        Some(true) => {
+            !(world.has_obeyed_leave(node) && host.node.as_ref().is_some_and(Inspect::has_old_data))
+        }
         // If the disk was replaced after the node left, the node has no record of having left and may rejoin.
         Some(false) => host.replaced > ordered && is_member(world, node),
         None => host.config().join == Join::Auto || is_member(world, node),

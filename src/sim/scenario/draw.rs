@@ -167,7 +167,7 @@ fn draw_action(kind: FaultKind, node: usize, nodes: usize, stream: &mut Stream) 
             let on = [Asked::Read, Asked::Write, Asked::Sync][number(0, 2) as usize];
             disk(DiskFault::Error { on, share: share(number(1, 20)) })
         }
-        FaultKind::Full => disk(DiskFault::Full { free: number(0, 65_536) }),
+        FaultKind::Full => disk(DiskFault::Full { free: number(0, 65_536), is_visible: false }),
         FaultKind::Unreadable => disk(DiskFault::Unreadable { sectors: number(1, 8) as u32 }),
         FaultKind::Rot => damage(Damage::Rot { bits: number(1, 16) as u32 }),
         FaultKind::LostWrite => damage(Damage::LostWrite { sectors: number(1, 4) as u32 }),

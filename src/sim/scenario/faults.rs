@@ -184,7 +184,7 @@ impl Stage<'_> {
                 (it.at, it.lasts, Action::Disk { node: self.node(&it.node)?, what })
             }
             Typed::Full(it) => {
-                let what = DiskFault::Full { free: it.free };
+                let what = DiskFault::Full { free: it.free, is_visible: it.visible };
                 (it.at, it.lasts, Action::Disk { node: self.node(&it.node)?, what })
             }
             Typed::Unreadable(it) => {

@@ -180,7 +180,10 @@ fn disk(what: &DiskFault) -> Vec<Entry> {
             };
             [("on", on.into()), ("share", share.to_string().into())].into()
         }
-        DiskFault::Full { free } => [("free", number(free))].into(),
+        DiskFault::Full { free, is_visible: false } => [("free", number(free))].into(),
+        DiskFault::Full { free, is_visible: true } => {
+            [("free", number(free)), ("visible", true.into())].into()
+        }
         DiskFault::Unreadable { sectors } => [("sectors", number(sectors.into()))].into(),
     }
 }

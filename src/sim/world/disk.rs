@@ -157,6 +157,12 @@ impl SimDisk {
         self.capacity.map_or(0, |capacity| (100 * self.used() / capacity.max(1)).min(100) as u8)
     }
 
+    /// Returns the free space that the node can measure, in bytes, or `None` if there is no limit.
+    pub fn free(&self) -> Option<u64> {
+        let capacity = self.faulty.visible_capacities().chain(self.capacity).min()?;
+        Some(capacity.saturating_sub(self.used()))
+    }
+
     /// Injects an error into the next `times` reads that cover byte `offset` of `file`, or into all such reads if
     /// `times` is `None`. Each call overrides the previous one.
     pub fn fail_reads(&mut self, file: FileName, offset: u64, times: Option<u32>) {

@@ -294,10 +294,10 @@ impl Host {
         debug_assert!(self.busy_until <= now, "the processor should be idle before a step");
         let Some(node) = &mut self.node else { return };
         self.impairments.met().extend(self.clock.faults());
-        let fill = self.disk.fill();
+        let (fill, free) = (self.disk.fill(), self.disk.free());
         let mut env =
             Env { placement: self.placement.as_ref(), ..Env::new(self.clock.read(now), &mut self.disk, out) };
-        (env.usage.worked, env.usage.fill) = (self.worked, fill);
+        (env.usage.worked, env.usage.fill, env.usage.free) = (self.worked, fill, free);
         self.batched = if self.inbox.is_empty() { 0 } else { (self.batched + 1) % BATCH };
         env.is_followed = self.batched > 0;
         self.sender = Some(node.step(input, &mut env));

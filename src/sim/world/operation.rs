@@ -62,6 +62,8 @@ pub enum End {
         values: Vec<Bytes>,
         context: Bytes,
         sources: Sources,
+        /// Whether the newest sibling is deleted or expired, in which case a Redis client sees none of the values.
+        is_deleted: bool,
     },
     Written {
         dot: Dot,
@@ -100,11 +102,14 @@ impl End {
 impl From<Outcome> for End {
     fn from(outcome: Outcome) -> End {
         match outcome {
-            Outcome::Found { values, context, sources, .. } => {
-                End::Found { values: values.into_iter().map(|found| found.value).collect(), context, sources }
-            }
+            Outcome::Found { values, context, sources, is_deleted } => End::Found {
+                values: values.into_iter().map(|found| found.value).collect(),
+                context,
+                sources,
+                is_deleted,
+            },
             Outcome::Typed { view, context, sources, .. } => {
-                End::Found { values: shown(&view), context, sources }
+                End::Found { values: shown(&view), context, sources, is_deleted: false }
             }
             Outcome::Written { dot, acks, hints, durable, rounds, context, result } => {
                 End::Written { dot, acks, hints, durable, rounds, context, result }

@@ -25,7 +25,10 @@ use crate::storage::table::TableMeta;
 const DENSE: u64 = 10;
 /// A new table may overlap this many full tables of the next level. Otherwise, a small table of deletes could span all
 /// keys, and its compaction would need as much free space as the whole level.
-const OVERLAP_MAX: u64 = 16;
+pub const OVERLAP_MAX: u64 = 16;
+/// The maximum number of entries in a merge within level 0. The result is a single table, whose filter must stay small
+/// enough for the cache.
+const MERGED_ENTRIES_MAX: u64 = 4 << 20;
 
 /// A compaction: the tables to merge and their target level.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -166,9 +169,10 @@ fn within_level0(
     config: &Config,
     damaged: &BTreeSet<u64>,
 ) -> Option<Choice> {
-    let (mut upper, mut bytes) = (Vec::new(), 0u64);
+    let (mut upper, mut bytes, mut entries) = (Vec::new(), 0u64, 0u64);
     for table in newest_first.iter().take_while(|table| !damaged.contains(&table.number)) {
-        if bytes > 0 && table.size() > bytes.saturating_mul(2) {
+        entries = entries.saturating_add(table.entries);
+        if bytes > 0 && table.size() > bytes.saturating_mul(2) || entries > MERGED_ENTRIES_MAX {
             break;
         }
         bytes = bytes.saturating_add(table.size());
@@ -270,6 +274,14 @@ mod tests {
         assert_eq!(pick(1, &[6]), Some((0, alloc::vec![5], 6, alloc::vec![2])));
         assert_eq!(pick(2, &[6]), None);
         assert!(pick(3, &[4]).is_some());
+    }
+
+    #[test]
+    fn a_merge_within_level_0_never_produces_a_huge_table() {
+        let large = |number| (0, TableMeta { entries: MERGED_ENTRIES_MAX / 2, ..table(number, "a", "z") });
+        let levels = levels(&[large(7), large(6), large(5), (6, table(3, "a", "z"))]);
+        let merged = pick(&levels, &Config { memtable_bytes: 4200, ..config(2) }, &BTreeSet::from([3]));
+        assert_eq!(numbers(merged), Some((0, alloc::vec![7, 6], 0, alloc::vec![])));
     }
 
     #[test]

@@ -230,8 +230,12 @@ impl Engine {
     pub fn scrub(&mut self) {
         if self.scrub.is_none() {
             let by_number = |table: &&Arc<TableMeta>| table.number;
-            let after =
-                self.levels.tables().filter(|table| table.number > self.scrubbed).min_by_key(by_number);
+            let is_left =
+                |table: &&Arc<TableMeta>| self.scrubbed < table.number && table.number < self.scrubs_until;
+            let after = self.levels.tables().filter(is_left).min_by_key(by_number);
+            if after.is_none() {
+                self.scrubs_until = self.next_file;
+            }
             let next = after.or_else(|| self.levels.tables().min_by_key(by_number)).cloned();
             self.scrub = next.map(|table| Scrubbing { table, work: Work::Waiting });
         }

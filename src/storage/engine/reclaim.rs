@@ -1,4 +1,4 @@
-//! Schedules and starts [reclamations](crate::storage::reclaim).
+//! Watches the [headroom](crate::storage::headroom), and schedules and starts [reclamations](crate::storage::reclaim).
 
 use super::Engine;
 use crate::disk::Disk;
@@ -9,10 +9,35 @@ use crate::storage::error::Poisoned;
 const ONE_IN: u64 = 8;
 
 impl Engine {
+    /// Records the free space on the disk, in bytes, or `None` if the driver cannot measure it.
+    pub fn note_free(&mut self, free: Option<u64>) {
+        if self.is_full() {
+            self.headroom.may_include_reserve = true;
+            return;
+        }
+        if free == self.headroom.free && !self.headroom.may_include_reserve {
+            return;
+        }
+        let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.log_len);
+        let inputs = self.compaction.iter().flat_map(|compaction| &compaction.inputs);
+        let merged: u64 = inputs.filter_map(|&number| Some(self.levels.find(number)?.1.size())).sum();
+        let was_short = self.headroom.is_short;
+        self.headroom.free = free;
+        self.headroom.judge(self.size() + frozen, merged + frozen, &self.config);
+        // The store may hold obsolete values that the engine has not counted, for example from before a restart.
+        self.reclaim.is_owed = self.headroom.is_short && (self.reclaim.is_owed || !was_short);
+    }
+
+    /// Returns whether the disk has so little free space that the caller should write nothing but deletes.
+    pub fn is_short_of_space(&self) -> bool {
+        self.headroom.is_short
+    }
+
     /// Counts a write that makes a value obsolete. The engine counts its own deletes; the caller reports the tombstones
     /// that it stores as values.
     pub fn note_delete(&mut self) {
         self.reclaim.deletes = self.reclaim.deletes.saturating_add(1);
+        self.reclaim.is_owed |= self.headroom.is_short;
     }
 
     /// Schedules a reclamation if it is worthwhile, and returns true if so. The interval between calls limits how
@@ -24,6 +49,17 @@ impl Engine {
             self.reclaim.deletes > entries / ONE_IN && self.size() >= self.config.memtable_bytes / ONE_IN;
         if is_due {
             (self.reclaim.is_wanted, self.reclaim.deletes) = (true, 0);
+        }
+        is_due
+    }
+
+    /// Schedules a reclamation if the store is short of space and may hold obsolete values, and returns true if so. The
+    /// previous reclamation must finish first; otherwise, a stream of deletes would keep it from reaching the last
+    /// level.
+    pub fn reclaim_urgently(&mut self) -> bool {
+        let is_due = self.reclaim.is_owed && !self.is_writing_tables() && self.pick().is_none();
+        if is_due {
+            (self.reclaim.is_wanted, self.reclaim.is_owed, self.reclaim.deletes) = (true, false, 0);
         }
         is_due
     }

@@ -65,12 +65,15 @@ fn change(
                 let sum = number.checked_add(*by).ok_or(Rejection::Overflow)?;
                 (Some(Bytes::from(sum.to_string().as_str())), until(Expiry::Keep, state), sum)
             }
-            [Edit { field: None, update: Update::Expire(until) }] => {
-                let dot = state.versions().first().map(|version| version.dot).unwrap_or_default();
-                if old.is_some() {
-                    state.expire_at(dot, *until);
-                }
-                return Ok(written(dot, i64::from(old.is_some())));
+            // The revision must change, or a concurrent transaction would write the old expiry time back.
+            [Edit { field: None, update: Update::Expire(until) }] if old.is_some() => {
+                (old.clone(), *until, 1)
+            }
+            [Edit { field: None, update: Update::Expire(_) }] => {
+                return Ok(written(
+                    state.versions().first().map(|version| version.dot).unwrap_or_default(),
+                    0,
+                ));
             }
             _ => return Err(Rejection::Register),
         },

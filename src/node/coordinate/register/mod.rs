@@ -218,7 +218,8 @@ impl Registers {
     /// Advances a round that has received a reply or has waited longer than usual.
     fn advance(&mut self, key: &Bytes, is_late: bool, replica: &mut Replica, ctx: &mut Context) {
         let Some(round) = self.rounds.get(key) else { return };
-        if let Some(ballot) = round.poll.outbid() {
+        // After a refusal, a higher ballot is a better bet than an overdue replica.
+        if let Some(ballot) = round.poll.outbid(|node| !is_late && ctx.responds(node)) {
             return self.disturbed(key, ballot, ctx);
         }
         match &round.phase {
@@ -364,9 +365,8 @@ impl Registers {
                 end(op, &task, with_replicas(outcome, replicas), ctx);
             }
         }
-        let next: Vec<OpId> = round.next.into_iter().filter(|op| self.tasks.contains_key(op)).collect();
-        if !next.is_empty() {
-            self.start(key, next, replica, ctx);
+        if !round.next.is_empty() {
+            self.start(key, round.next, replica, ctx);
         }
     }
 
@@ -396,17 +396,22 @@ impl Registers {
     }
 
     /// Times out a request.
-    pub fn expire(&mut self, op: OpId, ctx: &mut Context) {
+    pub fn expire(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
         let Some(task) = self.tasks.remove(&op) else { return };
         ctx.clients.note_timeout();
         let key = &task.request.key;
-        let Some(round) = self.rounds.get(key) else {
+        let Some(round) = self.rounds.get_mut(key) else {
             // No round could start, because a majority is undefined until the cluster has a layout.
             return answer(task.asker, Outcome::Rejected(Rejection::Forming), ctx);
         };
         answer(task.asker, failed(&task, &round.poll), ctx);
-        if !round.tasks.iter().chain(&round.next).any(|op| self.tasks.contains_key(op)) {
-            self.close(key, ctx);
+        round.next.retain(|&queued| queued != op);
+        // The queued tasks get a round of their own, because this round resends its query less and less often.
+        if !self.has_open_task(key)
+            && let Some(round) = self.close(key, ctx)
+            && !round.next.is_empty()
+        {
+            self.start(key, round.next, replica, ctx);
         }
     }
 

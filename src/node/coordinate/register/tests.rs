@@ -115,7 +115,7 @@ fn a_change_does_not_reuse_the_ballot_of_a_read() {
     let (_, deleted) = proposer.promise(&state);
     let Proposer { bench, registers, .. } = &mut proposer;
     let read = *registers.tasks.keys().next().expect("the read is still open");
-    bench.act(|_, ctx| registers.expire(read, ctx));
+    bench.act(|replica, ctx| registers.expire(read, replica, ctx));
     proposer.add(3);
     assert!(proposer.asked().1.ballot() > deleted.ballot());
 }
@@ -307,7 +307,7 @@ fn a_change_does_not_fail_while_an_earlier_proposal_could_still_apply_it() {
     let is_delete = |task: &RegisterTask| matches!(task.request.command, Command::Delete { .. });
     let (&delete, _) = tasks.find(|(_, task)| is_delete(task)).expect("the delete is waiting");
     let Proposer { bench, registers, .. } = &mut proposer;
-    bench.act(|_, ctx| registers.expire(delete, ctx));
+    bench.act(|replica, ctx| registers.expire(delete, replica, ctx));
     assert!(matches!(proposer.outcomes().as_slice(), [Outcome::Unknown { .. }]));
 
     let (op, repeated) = proposer.promise(&state);
@@ -350,4 +350,47 @@ fn an_unanswered_query_is_resent_at_doubling_intervals() {
         waits.push(wait);
     }
     assert_eq!(waits, [1, 1, 2, 4].map(|times| waits[0].saturating_mul(times)));
+}
+
+/// Replica 2 has raised its fence, and replica 3 never replies.
+#[test]
+fn a_proposer_outbids_a_refusal_instead_of_waiting_for_an_overdue_replica() {
+    let mut proposer = Proposer::new();
+    proposer.add(1);
+    let (op, _) = proposer.asked();
+    let fence = RegisterBallot { newest: 1, oldest: 1, round: 1_000, ..RegisterBallot::default() };
+    proposer.answer(op, 1, RegisterAnswer::Holds { state: Arc::default(), is_vote: true });
+    proposer.answer(op, 2, RegisterAnswer::Refused(fence));
+    let Proposer { bench, registers, .. } = &mut proposer;
+    bench.act(|replica, ctx| registers.hurry(op, replica, ctx));
+    assert!(proposer.asked().1.ballot() > Some(fence));
+}
+
+#[test]
+fn queued_requests_get_a_new_round_once_the_requests_of_the_current_round_have_timed_out() {
+    let mut proposer = Proposer::new();
+    proposer.add(1);
+    let (first, _) = proposer.asked();
+    proposer.add(2);
+    let Proposer { bench, registers, .. } = &mut proposer;
+    let oldest = *registers.tasks.keys().next().expect("two open tasks");
+    bench.act(|replica, ctx| registers.expire(oldest, replica, ctx));
+    assert_ne!(proposer.asked().0, first);
+}
+
+/// Node 3 is leaving, so nodes 1 and 3 are a majority only under the old layout.
+#[test]
+fn a_proposer_waits_for_a_majority_of_the_new_replicas_too() {
+    let mut proposer = Proposer::new();
+    let history = proposer.bench.placement.history();
+    let next = history.newest().next(3, history.newest().members()[..2].to_vec(), Vec::new());
+    let history = history.followed_by(next.expect("a valid layout")).expect("there is room");
+    proposer.bench.placement = Placement::during(&history, None).expect("a valid change");
+    proposer.add(1);
+    let (op, _) = proposer.asked();
+    let holds = RegisterAnswer::Holds { state: Arc::default(), is_vote: true };
+    [1, 3].into_iter().for_each(|node| proposer.answer(op, node, holds.clone()));
+    assert_eq!(proposer.bench.sent(), []);
+    proposer.answer(op, 2, holds);
+    proposer.proposed();
 }

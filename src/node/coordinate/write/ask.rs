@@ -6,6 +6,8 @@
 //! write. However, the disk may instead have been restored from a copy taken while the node was running. Such a copy is
 //! indistinguishable from a disk after a crash, and the missing writes may exist on only one other replica, or
 //! only in a hint. The query therefore also goes to the nodes that are known to keep hints for the key's replicas.
+//!
+//! The same query precedes a write whose effect depends on an expiry time that this node may have missed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

@@ -35,7 +35,9 @@ use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Question, Questions};
-use crate::node::coordinate::write::number::{Numbered, number_again, number_and_store, number_hints};
+use crate::node::coordinate::write::number::{
+    Numbered, Origin, number_again, number_and_store, number_hints,
+};
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
@@ -100,7 +102,9 @@ impl Writes {
             ctx.fact(Fact::RebuildingRefused);
             return Err(Rejection::Rebuilding);
         }
-        let Some((numbered, position)) = number_and_store(request, route, certainty, replica, ctx)? else {
+        let origin = if asker.is_node(ctx.me()) { Origin::Expiry } else { Origin::Client };
+        let Some((numbered, position)) = number_and_store(request, origin, route, certainty, replica, ctx)?
+        else {
             if replica.store.engine.is_full() {
                 // This node would be unable to store the other replicas' answers, so there is no point in querying
                 // them.

@@ -9,14 +9,15 @@ use crate::causal::context;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
+use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
 use crate::node::coordinate::write::state::{Source, WriteOp};
 use crate::node::fact::Fact;
-use crate::node::replica::fingerprint::fingerprint;
 use crate::node::replica::hint_store;
 use crate::node::replica::numbering::{Certainty, Numbering};
-use crate::node::replica::store::{StoreError, Stored};
+use crate::node::replica::store::{Previous, StoreError, Stored};
 use crate::node::replica::{Replica, note_error};
 use crate::node::request::{Command, Expiry, Rejection, Request};
 use crate::storage::Position;
@@ -42,11 +43,21 @@ enum Basis<'a> {
     Hints,
 }
 
+/// The origin of a write, which determines its stamp.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    Client,
+    /// The node itself, which is deleting expired data. The tombstone takes over the stamp of that data. With a new
+    /// stamp, the tombstone would hide a value that a client has written in the meantime.
+    Expiry,
+}
+
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
 /// numbered write and the position up to which the log must be durable for the write to survive a crash. Returns `None`
 /// if the node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
+    origin: Origin,
     route: &Route,
     certainty: Certainty,
     replica: &mut Replica,
@@ -54,7 +65,8 @@ pub fn number_and_store(
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
     let &Route { placement, slot, .. } = route;
     let stored = replica.store.read_out(slot, &request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
-    let kept = store(&stored, request, Basis::Data(certainty, placement.replicas(slot)), replica, ctx);
+    let basis = Basis::Data(certainty, placement.replicas(slot));
+    let kept = store(&stored, request, origin, basis, replica, ctx);
     replica.store.put_back(stored);
     kept
 }
@@ -62,14 +74,19 @@ pub fn number_and_store(
 fn store(
     stored: &Stored,
     request: &Request,
+    origin: Origin,
     basis: Basis,
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
+    if matches!(request.command, Command::Edit { .. }) && replica.store.engine.is_short_of_space() {
+        // Even an edit that only removes data needs a copy that is up to date, and this node cannot update its copy.
+        return Err(refuse(StoreError::Full, ctx));
+    }
     let mut before = stored.siblings().map_err(|error| refuse(error, ctx))?;
-    let print = fingerprint(&before);
+    let previous = Previous::of(&before);
     before.raise_floor(stored.floor);
-    let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
+    let Some(numbered) = number(&before, basis, request, origin, &mut replica.numbering, ctx)? else {
         return Ok(None);
     };
     if numbered.again {
@@ -78,7 +95,8 @@ fn store(
         ctx.fact(Fact::RequestRepeated);
         return Ok(Some((numbered, replica.store.appended())));
     }
-    let saved = replica.store.save(&request.key, print, &numbered.siblings, ctx.disk);
+    replica.store.admit(&numbered.siblings).map_err(|error| refuse(error, ctx))?;
+    let saved = replica.store.save(&request.key, previous, &numbered.siblings, ctx.disk);
     let position = saved.map_err(|error| refuse(error, ctx))?;
     replica.note_numbered(numbered.dot, position);
     if numbered.siblings.versions().len() > 1 {
@@ -97,7 +115,7 @@ pub fn number_hints(
 ) -> Result<Numbered, Rejection> {
     let hints = hint_store::load_all(&mut replica.store, &request.key, replicas, ctx.disk);
     let hints = hints.map_err(|error| refuse(error, ctx))?;
-    let numbered = number(&hints, Basis::Hints, request, &mut replica.numbering, ctx)?;
+    let numbered = number(&hints, Basis::Hints, request, Origin::Client, &mut replica.numbering, ctx)?;
     Ok(numbered.expect("a stand-in can always fall back to a new actor"))
 }
 
@@ -128,7 +146,7 @@ pub fn number_again(
         return Ok(None);
     };
     let (value, stamp, until) = (standing.value.clone(), standing.stamp, standing.until);
-    let before = fingerprint(&siblings);
+    let before = Previous::of(&siblings);
     let actor = match first.source {
         Source::Data => {
             let replicas = first.tally.replicas().nodes();
@@ -186,6 +204,7 @@ fn number<V: Value>(
     before: &SiblingsOf<V>,
     basis: Basis,
     request: &Request,
+    origin: Origin,
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Result<Option<Numbered>, Rejection> {
@@ -194,30 +213,19 @@ fn number<V: Value>(
     if let Some(dot) = request.id.and_then(|id| before.coordinated(id)) {
         return Ok(Some(repeated(before, request, seen.unwrap_or_default(), dot)));
     }
-    let actor = match basis {
-        Basis::Data(certainty, replicas) => {
-            let missing = seen.as_ref().and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
-            numbering.note_missing(missing);
-            if missing.is_some() && certainty == Certainty::Stored {
-                return Ok(None);
-            }
-            let counting = before.counting_actors();
-            unused(before, || numbering.actor(before.clock(), &counting, certainty, replicas))
-        }
-        Basis::Hints => {
-            let known = seen.as_ref().map_or(before.clock().clone(), |seen| before.clock().joined(seen));
-            Some(numbering.stand_in_actor(&request.key, &known))
-        }
+    let Some(actor) = choose_actor(before, basis, request, seen.as_ref(), numbering, ctx) else {
+        return Ok(None);
     };
-    let Some(actor) = actor else { return Ok(None) };
-    let (above, stamp) =
-        (numbering.base_for(before.clock(), actor), numbering.stamp(before.last_stamp(), ctx));
+    let stamp = match (origin, &seen) {
+        (Origin::Expiry, Some(seen)) => before.last_stamp_within(seen),
+        _ => numbering.stamp(before.last_stamp(), ctx),
+    };
+    let above = numbering.base_for(before.clock(), actor);
     let write = Write { actor, above, stamp, id: request.id };
     let ((siblings, dot), result) = match &request.command {
         Command::Edit { edits } => {
             let mut siblings = before.to_owned();
-            siblings.remove_expired(write, ctx.now.wall);
-            let edited = siblings.edit(write, edits)?;
+            let edited = siblings.edit_at(write, edits, ctx.now.wall)?;
             ((siblings, edited.dot), edited.result)
         }
         Command::Put { value, expiry, .. } => {
@@ -231,7 +239,7 @@ fn number<V: Value>(
             ((siblings, dot), 0)
         }
         Command::Delete { .. } => {
-            (before.after_put(write, seen.as_ref(), None), i64::from(before.is_live(ctx.now.wall)))
+            (before.after_put(write, seen.as_ref(), None), i64::from(before.exists(ctx.now.wall)))
         }
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
@@ -249,6 +257,48 @@ fn number<V: Value>(
         _ => seen.unwrap_or_else(|| before.clock().clone()),
     };
     Ok(Some(Numbered { siblings, dot, seen: with_write(seen, before, dot), result, again: false }))
+}
+
+/// Chooses the actor for a write. Returns `None` if the node must query the other replicas first.
+fn choose_actor<V: Value>(
+    before: &SiblingsOf<V>,
+    basis: Basis,
+    request: &Request,
+    seen: Option<&Clock>,
+    numbering: &mut Numbering,
+    ctx: &Context,
+) -> Option<Actor> {
+    let Basis::Data(certainty, replicas) = basis else {
+        let known = seen.map_or(before.clock().clone(), |seen| before.clock().joined(seen));
+        return Some(numbering.stand_in_actor(&request.key, &known));
+    };
+    let missing = seen.and_then(|seen| seen.ahead_of(before.clock(), numbering.life()));
+    numbering.note_missing(missing);
+    if missing.is_some() && certainty == Certainty::Stored {
+        return None;
+    }
+    let has_asked = matches!(certainty, Certainty::Asked | Certainty::Alone);
+    if !has_asked && depends_on_lifetime(&request.command, before, ctx.now.wall) {
+        return None;
+    }
+    let counting = before.counting_actors();
+    unused(before, || numbering.actor(before.clock(), &counting, certainty, replicas))
+}
+
+/// Returns whether a command would do lasting harm if `held` lacked the key's latest value or expiry time.
+fn depends_on_lifetime<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
+    match command {
+        // The edit would have no effect, so the key might never expire.
+        Command::Edit { edits }
+            if matches!(edits[..], [Edit { update: Update::Expire(_), .. }]) && !held.exists(now) =>
+        {
+            true
+        }
+        // The edit would remove the expired data, although a client may have extended its lifetime.
+        Command::Edit { .. } => held.has_expired_data(now),
+        Command::Put { expiry: Expiry::Keep, context: None, .. } => true,
+        _ => false,
+    }
 }
 
 /// Returns a client's context, `seen`, extended by the client's own write.
@@ -288,7 +338,7 @@ fn until<V: Value>(expiry: Expiry, before: &SiblingsOf<V>, now: WallTime) -> Opt
     match expiry {
         Expiry::Never => None,
         Expiry::At(until) => Some(until),
-        Expiry::Keep => before.until().filter(|_| before.is_live(now)),
+        Expiry::Keep => before.until().filter(|_| before.exists(now)),
     }
 }
 
@@ -307,7 +357,17 @@ fn seen_by_client<V: Value>(
     // A write that replaces a counter must cover the whole counter. Otherwise, an increment by an actor that the write
     // does not cover would make the counter reappear.
     let typed = context::is_typed(token) || before.is_typed();
-    if typed && !before.clock().descends(&seen) { Err(Rejection::Unseen) } else { Ok(Some(seen)) }
+    if typed && !before.clock().descends(&seen) {
+        return Err(Rejection::Unseen);
+    }
+    // A later increment carries its actor's whole total, so the count that the client has seen would survive a delete.
+    let is_later =
+        |part: &TypedPart| matches!(part.content, PartContent::Counted(_)) && !seen.covers(part.dot);
+    let is_delete = matches!(request.command, Command::Delete { .. });
+    if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) {
+        return Err(Rejection::Changed);
+    }
+    Ok(Some(seen))
 }
 
 /// Rejects a result that exceeds the per-key limits or mixes types. `held` is the total size of the key's values before
@@ -362,7 +422,7 @@ mod tests {
         let request = Request { key: Bytes::from("k"), command, options: Default::default(), id };
         Bench::new(3).act(|replica, ctx| {
             let basis = Basis::Data(Certainty::Asked, &[]);
-            let retried = number(&siblings, basis, &request, &mut replica.numbering, ctx);
+            let retried = number(&siblings, basis, &request, Origin::Client, &mut replica.numbering, ctx);
             let retried = retried.expect("the request is valid").expect("the request is known");
             let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");

@@ -113,7 +113,10 @@ impl OpenFile {
                     state.room = state.room.max(state.len);
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::StorageFull && !has_made_space => {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+                        && !has_made_space =>
+                {
                     make_space();
                     has_made_space = true;
                 }

@@ -8,12 +8,15 @@ use crate::base::bytes::Bytes;
 use crate::base::few::Few;
 use crate::base::time::WallTime;
 use crate::causal::types::edit::Update;
-use crate::node::request::Expiry;
+use crate::node::request::{Command, Expiry};
 use crate::real::host::clock::wall;
-use crate::real::redis::action::{Action, get};
-use crate::real::redis::commands::{change, edit};
+use crate::real::redis::action::{Action, get, request};
+use crate::real::redis::commands::edit;
+use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
+use crate::real::redis::handle::Handle;
+use crate::real::redis::held::{Content, Held};
 use crate::real::redis::keys::Touch;
-use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis};
+use crate::real::redis::lifetime::{self, MILLIS, MILLIS_AT, SECONDS, SECONDS_AT, Unit, millis, rest};
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
 use crate::real::redis::shape::{Shape, Show};
@@ -22,8 +25,8 @@ use crate::real::redis::task::Task;
 use crate::real::redis::word::{SYNTAX, quoted, upper};
 
 const CLOCK: &str = "The responding node's clock determines whether a key has expired. `NX`, `XX`, `GT` and `LT` \
-                     are checked before the write, so two concurrent clients can both succeed. Times after \
-                     the year 2554 are refused.";
+                     are checked before the write, so two concurrent clients can both succeed unless the \
+                     key is strong. Times after the year 2554 are refused.";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("EXPIRE", -3, "write fast", ONE, |args| expire(args, SECONDS, "expire")).but(CLOCK),
@@ -39,11 +42,6 @@ pub const TABLE: &[Spec] = &[
     Spec::new("PERSIST", 2, "write fast", ONE, |args| Ok(limit(args[0], None, |old| old.is_some()))),
     Spec::new("GETEX", -2, "write fast", ONE, getex),
 ];
-
-/// Returns the number of milliseconds remaining until the given time, or zero if that time has passed.
-pub fn rest(until: WallTime) -> i64 {
-    (millis(until) - millis(wall())).max(0)
-}
 
 /// Rounds milliseconds to the nearest second.
 pub fn seconds(millis: i64) -> i64 {
@@ -106,9 +104,42 @@ fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
     let conditions = Conditions::parse(&args[2..])?;
     let until = unit.time(args[1], name)?;
     if args.len() == 2 {
-        return Ok(change(Shape::Result, args[0], vec![edit(None, Update::Expire(Some(until)))]));
+        return Ok(Action::ask(Shape::Result, Few::one(request(args[0], expiry_command(Some(until))))));
     }
     Ok(limit(args[0], Some(until), move |old| conditions.allow(old, until)))
+}
+
+/// Returns the command that sets a key's expiry time. A time that has passed deletes the key, as in Redis. Otherwise, a
+/// coordinator whose clock is behind would let the next edit inherit that time.
+fn expiry_command(until: Option<WallTime>) -> Command {
+    match until {
+        Some(until) if until <= wall() => Command::Delete { context: None },
+        _ => Command::Edit { edits: vec![edit(None, Update::Expire(until))] },
+    }
+}
+
+/// Reads a key and sets its expiry time if the key exists and meets `condition`. Returns what the read found, and the
+/// result of the write or zero. For a strong key, the two steps are atomic.
+async fn set_expiry_if(
+    node: &Handle,
+    key: &Bytes,
+    until: Option<WallTime>,
+    condition: impl Fn(&Held) -> bool,
+) -> Result<(Held, i64), String> {
+    for _ in 0..ATTEMPTS {
+        let held = node.read(key).await?;
+        if !held.exists() || !condition(&held) {
+            return Ok((held, 0));
+        }
+        let (Content::Text(value), true) = (&held.content, node.server.inbox.strong().cover(key)) else {
+            return Ok((held, node.write(key, expiry_command(until)).await?));
+        };
+        let (context, expiry) = (Some(held.context.clone()), until.map_or(Expiry::Never, Expiry::At));
+        if node.write_if(key, Command::Put { value: value.clone(), context, expiry }).await?.is_some() {
+            return Ok((held, 1));
+        }
+    }
+    Err(BUSY.into())
 }
 
 /// Returns an action that sets a key's expiry time to `until` if the key exists and its current expiry time meets
@@ -116,15 +147,12 @@ fn expire(args: &[&[u8]], unit: Unit, name: &str) -> Result<Action, String> {
 fn limit(
     key: &[u8],
     until: Option<WallTime>,
-    condition: impl Fn(Option<WallTime>) -> bool + Send + 'static,
+    condition: impl Fn(Option<WallTime>) -> bool + Send + Sync + 'static,
 ) -> Action {
     let key = Bytes::new(key);
     Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
-        let held = node.read(&key).await?;
-        if !held.exists() || !condition(held.until) {
-            return Ok(Value::Integer(0));
-        }
-        node.edit(&key, vec![edit(None, Update::Expire(until))]).await.map(Value::Integer)
+        let (_, result) = set_expiry_if(&node, &key, until, |held| condition(held.until)).await?;
+        Ok(Value::Integer(result))
     }))
 }
 
@@ -135,13 +163,9 @@ fn getex(args: &[&[u8]]) -> Result<Action, String> {
     }
     let (key, until) = (Bytes::new(key), getex_option(options)?);
     Ok(Action::Task(Task::new(Taker::Steps, vec![Touch::write(&key)], async move |node| {
-        let held = node.read(&key).await?;
-        let has_changed = held.until != until;
-        let Some(value) = held.text()? else { return Ok(Value::Null) };
-        if has_changed {
-            node.edit(&key, vec![edit(None, Update::Expire(until))]).await?;
-        }
-        Ok(Value::Bulk(value))
+        let is_due = |held: &Held| matches!(held.content, Content::Text(_)) && held.until != until;
+        let (held, _) = set_expiry_if(&node, &key, until, is_due).await?;
+        Ok(held.text()?.map_or(Value::Null, Value::Bulk))
     })))
 }
 
@@ -158,6 +182,12 @@ pub fn getex_option(words: &[&[u8]]) -> Result<Option<WallTime>, String> {
 mod tests {
     use super::*;
     use crate::real::redis::command::tests::error;
+
+    #[test]
+    fn an_expiry_time_that_has_passed_deletes_the_key() {
+        assert_eq!(expiry_command(Some(wall())), Command::Delete { context: None });
+        assert!(matches!(expiry_command(Some(WallTime(u64::MAX))), Command::Edit { .. }));
+    }
 
     #[test]
     fn options_are_validated_before_the_expiry_time() {

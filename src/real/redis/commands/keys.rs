@@ -12,6 +12,7 @@ use crate::node::request::Command;
 use crate::real::host::clock::wall;
 use crate::real::redis::action::{Action, get, request};
 use crate::real::redis::commands::connection::check_database;
+use crate::real::redis::commands::strings::{ATTEMPTS, BUSY};
 use crate::real::redis::commands::{BOTH, wrong_number};
 use crate::real::redis::held::{Content, Held, text_of};
 use crate::real::redis::keys::Touch;
@@ -98,16 +99,21 @@ fn rename(args: &[&[u8]]) -> Result<Action, String> {
     let (from, to) = (Bytes::new(args[0]), Bytes::new(args[1]));
     let touches = vec![Touch::write(&from), Touch::write(&to)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let Held { content, context, until, .. } = node.read(&from).await?;
-        if content == Content::Nothing {
-            return Err("ERR no such key".to_owned());
+        for attempt in 0..ATTEMPTS {
+            let Held { content, context, until, .. } = node.read(&from).await?;
+            match content {
+                Content::Nothing if attempt == 0 => return Err("ERR no such key".to_owned()),
+                Content::Nothing => return Ok(Value::Simple("OK")),
+                _ if from == to => return Ok(Value::Simple("OK")),
+                _ => replace(&node, &to, content, until).await?,
+            }
+            // The context limits the deletion to the versions that were read. Newer versions remain under the old key,
+            // but a newer increment makes the deletion fail.
+            if node.write_if(&from, Command::Delete { context: Some(context) }).await?.is_some() {
+                return Ok(Value::Simple("OK"));
+            }
         }
-        if from != to {
-            replace(&node, &to, content, until).await?;
-            // The context limits the deletion to the versions that were read. Newer versions remain under the old key.
-            node.write(&from, Command::Delete { context: Some(context) }).await?;
-        }
-        Ok(Value::Simple("OK"))
+        Err(BUSY.to_owned())
     })))
 }
 

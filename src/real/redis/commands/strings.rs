@@ -14,6 +14,7 @@ use crate::real::redis::action::{Action, Requests, get, request};
 use crate::real::redis::commands::wrong_number;
 use crate::real::redis::decimal::{Decimal, is_infinite};
 use crate::real::redis::keys::Touch;
+use crate::real::redis::lifetime::rest;
 use crate::real::redis::lifetime::{self, MILLIS, SECONDS, Unit};
 use crate::real::redis::options::Taker;
 use crate::real::redis::resp::Value;
@@ -26,9 +27,11 @@ use crate::ring::strong::StrongPrefixes;
 const RACE: &str = "If two clients use different nodes at the same time, both can get the same reply, and one \
                     change can be lost. (Keys that begin with `strong:` are not affected.)";
 const ONLY_STRONG: &str = "The key must begin with `strong:`.";
-/// The maximum number of attempts to update a register. An attempt fails if another client modifies the register
-/// concurrently.
+/// The maximum number of attempts to update a register or a counter. An attempt fails if another client modifies the
+/// register concurrently.
 pub const ATTEMPTS: usize = 100;
+/// A value that expires within this time may expire between the read and the write of a command.
+const SOON_MILLIS: i64 = 2_000;
 
 pub const TABLE: &[Spec] = &[
     Spec::new("GET", 2, "readonly fast", ONE, |args| Ok(Action::ask(Shape::Get, Few::one(get(args[0]))))),
@@ -177,8 +180,8 @@ pub fn part(text: &[u8], start: i64, end: i64) -> &[u8] {
 }
 
 /// Returns an action that performs a read-modify-write on a string. `step` takes the current string and returns the new
-/// string (if any) and the reply. The write carries the context from the read. If the key is a register and another
-/// client modifies it concurrently, the action is retried.
+/// string (if any) and the reply. The write carries the context from the read. If the key is a register or a counter
+/// and another client modifies it concurrently, the action is retried.
 fn modify(
     key: &[u8],
     expiry: Expiry,
@@ -190,6 +193,9 @@ fn modify(
         for _ in 0..ATTEMPTS {
             let held = node.read(&key).await?;
             let context = Some(held.context.clone());
+            // If the value expires before the write arrives, `Keep` would leave the new value without an expiry time.
+            let soon = held.until.filter(|&until| expiry == Expiry::Keep && rest(until) < SOON_MILLIS);
+            let expiry = soon.map_or(expiry, Expiry::At);
             let (next, reply) = step(held.text()?)?;
             let Some(value) = next else { return Ok(reply) };
             if node.write_if(&key, Command::Put { value, context, expiry }).await?.is_some() {
@@ -200,7 +206,7 @@ fn modify(
     }))
 }
 
-/// The error returned when a command gives up after [`ATTEMPTS`] attempts to update a register.
+/// The error returned when a command gives up after [`ATTEMPTS`] attempts to update a register or a counter.
 pub const BUSY: &str = "OVERLOADED too much contention on this key: try again later";
 
 /// Returns an action that writes a value and replies with the previous value.
@@ -219,11 +225,15 @@ fn getdel(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
     let key = Bytes::new(args[0]);
     let touches = vec![Touch::write(&key)];
     Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let held = node.read(&key).await?;
-        let context = Some(held.context.clone());
-        let Some(value) = held.text()? else { return Ok(Value::Null) };
-        node.write(&key, Command::Delete { context }).await?;
-        Ok(Value::Bulk(value))
+        for _ in 0..ATTEMPTS {
+            let held = node.read(&key).await?;
+            let context = Some(held.context.clone());
+            let Some(value) = held.text()? else { return Ok(Value::Null) };
+            if node.write_if(&key, Command::Delete { context }).await?.is_some() {
+                return Ok(Value::Bulk(value));
+            }
+        }
+        Err(BUSY.to_owned())
     })))
 }
 

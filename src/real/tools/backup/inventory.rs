@@ -9,6 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::string::{String, ToString};
+use std::time::SystemTime;
 use std::vec::Vec;
 
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub const SALVAGE: &str = "If there is no other, delete the backup's inventory.j
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Inventory {
+    /// The time at which the backup was taken. Copying a backup changes the times of its files.
+    pub taken: SystemTime,
     /// The files of each member of the process, by name.
     members: Vec<BTreeMap<String, Entry>>,
 }
@@ -46,7 +49,10 @@ impl Inventory {
             };
             files(member)?.into_iter().map(entry).collect()
         };
-        Ok(Inventory { members: folder::of_members(backup).iter().map(list).collect::<io::Result<_>>()? })
+        Ok(Inventory {
+            taken: SystemTime::now(),
+            members: folder::of_members(backup).iter().map(list).collect::<io::Result<_>>()?,
+        })
     }
 
     pub fn save(&self, backup: &Path) -> io::Result<()> {

@@ -178,8 +178,12 @@ mod tests {
     #[test]
     fn an_invalid_context_is_detected() {
         let mut sample = Sample::default();
-        sample.read().result =
-            End::Found { values: std::vec![], context: Bytes::from("forged"), sources: Default::default() };
+        sample.read().result = End::Found {
+            values: std::vec![],
+            context: Bytes::from("forged"),
+            sources: Default::default(),
+            is_deleted: false,
+        };
         assert_eq!(check(CLUSTER, &sample.history).findings[0].kind, "forged");
     }
 }

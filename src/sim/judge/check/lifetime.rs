@@ -1,13 +1,15 @@
-//! Lifetimes: no read returns a value that expired before the read started.
+//! Lifetimes: no read returns a value that expired before the read started, and the removal of an expired value does
+//! not hide a later one from Redis clients, who see only the newest sibling.
 //!
 //! Until a value expires, [`visibility`](super::visibility) requires reads to return it like any other value.
 
 use std::collections::BTreeMap;
 use std::format;
+use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
-use crate::sim::world::operation::{End, Operation};
+use crate::sim::world::operation::{Class, End, Operation};
 
 /// Checks all reads. Returns `None` if the history contains no expiring values.
 pub fn check(history: &[Operation]) -> Option<Check> {
@@ -24,8 +26,39 @@ pub fn check(history: &[Operation]) -> Option<Check> {
             }
         }
     }
+    find_hidden(history, &mut findings);
     let looked_at = format!("{returned} expiring values read, none of them after expiry");
     (!puts.is_empty()).then(|| findings.conclude("lifetime", looked_at))
+}
+
+/// Reports each read that returns the last value written to a key, but not as the newest sibling. A write is last only
+/// if all the others had ended before it began, by a margin that exceeds the difference between any two clocks.
+fn find_hidden(history: &[Operation], findings: &mut Findings) {
+    // Each write is paired with the time at which the earlier writes to its key had all ended.
+    let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> = BTreeMap::new();
+    let end =
+        |write: &Operation| write.end.filter(|_| write.class() == Class::Ok).map_or(u64::MAX, |end| end.0);
+    for write in history.iter().filter(|one| one.is_write() && one.class() != Class::Rejected) {
+        if write.lifetime.is_some() || writes.contains_key(&write.key) {
+            let earlier = writes.entry(&write.key).or_default();
+            earlier.push((write, earlier.last().map_or(0, |&(last, ended)| ended.max(end(last)))));
+        }
+    }
+    for read in history {
+        let End::Found { values, is_deleted, .. } = &read.result else { continue };
+        let Some(writes) = writes.get(&read.key) else { continue };
+        let begun = writes.partition_point(|(write, _)| Some(write.start) <= read.end);
+        let Some(&(last, others_ended)) = writes[..begun].last() else { continue };
+        let Some(lifetime) = last.lifetime.filter(|lifetime| lifetime.sure_until_ns > 0) else { continue };
+        let margin = lifetime.over_from_ns.saturating_sub(lifetime.sure_until_ns);
+        let rank = values.iter().position(|value| Some(value) == last.put());
+        if others_ended.saturating_add(margin) < last.start.0
+            && rank.is_some_and(|rank| rank > 0 || *is_deleted)
+        {
+            let text = || format!("{read} found that another sibling hides the last write: {last}");
+            findings.add(|| Finding::new("hidden", text()).by(read).by(last));
+        }
+    }
 }
 
 #[cfg(test)]
@@ -34,6 +67,22 @@ mod tests {
     use crate::base::time::{Duration, Instant};
     use crate::sim::judge::check::sample::Sample;
     use crate::sim::world::operation::{Kind, Lifetime};
+
+    #[test]
+    fn a_tombstone_must_not_hide_a_write_that_is_clearly_the_last() {
+        let mut sample = Sample::default();
+        sample.write(Kind::Put, None);
+        sample.write(Kind::Put, None);
+        sample.read();
+        let mut is_ok = |error, is_hidden| {
+            let lifetime = Lifetime::new(Instant(1 << 50), Some(Duration(error)));
+            sample.history[..2].iter_mut().for_each(|put| put.lifetime = Some(lifetime));
+            let End::Found { is_deleted, .. } = &mut sample.history[2].result else { panic!("no read") };
+            *is_deleted = is_hidden;
+            check(&sample.history).is_some_and(|check| check.ok)
+        };
+        assert_eq!([is_ok(0, false), is_ok(0, true), is_ok(1 << 40, true)], [true, false, true]);
+    }
 
     #[test]
     fn a_value_must_not_be_read_after_it_has_expired() {

@@ -87,7 +87,7 @@ impl Sample {
             None => {
                 let values =
                     self.held.versions().iter().filter_map(|version| version.value.clone()).collect();
-                End::Found { values, context, sources }
+                End::Found { values, context, sources, is_deleted: false }
             }
         };
         self.push(Kind::Get, None, None, result);

@@ -170,8 +170,12 @@ mod tests {
             first.record(sample.history[0].dot().expect("the write was acknowledged"));
             first
         });
-        sample.history[2].result =
-            End::Found { values: vec![], context: only_first, sources: Default::default() };
+        sample.history[2].result = End::Found {
+            values: vec![],
+            context: only_first,
+            sources: Default::default(),
+            is_deleted: false,
+        };
         assert_eq!(kinds(&sample), ["hidden"]);
     }
 

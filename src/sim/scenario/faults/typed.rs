@@ -295,6 +295,8 @@ pub(in crate::sim::scenario) struct Full {
     pub node: Spanned<String>,
     #[serde(default)]
     pub free: u64,
+    #[serde(default)]
+    pub visible: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]

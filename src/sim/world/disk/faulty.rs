@@ -21,8 +21,9 @@ pub enum Asked {
 pub enum DiskFault {
     /// Operations fail with EIO at the given rate.
     Error { on: Asked, share: Ppm },
-    /// The disk fills up after this many more bytes have been written.
-    Full { free: u64 },
+    /// The disk fills up after this many more bytes have been written. The node can measure the remaining space only if
+    /// the fault `is_visible`.
+    Full { free: u64, is_visible: bool },
     /// This many sectors become unreadable.
     Unreadable { sectors: u32 },
 }
@@ -132,6 +133,12 @@ impl Faulty {
             }
         }
         room
+    }
+
+    /// Returns the capacity of each active fault that the node can measure.
+    pub fn visible_capacities(&self) -> impl Iterator<Item = u64> {
+        let is_visible = |active: &&Active| matches!(active.what, DiskFault::Full { is_visible: true, .. });
+        self.active.iter().filter(is_visible).map(|active| active.capacity)
     }
 
     pub fn is_empty(&self) -> bool {

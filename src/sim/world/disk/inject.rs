@@ -15,7 +15,7 @@ impl SimDisk {
         let mut active = Active { fault, what, stream: stream.clone(), capacity: 0, unreadable: Vec::new() };
         match what {
             DiskFault::Error { .. } => {}
-            DiskFault::Full { free } => active.capacity = self.used() + free,
+            DiskFault::Full { free, .. } => active.capacity = self.used() + free,
             DiskFault::Unreadable { sectors } => {
                 let places = (0..sectors).filter_map(|_| self.place(Files::Tables, &mut stream));
                 active.unreadable = places.map(|(file, offset)| (file, offset / SECTOR * SECTOR)).collect();
@@ -163,7 +163,7 @@ mod tests {
     #[test]
     fn space_is_available_again_when_the_fault_ends() {
         let mut disk = disk();
-        disk.begin_fault(3, DiskFault::Full { free: 100 }, draws());
+        disk.begin_fault(3, DiskFault::Full { free: 100, is_visible: false }, draws());
         assert!(disk.append(LOG, &[1; 60]).is_ok());
         assert_eq!(disk.append(LOG, &[2; 60]), Err(DiskError::Full));
         assert_eq!((disk.used(), disk.faulty.met.as_slice()), (10_100, &[3][..]));

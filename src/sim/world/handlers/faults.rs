@@ -10,6 +10,7 @@ use crate::node::cluster::plan::Orders;
 use crate::node::input::Input;
 use crate::sim::world::World;
 use crate::sim::world::disk;
+use crate::sim::world::disk::{Asked, DiskFault};
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Action;
 use crate::sim::world::observation::Observation;
@@ -142,6 +143,24 @@ impl World {
         let ordered =
             self.last_order_for(node).map(|index| self.faults[index].action.joiners().contains(&node));
         ordered.or((node < self.scenario.founders).then_some(true))
+    }
+
+    /// Returns whether a `leave` has ever reached `node` while it was a member.
+    pub fn has_obeyed_leave(&self, node: usize) -> bool {
+        let mut faults = self.faults.iter().zip(&self.effects);
+        faults.any(|(fault, effect)| {
+            matches!(fault.action, Action::Leave { node: it } if it == node) && effect.effective
+        })
+    }
+
+    /// Returns whether an `error` fault has ever made a read fail on `host`.
+    pub fn has_failed_reads(&self, host: usize) -> bool {
+        self.faults.iter().zip(&self.effects).any(|(fault, effect)| match fault.action {
+            Action::Disk { node, what: DiskFault::Error { on: Asked::Read, .. } } => {
+                node == host && effect.effective
+            }
+            _ => false,
+        })
     }
 
     fn last_order(&self, counts: impl Fn(usize) -> bool) -> Option<usize> {

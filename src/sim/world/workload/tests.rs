@@ -52,6 +52,7 @@ fn operations(plan: &ClientPlan, number: u32, count: usize) -> Vec<Operation> {
         values: Vec::new(),
         context: answer(&operation.key, index as u64 + 1),
         sources: Default::default(),
+        is_deleted: false,
     })
 }
 
@@ -188,6 +189,7 @@ fn a_client_chooses_its_node_as_the_plan_specifies() {
         values: vec![],
         context: answer(&one.key, 1),
         sources: Default::default(),
+        is_deleted: false,
     };
     let fails = |_: &Operation, index: usize| {
         if index == 100 { End::Silence } else { End::Rejected(None) }
@@ -281,6 +283,7 @@ fn edits_use_separate_keys_and_carry_no_context() {
                 values: values.clone(),
                 context: answer(&operation.key, 1),
                 sources: Default::default(),
+                is_deleted: false,
             },
             _ => {
                 let dot = Dot { actor: Actor { node: NodeId(1), epoch: 0 }, counter: 1 };
@@ -320,6 +323,7 @@ fn clients_add_new_or_previously_read_members_and_sometimes_decrement_counters()
             values: vec![Bytes::from("known")],
             context: answer(&operation.key, 1),
             sources: Default::default(),
+            is_deleted: false,
         },
         _ => End::Rejected(None),
     };

@@ -37,7 +37,12 @@ fn operation(client: u32, what: &str, start: u64, end: u64) -> Operation {
                 Kind::Get,
                 None,
                 None,
-                End::Found { values, context: Bytes::default(), sources: Default::default() },
+                End::Found {
+                    values,
+                    context: Bytes::default(),
+                    sources: Default::default(),
+                    is_deleted: false,
+                },
             )
         }
     };
@@ -258,6 +263,7 @@ fn ten_thousand_operations_by_sixteen_clients_on_one_key_get_a_verdict() {
         values: old.into_iter().collect(),
         context: Bytes::default(),
         sources: Default::default(),
+        is_deleted: false,
     };
     let told = format!("{read}");
     let judged = judge(CLUSTER, &history);

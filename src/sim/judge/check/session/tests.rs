@@ -60,7 +60,12 @@ fn get(client: u32, key: &str, counters: &[u64]) -> Operation {
     let mut clock = Clock::EMPTY;
     counters.iter().for_each(|&counter| clock.record(dot(counter)));
     let context = context::seal(CLUSTER, key.as_bytes(), &clock);
-    operation(client, key, Kind::Get, End::Found { values: Vec::new(), context, sources: Default::default() })
+    operation(
+        client,
+        key,
+        Kind::Get,
+        End::Found { values: Vec::new(), context, sources: Default::default(), is_deleted: false },
+    )
 }
 
 /// Returns the guarantees that the operations violate when they run sequentially.

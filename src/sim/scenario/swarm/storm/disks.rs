@@ -19,26 +19,27 @@ use crate::sim::scenario::swarm::storm::faults::start_of;
 /// A function that draws the settings specific to one kind of fault.
 type Details = fn(&mut Stream) -> String;
 
-/// The fault kinds, each with its settings and the percentage of storms that use it.
-const KINDS: [(&str, u32, Details); 3] = [
-    ("full", 20, |draws| format!(", free = {}", log(draws, 0, 4_000))),
-    ("error", 15, |draws| {
+/// The variants of disk faults. Each has a name, a fault kind, the percentage of storms that use it, and its settings.
+const VARIANTS: [(&str, &str, u32, Details); 4] = [
+    ("full", "full", 20, |draws| format!(", free = {}", log(draws, 0, 4_000))),
+    ("error", "error", 15, |draws| {
         format!(
             ", on = '{}', share = '{}%'",
             pick(draws, &["read", "read", "write", "sync"]),
             log(draws, 2, 100)
         )
     }),
-    ("stall", 15, |_| String::new()),
+    ("stall", "stall", 15, |_| String::new()),
+    ("filling", "full", 12, |draws| format!(", free = {}, visible = true", log(draws, 500, 50_000))),
 ];
 
 /// Adds disk faults to the draft. All times in this file are in milliseconds.
 pub fn draw(draft: &mut Draft, duration: Duration, size: &Size) {
-    let streams = KINDS.map(|(kind, ..)| draft.stream("storm", kind, 0));
+    let streams = VARIANTS.map(|(name, ..)| draft.stream("storm", name, 0));
     let Some(Value::Array(faults)) = draft.made.get_mut("fault") else { return };
     let end = duration.as_millis();
     let starts: Vec<u64> = faults.iter().filter_map(start_of).filter(|&at| at + 500 < end).collect();
-    for ((kind, share, details), mut draws) in KINDS.into_iter().zip(streams) {
+    for ((_, kind, share, details), mut draws) in VARIANTS.into_iter().zip(streams) {
         if starts.is_empty() || !percent(&mut draws, share) {
             continue;
         }

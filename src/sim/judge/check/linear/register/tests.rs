@@ -35,9 +35,12 @@ fn operation(&(what, start, end, revision): &Line) -> Operation {
     let result = match kind {
         _ if end == 0 => End::Silence,
         _ if revision == NO => End::Rejected(Some(Rejection::Changed)),
-        Kind::Get => {
-            End::Found { values: argument.iter().cloned().collect(), context, sources: Default::default() }
-        }
+        Kind::Get => End::Found {
+            values: argument.iter().cloned().collect(),
+            context,
+            sources: Default::default(),
+            is_deleted: false,
+        },
         _ => {
             let dot = Dot { actor: ACTOR, counter: revision };
             End::Written { dot, acks: 2, hints: 0, durable: 2, rounds: 1, context, result }
