@@ -13,7 +13,7 @@ use crate::repair::merkle::LEAVES;
 
 /// A slot is large if one page of a listing has to scan this many entries.
 const LARGE: usize = 8_192;
-/// The pause that each scanned entry earns, about eight times as long as the scan takes.
+/// The length of the pause after a scan, per scanned entry.
 const PAUSE_PER_ENTRY: Duration = Duration::from_micros(8);
 
 /// The large slots, each with the time before which no further listing may start.

@@ -415,8 +415,8 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
 }
 
 /// Removes a key's tombstone if every replica has all writes to the key and none of those writes is recent, or shortens
-/// the clock of a key with a value. Removes the index entry unless a later sweep has more to do. Returns the size of
-/// the rewritten values, in bytes.
+/// the clock of a key with a value. Also removes the promise for a strong key that has no data. Removes the index entry
+/// unless a later sweep has more to do. Returns the size of the rewritten values, in bytes.
 fn sweep_key(
     key: &Bytes,
     sweep: &Sweep,

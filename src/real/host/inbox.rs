@@ -41,7 +41,7 @@ const CLIENT_SHARE: usize = 2;
 /// Once the queue holds this many bytes, it stops accepting repair data from peers. Repair can wait and must not crowd
 /// out clients.
 const REPAIR_MAX: usize = BYTES_MAX / 4;
-/// The same limit as a number of events. Small values reach this limit first.
+/// The queue also stops accepting repair data at this many events. Small values reach this limit first.
 const REPAIR_EVENTS_MAX: usize = EVENTS_MAX / CLIENT_SHARE * 3 / 4;
 /// Once this many client requests are in flight across all connections, each connection may have only one in flight.
 /// Every request triggers responses from two or three peers, which also need room in the inbox.

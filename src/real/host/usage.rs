@@ -10,7 +10,7 @@ use crate::base::time::{Duration, Instant};
 use crate::member::meter::Usage;
 use crate::real::host::seat::Idle;
 
-/// A fast writer can use up a small disk's [headroom](crate::storage) within a second.
+/// A fast writer can use up the free space on a small disk within a second.
 const FILL_EVERY: time::Duration = time::Duration::from_millis(100);
 /// The value of [`Space::free`] while the free space is unknown.
 const UNKNOWN: u64 = u64::MAX;

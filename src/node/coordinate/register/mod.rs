@@ -218,7 +218,7 @@ impl Registers {
     /// Advances a round that has received a reply or has waited longer than usual.
     fn advance(&mut self, key: &Bytes, is_late: bool, replica: &mut Replica, ctx: &mut Context) {
         let Some(round) = self.rounds.get(key) else { return };
-        // After a refusal, a higher ballot is a better bet than an overdue replica.
+        // After a refusal, the round retries with a higher ballot instead of waiting for an overdue replica.
         if let Some(ballot) = round.poll.outbid(|node| !is_late && ctx.responds(node)) {
             return self.disturbed(key, ballot, ctx);
         }
