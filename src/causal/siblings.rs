@@ -219,7 +219,21 @@ impl<V: Value> SiblingsOf<V> {
         self.clock.descends(&other.clock)
             && !self.versions.iter().any(|version| replaced(version.dot, other.holds(version.dot)))
             && !self.parts.iter().any(|part| replaced(part.dot, holds(&other.parts, part.dot)))
-            && self.done.knows(&other.done)
+            && (self.done.knows(&other.done) || other.is_swept_by(self))
+            && !self.is_swept_by(other)
+    }
+
+    /// Returns whether `other` shows that a sweep has removed this key along with its recent requests. Otherwise, two
+    /// replicas that remove the key at different times could keep restoring each other's record of those requests.
+    fn is_swept_by<W: Value>(&self, other: &SiblingsOf<W>) -> bool {
+        let requests = self.done.entries().iter().map(|entry| entry.dot);
+        let mut dots = requests
+            .chain(self.versions.iter().map(Version::dot))
+            .chain(self.parts.iter().map(TypedPart::dot));
+        other.is_empty()
+            && !self.done.entries().is_empty()
+            && self.clock.is_before(other.clock.floor())
+            && dots.all(|dot| other.clock.covers(dot))
     }
 
     /// Returns whether a merge would replace this register state with `other`. The state with the higher ballot wins.
@@ -505,13 +519,17 @@ impl Siblings {
             }
             return self.raise_floor(floor);
         }
+        if self.is_swept_by(other) {
+            self.done = Done::EMPTY;
+        } else if !other.is_swept_by(self) {
+            self.done.merge(&other.done);
+        }
         self.versions.retain(|version| stays(version.dot, &other.versions, &other.clock));
         self.versions.extend(news(&other.versions, &self.clock).map(Version::to_owned));
         self.versions.sort_by_key(Version::dot);
         self.parts.retain(|part| stays(part.dot, &other.parts, &other.clock));
         self.parts.extend(news(&other.parts, &self.clock).cloned());
         self.parts.sort_by_key(TypedPart::dot);
-        self.done.merge(&other.done);
         self.clock.join(&other.clock);
         self.drop_replaced();
     }

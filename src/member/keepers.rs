@@ -45,6 +45,11 @@ impl Keepers {
         [target, MANY].iter().any(|target| self.0.get(target).is_some_and(|all| all.contains(&keeper)))
     }
 
+    /// Returns whether any member might have hints for `target`.
+    pub fn has_any_for(&self, target: NodeId) -> bool {
+        self.0.contains_key(&target) || self.0.contains_key(&MANY)
+    }
+
     /// Returns the members that might have hints for any of `targets`.
     pub fn of(&self, targets: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
         let known = targets.into_iter().chain([MANY]).filter_map(|target| self.0.get(&target));

@@ -4,6 +4,7 @@ pub mod detector;
 pub mod gossip;
 pub mod health;
 pub mod keepers;
+pub mod links;
 pub mod load;
 pub mod meter;
 pub mod neighbours;

@@ -86,6 +86,8 @@ facts! {
     WrittenAgain = "written_again",
     /// A node might have lost some of its own writes, so it queried the other replicas before writing to a key.
     OwnWritesAsked = "own_writes_asked",
+    /// A coordinator queried other replicas before an edit or a delete, in case its own copy of the key was stale.
+    CaughtUp = "caught_up",
     /// A node might have lost some of its own writes and could not query every other replica for them, so its new write
     /// used a spare actor.
     SpareActorUsed = "spare_actor_used",

@@ -66,6 +66,9 @@ pub struct MemberStatus {
     pub clients: Option<Address>,
     pub site: Site,
     pub state: Reachability,
+    /// Whether the node is up but does not reply to the reporting node, which hears of it only through other nodes or
+    /// in one direction.
+    pub has_broken_link: bool,
     /// The nodes that are known to consider this node unresponsive. The list may include the reporting node.
     pub accusers: Vec<NodeId>,
     /// The number of slots that the node replicates; `None` if the node is not a member.
@@ -118,6 +121,7 @@ impl Look<'_> {
                 () if !self.is_usable(card.node) => Reachability::Unreachable,
                 () => Reachability::Up,
             },
+            has_broken_link: self.is_usable(card.node) && cluster.links.is_broken(card.node),
             accusers: cluster.view().accusers(card.node),
             slots: self.placement().and_then(|placement| {
                 placement.layout().member(card.node).map(|_| owned.get(&card.node).copied().unwrap_or(0))

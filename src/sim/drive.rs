@@ -4,10 +4,12 @@
 //!   and the verdict. [`narrate`] describes a run event by event.
 //! - [`heal`] periodically checks whether the cluster would recover if all faults ended; [`stuck`] explains why a
 //!   cluster does not recover.
-//! - [`service`] checks that a recovered cluster serves clients through every node.
+//! - [`service`] checks that a recovered cluster serves clients through every node, and [`cleanup`] that it frees the
+//!   space that it no longer needs.
 //! - [`twin`] runs two worlds in lockstep to verify determinism; [`difference`] finds the first field in which they
 //!   differ.
 
+pub mod cleanup;
 pub mod conclude;
 pub mod difference;
 pub mod heal;

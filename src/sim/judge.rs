@@ -170,7 +170,7 @@ impl Judge {
             || ghost::newest_placement(world)
                 .is_some_and(|placement| placement.layout().members().len() == 1);
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
-            && (scenario.unrestricted || !is_alone)
+            && !is_alone
             && (majority == Majority::Kept || is_forcible)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {

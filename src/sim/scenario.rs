@@ -228,6 +228,17 @@ impl Scenario {
         self.clients.iter().all(|plan| is_strict(&plan.options.resolve(&self.nodes[0].consistency)))
     }
 
+    /// Returns, for each client, whether its reads and writes all use strict majorities that are on disk.
+    pub fn strict_clients(&self) -> Vec<bool> {
+        let is_majority = |level| matches!(level, Level::Quorum | Level::All);
+        let of_group = |plan: &ClientPlan| {
+            let Consistency { r, w, dw, sloppy, .. } = plan.options.resolve(&self.nodes[0].consistency);
+            let is_strict = is_majority(r) && is_majority(w) && dw == Durability::AsAcknowledged && !sloppy;
+            std::iter::repeat_n(is_strict, plan.count as usize)
+        };
+        self.clients.iter().flat_map(of_group).collect()
+    }
+
     /// Returns the number of members that remain after all departures.
     pub fn members(&self) -> usize {
         (0..self.nodes.len()).filter(|&node| !self.removes(node)).count()

@@ -166,6 +166,8 @@ fn a_replica_that_is_short_of_space_does_not_coordinate_an_edit() {
     assert!(table.peek(2, "set").until().is_some());
     table.request(2, edit("set", None, Update::TakeOut("x".into()))).expect("written");
     assert!(!table.peek(1, "set").is_deleted());
+    let outcome = table.request(2, put("k", "v", Expiry::Keep));
+    assert!(matches!(outcome, Some(Outcome::Written { .. })), "{outcome:?}");
 }
 
 #[test]

@@ -242,3 +242,32 @@ fn the_status_explains_a_layout_that_would_give_a_slot_too_many_replicas() {
     let (_, text) = status(&table);
     assert!(text.contains("more than 14 replicas") && !text.contains("cluster abort"), "{text}");
 }
+
+#[test]
+fn the_status_names_a_member_whose_link_is_broken_in_either_direction() {
+    for (cut, is_named) in [((1, 2), true), ((2, 1), true), ((2, 3), false)] {
+        let mut table = Table::new(3);
+        table.cut.insert(cut);
+        table.advance(A_WHILE);
+        let (_, text) = status(&table);
+        assert_eq!(text.contains("no replies from n2, although"), is_named, "{text}");
+        table.heal();
+        table.advance(Duration::from_secs(2));
+        assert!(!status(&table).1.contains("no replies"));
+    }
+}
+
+#[test]
+fn an_abort_that_would_abandon_a_majority_of_the_new_replicas_must_be_forced() {
+    let mut table = Table::with(3, |config| config.join = Join::Manual);
+    [4, 5].into_iter().for_each(|node| table.add(node));
+    table.advance(Duration::from_secs(4));
+    table.partition(&[4, 5]);
+    let nodes = [4, 5].map(|node| (NodeId(node), Order::Join)).into();
+    table.step(1, Input::Order(Orders { nodes, ..Orders::default() }));
+    table.advance(A_WHILE);
+    let abort =
+        |is_forced| answer(table.nodes[&1].look(), &Ask::Order(vec![Change::Abort { is_forced }]), table.now);
+    assert!(abort(false).is_err_and(|error| error.contains("n4 n5 may have acknowledged writes")));
+    assert!(abort(true).is_ok());
+}

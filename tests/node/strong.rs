@@ -9,7 +9,7 @@ use kvsim::node::pace::PATIENCE_MAX;
 use kvsim::node::request::{Alteration, Command, Expiry, Outcome, Rejection, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, edit, get, put, put_with};
+use crate::table::{Table, at, edit, get, noise, put, put_with};
 
 const KEY: &str = "strong:key";
 
@@ -212,4 +212,19 @@ fn a_sweep_removes_the_promises_for_keys_that_never_had_a_value() {
     table.advance(Duration::from_secs(30));
     assert_eq!(table.engine_keys(2, PROMISES), 0);
     assert!(matches!(table.put(1, KEY, "new"), Some(Outcome::Written { .. })));
+}
+
+#[test]
+fn a_key_stays_readable_while_two_replicas_are_too_short_of_space_for_a_longer_value() {
+    let (mut table, [home, second, third]) = cluster();
+    table.measures_space = true;
+    (0..4).for_each(|number| drop(table.put(home, &format!("ballast{number}"), &noise(8_000, number))));
+    for node in [second, third] {
+        let disk = table.disks.get_mut(&node).expect("a disk");
+        disk.set_capacity(Some(disk.used() + 10_000));
+    }
+    table.advance(Duration::from_secs(1));
+    table.ask(home, put(KEY, "a longer value"));
+    table.advance(Duration::from_secs(10));
+    assert_eq!(table.get(second, KEY).0, ["old"]);
 }

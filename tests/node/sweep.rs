@@ -9,6 +9,7 @@ use kvsim::causal::types::edit::Update;
 use kvsim::causal::types::view::{Leaf, View};
 use kvsim::disk::{Disk, FileKind};
 use kvsim::member::gossip::Join;
+use kvsim::node::cluster::plan::{Order, Orders};
 use kvsim::node::config::Config;
 use kvsim::node::fact::Fact;
 use kvsim::node::input::Input;
@@ -393,4 +394,20 @@ fn a_steady_trickle_of_hints_does_not_hold_up_the_sweep() {
         table.advance(Duration::from_millis(10));
     }
     assert_eq!(storing(&mut table, "key"), [0; 0]);
+}
+
+#[test]
+fn a_sole_member_does_not_wait_for_former_members_that_have_stopped() {
+    let mut table = table();
+    for node in [3, 2] {
+        table.step(1, Input::Order(Orders::of(NodeId(node), Order::Leave)));
+        table.advance(Duration::from_secs(10));
+    }
+    assert_eq!(table.members(1), Some(vec![1]));
+    table.crash(2);
+    table.crash(3);
+    table.put(1, "k", "v");
+    delete(&mut table, 1, "k");
+    table.advance(Duration::from_secs(60));
+    assert_eq!(storing(&mut table, "k"), [0; 0]);
 }

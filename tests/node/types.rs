@@ -1,6 +1,7 @@
 //! Tests for convergent types: several coordinators concurrently edit counters, sets, registers and maps.
 
 use kvsim::base::bytes::Bytes;
+use kvsim::base::id::RequestId;
 use kvsim::base::limits::EDITS_MAX;
 use kvsim::base::time::Duration;
 use kvsim::causal::types::edit::{Edit, Update};
@@ -10,7 +11,7 @@ use kvsim::node::fact::Fact;
 use kvsim::node::request::{Command, Options, Outcome, Rejection, Request};
 use kvsim::quorum::tally::Level;
 
-use crate::table::{Table, at, edit, get, put_with};
+use crate::table::{Table, at, edit, get, put_with, strict};
 
 fn count(key: &str, step: i64) -> Request {
     edit(key, None, Update::Count(step))
@@ -145,7 +146,9 @@ fn type_conflicts_cause_errors_until_the_key_is_overwritten() {
     table.request(replicas[0], count("key", 1));
     let holds = Holds::Leaf(Kind::Counter);
     let refused = Some(Outcome::Rejected(Rejection::Type { holds }));
-    assert_eq!(table.request(replicas[0], add("key", "m")), refused);
+    let tag = table.ask(replicas[0], add("key", "m"));
+    table.advance(Duration::from_millis(200));
+    assert_eq!(table.replies.remove(&tag), refused);
     let beside = table.request(replicas[0], put_with("key", "plain", Some(Bytes::default())));
     assert_eq!(beside, refused, "a plain value must not become a sibling of the counter");
     table.request(replicas[2], at(add("key", "m"), Level::One));
@@ -241,4 +244,70 @@ fn a_delete_with_a_context_is_rejected_if_the_counter_has_advanced() {
     table.request(1, edit("hits", None, Update::Count(1))).expect("written");
     let delete = Request { command: Command::Delete { context: Some(context) }, ..get("hits") };
     assert_eq!(table.request(2, delete), Some(Outcome::Rejected(Rejection::Changed)));
+}
+
+#[test]
+fn the_retry_of_a_counter_delete_succeeds_even_if_the_counter_has_advanced() {
+    let mut table = Table::new(3);
+    table.request(1, count("hits", 10)).expect("written");
+    let (_, context) = shown(&mut table, 1, "hits").expect("a counter");
+    let request = Request { id: Some(RequestId { client: 1, number: 1 }), ..delete("hits", Some(context)) };
+    result(table.request(1, request.clone()));
+    assert_eq!(result(table.request(1, count("hits", 1))), 1);
+    result(table.request(1, request));
+    assert_eq!(leaf(&mut table, 2, "hits"), Some(Leaf::Counter(1)));
+}
+
+/// Sends `missed` while a replica is cut off, and then sends `request` to that replica before any repair has reached
+/// it.
+fn through_a_stale_replica(
+    before: &[Request],
+    missed: Request,
+    request: Request,
+) -> (Table, Option<Outcome>) {
+    let mut table = Table::new(3);
+    let (replicas, _) = table.replicas("k");
+    before.iter().for_each(|request| drop(table.request(replicas[0], request.clone())));
+    table.partition(&[replicas[2]]);
+    result(table.request(replicas[0], missed));
+    table.heal();
+    let outcome = table.request(replicas[2], request);
+    (table, outcome)
+}
+
+#[test]
+fn a_stale_coordinator_removes_members_and_fields_that_it_has_missed() {
+    let assign = edit("k", Some("f"), Update::Assign("v".into()));
+    let (take_out, clear) =
+        (edit("k", None, Update::TakeOut("a".into())), edit("k", Some("f"), Update::Clear));
+    for (missed, request) in [(add("k", "a"), take_out), (assign, clear)] {
+        let (mut table, outcome) = through_a_stale_replica(&[], missed, request);
+        assert_eq!((result(outcome), shown(&mut table, 1, "k")), (1, None));
+    }
+}
+
+#[test]
+fn a_stale_coordinator_does_not_report_the_type_of_a_deleted_value() {
+    let (_, outcome) =
+        through_a_stale_replica(&[put_with("k", "text", None)], delete("k", None), add("k", "a"));
+    assert_eq!(result(outcome), 1);
+}
+
+#[test]
+fn with_a_strict_quorum_a_stale_coordinator_replies_like_any_other() {
+    for (request, expected) in [(add("k", "a"), 0), (delete("k", None), 1)] {
+        assert_eq!(result(through_a_stale_replica(&[], add("k", "a"), strict(request)).1), expected);
+    }
+}
+
+#[test]
+fn a_strict_edit_that_cannot_catch_up_is_rejected_and_has_no_effect() {
+    let (mut table, replicas) = split("k");
+    let tag = table.ask(replicas[2], strict(add("k", "a")));
+    table.advance(Duration::from_secs(3));
+    assert!(matches!(
+        table.replies[&tag],
+        Outcome::Rejected(Rejection::Timeout { answers: 1, needed: 2, .. })
+    ));
+    assert!(table.peek(replicas[2], "k").is_empty());
 }

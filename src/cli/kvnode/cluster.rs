@@ -55,6 +55,9 @@ enum Change {
     Commit(Edits),
     /// Roll back the change in progress, restoring the previous membership and replica count.
     Abort {
+        /// Proceed even if unresponsive new nodes may hold writes that no other node has.
+        #[arg(long)]
+        force: bool,
         /// Show the result without changing anything.
         #[arg(long)]
         plan: bool,
@@ -125,7 +128,7 @@ impl Cluster {
             Change::Replicas { n, plan } => task(*plan, format!("REPLICAS {n}")),
             Change::Plan(edits) => Task::Plan(edits.words()),
             Change::Commit(edits) => Task::Change(edits.words()),
-            Change::Abort { plan } => task(*plan, "ABORT".into()),
+            Change::Abort { force, plan } => task(*plan, if *force { "ABORT FORCE" } else { "ABORT" }.into()),
             Change::Force { gone, plan } => task(*plan, format!("FORCE {}", gone.join(" "))),
         };
         cluster::run(&self.tls.remote(&self.node)?, &task, self.json)

@@ -27,6 +27,7 @@ use crate::base::invariant::{Broken, holds};
 use crate::base::rng::Stream;
 use crate::disk::{Disk, DiskError};
 use crate::member::gossip::{Card, Gossip, Join, Standing};
+use crate::member::links::Links;
 use crate::member::meter::LoadMeter;
 use crate::member::view::{Audience, Change, ClusterView};
 use crate::node::cluster::decide::{Messages, Proposer};
@@ -69,6 +70,7 @@ const ASK_ONE_IN: u64 = 16;
 pub struct Cluster {
     view: ClusterView,
     pub(in crate::node) witness: Witness,
+    pub(in crate::node) links: Links,
     /// The configured seeds, excluding this node's own address.
     seeds: Vec<Seed>,
     /// The replicas of every slot; `None` while the cluster is forming.
@@ -142,6 +144,7 @@ impl Cluster {
             orders: Orders::default(),
             scaling: Scaling::default(),
             met: Vec::new(),
+            links: Links::default(),
             forming: 0,
         };
         for card in acquaintances::load(store, |node| is_member(node) || proposed.contains(&node), env.disk) {
@@ -210,6 +213,11 @@ impl Cluster {
         let is_member =
             |node| self.placement.as_ref().is_none_or(|placement| placement.member(node).is_some());
         for node in self.view.targets(rng, fanout, is_member) {
+            if self.view.usable(node) {
+                self.links.asked(node);
+            } else {
+                self.links.clear(node);
+            }
             self.gossip_to(node, Audience::Anybody, rng, out);
         }
         for node in self.view.watchers(WATCHERS) {
@@ -242,6 +250,12 @@ impl Cluster {
         let from = sender.node;
         let changes = self.view.merge(from, gossip, env.now.mono);
         self.view.note_version(from, Some(sender.version));
+        // A reply begins by describing the node that asked for it.
+        if !gossip.wants_reply
+            && gossip.others.first().is_some_and(|news| news.card.node == self.view.own_news().card.node)
+        {
+            self.links.clear(from);
+        }
         self.note_changes(&changes, env.out);
         if gossip.layout.is_newer_than(self.layout_heard) && gossip.layout != self.ignored {
             self.layout_heard = gossip.layout;

@@ -66,7 +66,8 @@ impl Orders {
     /// Returns the orders that restore the membership and replica count of the oldest layout in force.
     pub fn abort(history: &History, usable: impl Fn(NodeId) -> bool) -> Orders {
         let (oldest, newest) = (&history.layouts()[0], history.newest());
-        // A joining node's data can safely be abandoned, because every write also needs a quorum of the old replicas.
+        // Until the change ends, every write also needs a quorum of the old replicas, so a joining node has no write to
+        // itself.
         let leave = |node| (node, if usable(node) { Order::Leave } else { Order::ForceLeave });
         let joined = newest.nodes().filter(|&node| oldest.member(node).is_none()).map(leave);
         let left =

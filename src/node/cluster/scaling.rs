@@ -146,6 +146,8 @@ impl Scaling {
                 && view.usable(node)
                 && placement.member(node).is_none()
                 && !view.standing(node).has_old_data
+                // A spare that cannot store the layout must not keep the others waiting.
+                && view.standing(node).whole == placement.id()
         });
         let nodes = idle.take(wanted - members.len()).map(|node| (node, Order::Join)).collect();
         Orders { nodes, ..Orders::default() }

@@ -366,7 +366,10 @@ impl Sweep {
 /// Returns the nodes that may hold or send older writes: the members and any other nodes that are up. A node can appear
 /// twice.
 fn participants(placement: &Placement, view: &ClusterView) -> impl Iterator<Item = NodeId> {
+    // A sole member may lack the second observer that it needs to declare a former member down.
+    let is_alone = placement.layout().members().len() == 1;
     let others = view.members().into_iter().filter(|(_, is_up)| *is_up).map(|(card, _)| card.node);
+    let others = others.filter(move |&node| !is_alone || view.usable(node));
     placement.layout().nodes().chain(others)
 }
 

@@ -207,7 +207,10 @@ impl Replica {
 
     /// Merges the incoming siblings, `news`, into a key's stored siblings.
     pub fn merge(&mut self, key: &Bytes, news: &Siblings, ctx: &mut Context) -> Result<Merged, StoreError> {
-        promises::note_copy(key, news, &mut self.store, ctx.disk)?;
+        // The record of a copy would cancel this replica's vote, so it must not precede a merge that is refused.
+        if self.store.admit(news).is_ok() {
+            promises::note_copy(key, news, &mut self.store, ctx.disk)?;
+        }
         if news.ballot().is_some() && self.store.look_at(key, ctx.disk, |held| held.clashes_with(news))? {
             ctx.fact(Fact::MisfitDropped);
         }

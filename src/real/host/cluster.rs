@@ -32,7 +32,7 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
     let (Ask::Plan(changes) | Ask::Order(changes)) = ask else {
         return Ok((describe(look, &status, now).to_string(), None));
     };
-    if look.has_orders() && *changes == [Change::Abort] {
+    if look.has_orders() && matches!(changes[..], [Change::Abort { .. }]) {
         let input = matches!(ask, Ask::Order(_))
             .then(|| Input::Order(Orders { withdraws: true, ..Orders::default() }));
         return Ok((json!({ "withdraws": true }).to_string(), input));
@@ -48,6 +48,9 @@ pub fn answer(look: Look, ask: &Ask, now: Instant) -> Result<(String, Option<Inp
         orders::check_authority(&orders, look, placement, &status)?;
     }
     let after = Placement::of(&orders::outcome(&orders, look, &status)?);
+    if is_order && *changes == [Change::Abort { is_forced: false }] {
+        orders::check_abort(&orders, placement)?;
+    }
     orders::check_availability(&orders, look, placement, &after)?;
     let plan = plan(&orders, look, (placement, &after), &status);
     // Two changes that are each harmless could add up to one that neither operator has seen.
@@ -69,6 +72,7 @@ pub fn describe(look: Look, status: &Status, now: Instant) -> Value {
                 "zone": member.site.zone.to_string(),
                 "host": member.site.host.as_ref().map(ToString::to_string),
                 "state": member.state.name(),
+                "broken_link": member.has_broken_link,
                 "accused_by": names(&member.accusers),
                 "version": member.version,
                 "slots": member.slots,

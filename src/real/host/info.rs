@@ -199,22 +199,26 @@ mod tests {
     use crate::node::request::Found;
     use crate::node::status::MemberStatus;
 
-    #[test]
-    fn info_shows_members_and_every_fact() {
-        let member = |id, state| MemberStatus {
+    fn member(id: u64, state: Reachability) -> MemberStatus {
+        MemberStatus {
             version: None,
             node: NodeId(id),
             address: Address("a:1".into()),
             clients: None,
             site: Zone("z".into()).into(),
             state,
+            has_broken_link: false,
             accusers: Vec::new(),
             slots: Some(7),
             is_fetching: false,
             is_awaited: false,
             standing: Default::default(),
             hints: 0,
-        };
+        }
+    }
+
+    #[test]
+    fn info_shows_members_and_every_fact() {
         let status = Status {
             node: NodeId(1),
             generation: Generation::nth(4),

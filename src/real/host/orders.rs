@@ -20,8 +20,10 @@ pub enum Change {
     Replicas(u8),
     /// Applies the zones and capacities that the members are now configured with. Other changes also apply them.
     Update,
-    /// Rolls back the change in progress.
-    Abort,
+    /// Rolls back the change in progress. Only a forced abort may abandon acknowledged writes.
+    Abort {
+        is_forced: bool,
+    },
     /// Forcibly removes these nodes, without the agreement of a majority of the members.
     Force(Vec<String>),
 }
@@ -43,7 +45,7 @@ pub fn of(changes: &[Change], look: Look, placement: &Placement, status: &Status
                 return Err(UNCHANGED.into());
             }
             Change::Update => Orders { updates: true, ..Orders::default() },
-            Change::Abort => look.abort().ok_or(
+            Change::Abort { .. } => look.abort().ok_or(
                 "ERR there is no change to abort: to undo a change that has finished, make the reverse change; \
                  to undo a new zone or capacity, revert the node's configuration",
             )?,
@@ -176,6 +178,21 @@ pub fn check_availability(
             spaced(&silent)
         )),
     }
+}
+
+/// Returns an error if an abort would abandon a majority of a slot's new replicas. If those nodes are merely cut off,
+/// they may have completed the change among themselves and acknowledged writes since.
+pub fn check_abort(orders: &Orders, placement: &Placement) -> Result<(), String> {
+    let forced = orders.nodes.iter().filter(|(_, order)| **order == Order::ForceLeave);
+    let forced: Vec<NodeId> = forced.map(|(&node, _)| node).collect();
+    if !placement.loses_majority(&forced) {
+        return Ok(());
+    }
+    Err(format!(
+        "ERR {} may have acknowledged writes that no other node has, if they are cut off rather than stopped: restart \
+         or reconnect them, or abandon such writes with ABORT FORCE (`kvnode cluster abort --force`)",
+        spaced(&forced)
+    ))
 }
 
 const BUSY: &str =

@@ -17,6 +17,7 @@ use crate::node::status::Status;
 use crate::quorum::need::{Knob, shortfall};
 use crate::real::host::cluster;
 use crate::real::host::info::{Counters, Queue};
+use crate::ring::preference::stand_ins;
 use crate::storage::Statistics;
 
 /// The number of slots shown in the status page's ring diagram.
@@ -72,28 +73,26 @@ fn slots_served(look: Look, me: NodeId) -> u32 {
     // A read has the same requirements as a write whose w and pw equal the read's r and pr.
     let read = Consistency { w: write.r, pw: write.pr, dw: Durability::AsAcknowledged, ..write };
     let zone = placement.member(me).map_or(&look.config().site.zone, |member| &member.site.zone);
-    let up = placement.history().nodes().into_iter().filter(|&node| look.is_usable(node)).count();
     // Many slots have the same replicas, so the result is computed only once per replica set.
     let mut known = BTreeMap::new();
     let served = placement.runs().filter(|run| {
         let slot = Slot(run.start);
         *known.entry((placement.replicas(slot), placement.sets(slot))).or_insert_with(|| {
             let route = Route { placement, slot, zone };
-            [&read, &write].into_iter().all(|consistency| is_served(look, &route, consistency, up))
+            [&read, &write].into_iter().all(|consistency| is_served(look, &route, consistency))
         })
     });
     served.map(|run| run.len() as u32).sum()
 }
 
-/// Returns whether the live nodes can serve a request. `up` is the number of live members.
-fn is_served(look: Look, route: &Route, consistency: &Consistency, up: usize) -> bool {
+/// Returns whether the live nodes can serve a request.
+fn is_served(look: Look, route: &Route, consistency: &Consistency) -> bool {
     let replicas = route.replicas();
     let usable = replicas.mask(|node| look.is_usable(node));
-    // Each live member that is not a replica can stand in for one unavailable replica.
-    let spare = if consistency.sloppy { up.saturating_sub(usable.count_ones() as usize) } else { 0 };
-    let absent = replicas.nodes().iter().copied().filter(|&node| !look.is_usable(node));
-    let seats: PerReplica<_> = absent.take(spare).collect();
-    let filled = usable | replicas.mask(|node| seats.contains(&node));
+    let absent = replicas.nodes().iter().copied().filter(|&node| consistency.sloppy && !look.is_usable(node));
+    let absent: PerReplica<_> = absent.collect();
+    let seats = stand_ins(route.placement, route.slot, |node| look.is_usable(node), &absent);
+    let filled = usable | replicas.mask(|node| seats.iter().any(|&(_, replica)| replica == node));
     let have = |knob| if knob == Knob::W { filled } else { usable };
     all_write_demands(route, consistency).is_ok_and(|demands| shortfall(&demands, have).is_none())
 }

@@ -90,8 +90,8 @@ fn list(words: &[&[u8]]) -> Result<Value, String> {
         }
         _ => return Err(SYNTAX.to_owned()),
     };
-    let pattern = glob::pattern(pattern)?.to_ascii_lowercase();
-    let is_meant = |spec: &&&Spec| glob::matches(&pattern, spec.name.to_ascii_lowercase().as_bytes());
+    let pattern = glob::Pattern::new(&pattern.to_ascii_lowercase())?;
+    let is_meant = |spec: &&&Spec| pattern.matches(spec.name.to_ascii_lowercase().as_bytes());
     Ok(Value::Array(table::sorted().iter().filter(is_meant).map(|spec| name_of(spec)).collect()))
 }
 

@@ -5,41 +5,54 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
-/// The maximum length of a pattern, in bytes. The node serves no other client while it matches a pattern.
+/// The maximum length of a pattern, in bytes.
 const PATTERN_MAX: usize = 256;
+const WORDS: usize = PATTERN_MAX / 64 + 1;
 
-/// Returns a copy of a client's pattern, or an error if matching it could take too long.
-pub fn pattern(word: &[u8]) -> Result<Vec<u8>, String> {
-    let error = || format!("ERR a pattern can be at most {PATTERN_MAX} bytes long");
-    (word.len() <= PATTERN_MAX).then(|| word.to_vec()).ok_or_else(error)
+/// A set of positions in a pattern. Position n lies after the nth element that is not a `*`.
+type Positions = [u64; WORDS];
+
+/// A compiled pattern. The node serves no other client while it matches, so the matcher follows all possible positions
+/// at once (the Shift-And algorithm). Its running time is linear in the length of the text, whatever the pattern.
+pub struct Pattern {
+    /// For each byte, the positions that precede an element that matches it.
+    before: Vec<Positions>,
+    /// The positions of the `*`s.
+    stars: Positions,
+    end: usize,
 }
 
-/// Returns whether `text` matches `pattern`. The worst-case running time is proportional to the product of the two
-/// lengths.
-pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut seen) = (0, 0);
-    // The backtracking point: the pattern position after the last `*`, and the position of the next text byte that the
-    // `*` may consume.
-    let mut retry = None;
-    loop {
-        if pattern.get(at) == Some(&b'*') {
-            at += 1;
-            retry = Some((at, seen));
-            continue;
+impl Pattern {
+    pub fn new(mut rest: &[u8]) -> Result<Pattern, String> {
+        if rest.len() > PATTERN_MAX {
+            return Err(format!("ERR a pattern can be at most {PATTERN_MAX} bytes long"));
         }
-        match (element(&pattern[at..]), text.get(seen)) {
-            (None, None) => return true,
-            (Some((element, length)), Some(&byte)) if element.takes(byte) => {
-                (at, seen) = (at + length, seen + 1);
+        let mut pattern = Pattern { before: std::vec![[0; WORDS]; 256], stars: [0; WORDS], end: 0 };
+        while let Some((element, length)) = element(rest) {
+            let (word, bit) = (pattern.end / 64, 1 << (pattern.end % 64));
+            if rest[0] == b'*' {
+                pattern.stars[word] |= bit;
+            } else {
+                let taken = (0..=u8::MAX).filter(|&byte| element.takes(byte));
+                taken.for_each(|byte| pattern.before[usize::from(byte)][word] |= bit);
+                pattern.end += 1;
             }
-            _ => match retry {
-                Some((after, from)) if from < text.len() => {
-                    retry = Some((after, from + 1));
-                    (at, seen) = (after, from + 1);
-                }
-                _ => return false,
-            },
+            rest = &rest[length..];
         }
+        Ok(pattern)
+    }
+
+    pub fn matches(&self, text: &[u8]) -> bool {
+        let mut reached: Positions = core::array::from_fn(|word| u64::from(word == 0));
+        for &byte in text {
+            let (before, mut carry) = (&self.before[usize::from(byte)], 0);
+            for (word, reached) in reached.iter_mut().enumerate().take(self.end / 64 + 1) {
+                let advancing = *reached & before[word];
+                *reached = (advancing << 1) | carry | (*reached & self.stars[word]);
+                carry = advancing >> 63;
+            }
+        }
+        (reached[self.end / 64] >> (self.end % 64)) & 1 == 1
     }
 }
 
@@ -104,6 +117,10 @@ impl Element<'_> {
 mod tests {
     use super::*;
 
+    fn matches(pattern: &[u8], text: &[u8]) -> bool {
+        Pattern::new(pattern).expect("a short pattern").matches(text)
+    }
+
     #[test]
     fn pattern_matching_follows_the_redis_rules() {
         for (pattern, text, expected) in [
@@ -126,8 +143,16 @@ mod tests {
         ] {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), expected, "{pattern} {text}");
         }
-        // Matching is fast even with a long pattern.
-        let (pattern, text) = (b"*a".repeat(500), b"a".repeat(400));
-        assert!(!matches(&pattern, &text), "400 bytes must not match a pattern that needs 500");
+    }
+
+    #[test]
+    fn positions_carry_over_between_words() {
+        for length in [63, 64, 65, 128, 254] {
+            let pattern = [b"*", &b"a".repeat(length)[..], b"b"].concat();
+            let found = [length - 1, length, 100_000]
+                .map(|count| matches(&pattern, &[&b"a".repeat(count)[..], b"b"].concat()));
+            assert_eq!(found, [false, true, true], "{length}");
+        }
+        assert!(matches(&[b'?'; 256], &[0; 256]) && Pattern::new(&[b'?'; 257]).is_err());
     }
 }

@@ -99,7 +99,8 @@ impl Handle {
                 .any(|outcome| matches!(outcome, Outcome::Written { .. } | Outcome::Unknown { .. }));
             self.written.fetch_or(has_written, Ordering::Relaxed);
             let bytes: usize = some.iter().map(read_bytes).sum();
-            if self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {
+            // The commands of a transaction share the limit, and a write that has been applied must not fail.
+            if bytes > 0 && self.read.fetch_add(bytes, Ordering::Relaxed) + bytes > READ_MAX {
                 return Err(format!(
                     "ERR the command would read more than {READ_MAX} bytes: request fewer keys"
                 ));

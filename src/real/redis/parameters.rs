@@ -37,9 +37,9 @@ pub fn matching(server: &Server, patterns: &[Vec<u8>]) -> Result<Vec<(&'static s
     if patterns.len() > PATTERNS_MAX {
         return Err(format!("ERR CONFIG GET accepts at most {PATTERNS_MAX} patterns"));
     }
-    let patterns = patterns.iter().map(|pattern| glob::pattern(&pattern.to_ascii_lowercase()));
+    let patterns = patterns.iter().map(|pattern| glob::Pattern::new(&pattern.to_ascii_lowercase()));
     let patterns = patterns.collect::<Result<Vec<_>, _>>()?;
-    let is_meant = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
+    let is_meant = |name: &str| patterns.iter().any(|pattern| pattern.matches(name.as_bytes()));
     Ok(all(server).into_iter().filter(|(name, _)| is_meant(name)).collect())
 }
 

@@ -54,6 +54,12 @@ const OUTPUT_MAX: usize = 1 << 20;
 pub const STRANGER_MAX: usize = 16 << 10;
 /// The maximum delay imposed on a client, regardless of how many writes it sends in one batch.
 const REST_MAX: Duration = Duration::from_millis(250);
+/// The maximum number of [`Turns`] lanes that a transaction holds from start to end. A transaction with more would keep
+/// many unrelated commands waiting.
+const LANES_HELD_MAX: usize = 16;
+/// How long a command continues to wait for its turn after its client has gone.
+const ORPHAN_WAIT: Duration = Duration::from_secs(1);
+
 /// The state of a connection.
 #[derive(Debug)]
 pub struct Session {
@@ -308,7 +314,7 @@ impl Session {
             (action @ Action::Ask { .. }, _) => {
                 let touches = touches(&action);
                 let steps = async move |handle: Handle| Ok(perform(action, &handle).await);
-                return self.run_in(Turns::lanes(&[]), Task::new(None, touches, steps));
+                return self.run_in(BTreeSet::new(), Task::new(None, touches, steps));
             }
             (Action::Task(task), _) => return self.run(task),
             (Action::Select(_), _) => unreachable!("`SELECT` has been replaced by its reply"),
@@ -334,7 +340,7 @@ impl Session {
     /// Executes `WATCH`. Returns false if the command must wait for an earlier one.
     fn watch(&mut self, keys: Vec<Bytes>) -> bool {
         let mut watches = self.watches.clone();
-        let has_begun = self.run(watches.add(keys));
+        let has_begun = self.run_in(BTreeSet::new(), watches.add(keys));
         if has_begun {
             self.watches = watches;
         }
@@ -422,7 +428,10 @@ impl Session {
                 }
                 let transaction = self.transaction.take().expect("the transaction is open");
                 let watches = core::mem::take(&mut self.watches);
-                return self.run(Task::new(None, touches, |handle| transaction.run(watches, handle)));
+                let lanes = Some(Turns::lanes(&touches)).filter(|lanes| lanes.len() <= LANES_HELD_MAX);
+                let has_turns = lanes.is_some();
+                let steps = move |handle| transaction.run(watches, has_turns, handle);
+                return self.run_in(lanes.unwrap_or_default(), Task::new(None, touches, steps));
             }
             (Step::Multi, None) => {
                 self.transaction = Some(Transaction::new(self.server.inbox.strong()));
@@ -499,8 +508,17 @@ impl Session {
         let handle = Handle::new(self.server.clone(), self.user.clone(), self.defaults.clone());
         let ticket = Ticket { origin: Origin { seq, part: 0 }, replies: self.replies.clone() };
         tokio::spawn(async move {
-            let _turn = handle.server.turns.take(lanes).await;
-            ticket.answer(Answer::Reply(task.run(&handle).await));
+            let running = task.run(&handle);
+            let is_orphaned = async {
+                ticket.replies.closed().await;
+                tokio::time::sleep(ORPHAN_WAIT).await;
+            };
+            let _turn = tokio::select! {
+                biased;
+                turn = handle.server.turns.take(lanes) => turn,
+                () = is_orphaned => return,
+            };
+            ticket.answer(Answer::Reply(running.await));
         });
         true
     }

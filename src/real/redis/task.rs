@@ -39,10 +39,11 @@ impl Task {
         Task { touches, taker: taker.into(), options: Options::default(), steps }
     }
 
-    /// Runs all steps and returns the reply.
-    pub async fn run(self, handle: &Handle) -> Value {
+    /// Calls the task's function at once, and returns a future that runs the steps and yields the reply.
+    pub fn run(self, handle: &Handle) -> impl Future<Output = Value> + use<> {
         let handle = handle.with(self.options);
-        (self.steps)(handle.clone()).await.unwrap_or_else(|error| Value::Error(handle.failure(error)))
+        let running = (self.steps)(handle.clone());
+        async move { running.await.unwrap_or_else(|error| Value::Error(handle.failure(error))) }
     }
 }
 

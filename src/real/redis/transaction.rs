@@ -11,6 +11,7 @@ use std::vec::Vec;
 use crate::base::bytes::Bytes;
 use crate::real::redis::action::Action;
 use crate::real::redis::change::change;
+use crate::real::redis::command::interpret;
 use crate::real::redis::handle::Handle;
 use crate::real::redis::keys::Touch;
 use crate::real::redis::one_key::OneKey;
@@ -18,6 +19,7 @@ use crate::real::redis::pending::{REPLY_MAX, fitted};
 use crate::real::redis::perform::{perform, touches};
 use crate::real::redis::resp::{self, Value};
 use crate::real::redis::task::Task;
+use crate::real::redis::turns::Turns;
 use crate::real::redis::word::quoted;
 use crate::ring::strong::StrongPrefixes;
 
@@ -47,7 +49,8 @@ impl Watches {
             return Task::new(None, Vec::new(), |_| ready(Err(error)));
         }
         self.keys.extend(keys.iter().cloned());
-        let (contexts, touches) = (self.contexts.clone(), keys.iter().map(Touch::read).collect());
+        // A pipelined read must not overtake `WATCH`, or it could return a value older than the watched one.
+        let (contexts, touches) = (self.contexts.clone(), keys.iter().map(Touch::write).collect());
         Task::new(None, touches, async move |node: Handle| {
             let held = node.read_all(&keys).await?;
             let mut contexts = contexts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,7 +67,7 @@ impl Watches {
 #[derive(Debug)]
 struct Queued {
     action: Action,
-    /// The command's original arguments, kept only if the command accesses a single register.
+    /// The command's original arguments, kept only if the command accesses keys.
     words: Vec<Bytes>,
 }
 
@@ -95,9 +98,11 @@ impl Transaction {
                 format!("ERR a transaction can have at most {COMMANDS_MAX} commands and {BYTES_MAX} bytes")
             }
             Action::Reply(_) | Action::Ask { .. } | Action::Task(_) => {
-                let is_single = register(&touches(&action), &self.strong).is_some();
-                let words =
-                    if is_single { words.iter().map(|word| Bytes::new(word)).collect() } else { Vec::new() };
+                let words = if !touches(&action).is_empty() {
+                    words.iter().map(|word| Bytes::new(word)).collect()
+                } else {
+                    Vec::new()
+                };
                 self.queue.push(Queued { action, words });
                 return Value::Simple("QUEUED");
             }
@@ -123,7 +128,9 @@ impl Transaction {
     /// Runs the commands and returns all replies. If the commands all access the same register and can be combined,
     /// they are applied as a single atomic update. Otherwise, they run one at a time and may be interleaved with other
     /// clients' reads and writes.
-    pub async fn run(self, watches: Watches, handle: Handle) -> Result<Value, String> {
+    ///
+    /// `has_turns` tells whether the caller holds the lanes of all keys. If not, each command takes its own.
+    pub async fn run(self, watches: Watches, has_turns: bool, handle: Handle) -> Result<Value, String> {
         let watched = watches.contexts.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if watches.keys.iter().any(|key| !watched.contains_key(key)) {
             return Err("EXECABORT nothing was run, because a watched key could not be read".to_owned());
@@ -152,8 +159,21 @@ impl Transaction {
             }
         }
         let (mut replies, mut room) = (Vec::with_capacity(self.queue.len()), REPLIES_MAX);
-        for queued in self.queue {
-            replies.push(fitted(perform(queued.action, &handle).await, &mut room));
+        for Queued { mut action, words } in self.queue {
+            if !words.is_empty() {
+                // A relative expiry time counts from now, not from the time when the command was queued.
+                action = interpret(
+                    &words.iter().map(|word| &**word).collect::<Vec<_>>(),
+                    &handle.user,
+                    &self.strong,
+                );
+            }
+            let lanes = match &action {
+                Action::Task(task) if !has_turns => Turns::lanes(&task.touches),
+                _ => BTreeSet::new(),
+            };
+            let _turn = handle.server.turns.take(lanes).await;
+            replies.push(fitted(perform(action, &handle).await, &mut room));
         }
         Ok(Value::Array(replies))
     }

@@ -285,7 +285,12 @@ fn doubts(members: &[Value]) -> String {
         let (node, accusers) = (text(&member["node"]), spaced(&member["accused_by"])?);
         Some(format!("{node} is unresponsive according to {accusers}\n"))
     });
-    silent.into_iter().chain(accused).collect()
+    let apart =
+        members.iter().filter(|member| member["broken_link"] == true).map(|member| member["node"].clone());
+    let apart = spaced(&apart.collect()).map(|nodes| {
+        format!("this node gets no replies from {nodes}, although they are up: check the network in both directions\n")
+    });
+    silent.into_iter().chain(apart).chain(accused).collect()
 }
 
 /// Describes the limit that keeps another layout from taking effect, if there is one.

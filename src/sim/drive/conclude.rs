@@ -4,6 +4,7 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use crate::sim::drive::cleanup;
 use crate::sim::drive::heal::Unhealed;
 use crate::sim::drive::service;
 use crate::sim::drive::simulation::Simulation;
@@ -70,7 +71,10 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
             check::membership::check(judge.membership(), rounds, scenario.nodes[0].gossip_every)
         }),
     );
-    recovery.extend(matches!(stop, Stop::Recovered).then(|| service::check(simulation)));
+    if matches!(stop, Stop::Recovered) {
+        recovery.push(service::check(simulation));
+        recovery.extend(scenario.expect.cleanup.map(|within| cleanup::check(simulation, within)));
+    }
     let (unmeasured, checked): (Vec<Check>, Vec<Check>) = checks.iter().cloned().partition(is_unmeasured);
     let broken = failed(&checked);
     let mut unrecovered = failed(&recovery);

@@ -89,6 +89,8 @@ pub fn check(recovered: &Simulation) -> Check {
             findings.add(|| Finding::new("register-stuck", text).key(key).at(began));
         }
     }
+    let violations = &simulation.judge.violations()[recovered.judge.violations().len()..];
+    violations.iter().for_each(|violation| findings.add(|| violation.clone()));
     findings.conclude("service", format!("{nodes} nodes each served a read and a write after recovery"))
 }
 

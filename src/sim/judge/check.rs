@@ -2,9 +2,9 @@
 //!
 //! Every run must pass the following checks:
 //!
-//! - [`context`], [`visibility`], [`lifetime`], [`recency`], [`results`], [`handoff`], [`siblings`], [`types`] and
-//!   [`provenance`] examine the history. Like [`durable`], the last three also compare the history with the nodes'
-//!   final data.
+//! - [`context`], [`visibility`], [`lifetime`], [`recency`], [`results`], [`handoff`], [`sequence`], [`siblings`],
+//!   [`types`] and [`provenance`] examine the history. Like [`durable`], the last three also compare the history with
+//!   the nodes' final data.
 //! - [`converge`], [`placement`], [`layout`], [`hints`] and [`actors`] examine only the nodes' final state, and
 //!   [`storage`] examines the nodes' disks.
 //! - [`levels`] compares acknowledgements with requests, and [`membership`] checks how news of failures spreads.
@@ -34,6 +34,7 @@ pub mod placement;
 pub mod provenance;
 pub mod recency;
 pub mod results;
+pub mod sequence;
 pub mod session;
 pub mod siblings;
 pub mod staleness;
@@ -110,10 +111,18 @@ pub fn safety(
     let counts =
         |operation: &Operation| !(operation.is_write() && (is_blind(operation) || ghost.excuses(operation)));
     let registers = linear::of_registers(cluster, &before_lost_votes(history, ghost));
+    let strict = scenario.strict_clients();
+    let is_strict = |operation: &Operation| {
+        strict.get(operation.client as usize) == Some(&true) && !ghost.excuses(operation) && counts(operation)
+    };
+    let sequence = strict
+        .contains(&true)
+        .then(|| sequence::check(&ghost.without_lost(history), is_strict, probe.was_short));
     let history = ghost.without_abandoned(history);
     let history = before_forgetting(&history, ghost);
     checks.push(recency::check_some("recency", cluster, &history, quorums, periods, counts));
     checks.extend(results::check(&ghost.without_lost(&history), quorums, periods, counts));
+    checks.extend(sequence);
     checks.push(registers);
     checks
 }

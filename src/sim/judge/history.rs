@@ -5,10 +5,11 @@
 //!  "outcome":"ok","values":[],"context_out":"01…","dot":{"node":2,"epoch":0,"counter":5},"acks":2}
 //! ```
 //!
-//! - `op`: `get`, `put`, `del`, `incr`, `sadd`, `srem`, or `cas` (see below).
+//! - `op`: `get`, `put`, `del`, `incr`, `sadd`, `srem`, `getset`, `keepttl`, `expire`, `hset`, `hdel`, `hincr`, or
+//!   `cas` (see below).
 //! - `strong`: true if the key is a strong key. May be omitted for other keys.
 //! - `value`: the value that a `put` or a `cas` writes, the amount of an `incr`, or the member that an `sadd` adds or
-//!   an `srem` removes.
+//!   an `srem` removes. For a hash, the value lists fields (`a b`) or fields with their values (`a=1 b=2`).
 //! - `values`: the values that a `get` returned. For a counter, the list contains the counter's value; for a set, it
 //!   contains the members.
 //! - `deleted`: true if the newest sibling that a `get` found is deleted or expired. May be omitted otherwise.
@@ -223,10 +224,10 @@ fn from_line(cluster: ClusterId, line: &str) -> Result<Operation, String> {
     if line.outcome == Class::Ok && line.end_ns.is_none() {
         return Err("end_ns is required when the outcome is ok".into());
     }
-    if matches!(line.op, Kind::Get | Kind::Delete) == line.value.is_some() {
-        return Err("get and del take no value; every other operation requires one".into());
+    if line.op.has_operand() != line.value.is_some() {
+        return Err("get, del and expire take no value; every other operation requires one".into());
     }
-    if line.op == Kind::Incr && line.value.as_ref().is_none_or(|step| step.parse::<i64>().is_err()) {
+    if line.value.as_ref().is_some_and(|value| !line.op.accepts(value.as_bytes())) {
         return Err("the value of an incr must be an integer".into());
     }
     let has_expected = line.op == Kind::Cas

@@ -13,6 +13,7 @@ use crate::base::site::Site;
 use crate::causal::clock::Clock;
 use crate::causal::siblings::Siblings;
 use crate::member::gossip::Join;
+use crate::node::fact::Fact;
 use crate::node::request::Rejection;
 use crate::ring::layout::Layout;
 use crate::sim::judge::ghost::newest_placement;
@@ -34,6 +35,8 @@ pub struct Probe {
     pub layout: Option<Layout>,
     /// The number of replicas per key, as last set by an operator.
     pub n: Option<u8>,
+    /// Whether any node has been short of disk space.
+    pub was_short: bool,
     /// Every key that appears in the history or in a hint.
     pub keys: BTreeMap<Bytes, Key>,
 }
@@ -103,6 +106,9 @@ pub fn probe(world: &World) -> Probe {
             .collect(),
         layout: newest_placement(world).map(|placement| placement.layout().clone()),
         n: world.last_order_of_n().and_then(|index| world.faults()[index].action.replicas()),
+        was_short: world
+            .facts()
+            .any(|(fact, count)| count > 0 && matches!(fact, Fact::SpaceShort | Fact::DiskFull)),
         ..Probe::default()
     };
     let (mut named, mut floor) = (Map::default(), 0);

@@ -3,6 +3,7 @@
 use std::vec::Vec;
 
 use crate::base::rng::Ppm;
+use crate::base::time::Duration;
 use crate::node::fact::Fact;
 use crate::sim::scenario::guarantee::Guarantee;
 use crate::sim::world::fault::FaultKind;
@@ -30,6 +31,8 @@ pub struct Expect {
     pub growth: Option<Ppm>,
     /// The maximum number of entries in any clock at the end of the run.
     pub clock_entries: Option<usize>,
+    /// The time after recovery within which the members must remove all tombstones, expired keys and moved data.
+    pub cleanup: Option<Duration>,
     /// The number of gossip rounds within which all nodes must learn that a node has failed or recovered, or `None` to
     /// skip this check.
     pub news_rounds: Option<u32>,

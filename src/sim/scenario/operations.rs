@@ -17,7 +17,6 @@ use crate::base::bytes::Bytes;
 use crate::base::limits::{KEY_MAX, VALUE_DEFAULT_MAX};
 use crate::base::time::{Duration, Instant};
 use crate::sim::world::operation::Kind;
-use crate::sim::world::workload::plan::is_expiring;
 use crate::sim::world::workload::script::{Carried, Listed};
 
 const CLIENTS_MAX: u32 = 10_000;
@@ -28,7 +27,7 @@ const CLIENTS_MAX: u32 = 10_000;
 pub(super) struct Operation {
     at: Spanned<As<Duration>>,
     client: Spanned<u32>,
-    #[schemars(extend("enum" = ["get", "put", "del", "incr", "sadd", "srem", "getset"]))]
+    #[schemars(extend("enum" = Kind::ALL.map(Kind::name)))]
     op: Spanned<String>,
     key: Spanned<String>,
     value: Option<Spanned<String>>,
@@ -56,7 +55,7 @@ pub(super) fn check(
     let mut clients: Vec<Vec<Listed>> = Vec::new();
     for operation in typed {
         let listed = listed(operation, stage)?;
-        if let (Kind::Put | Kind::GetSet, Some(value), Some(spanned)) =
+        if let (Kind::Put | Kind::KeepTtl | Kind::GetSet, Some(value), Some(spanned)) =
             (listed.kind, &listed.value, &operation.value)
             && !written.insert(value.clone())
         {
@@ -84,15 +83,11 @@ fn listed(operation: &Operation, stage: &Stage) -> Checked<Listed> {
         let message = format!("a key cannot be {} bytes long", key.len());
         return refuse(operation.key.span(), message, format!("1 to {KEY_MAX} bytes"));
     }
-    if let Some(spanned) = operation
-        .expires
-        .as_ref()
-        .filter(|_| kind != Kind::Put || !is_expiring(key.as_bytes(), &stage.nodes[0].strong))
-    {
+    if let Some(spanned) = operation.expires.as_ref().filter(|_| !matches!(kind, Kind::Put | Kind::Expire)) {
         return refuse(
             spanned.span(),
             "this operation cannot set an expiry time".into(),
-            "a put to a key that starts with e, after any strong prefix",
+            "a put or an expire",
         );
     }
     Ok(Listed {
@@ -116,7 +111,7 @@ fn written(operation: &Operation, kind: Kind) -> Checked<Option<Bytes>> {
     let name = kind.name();
     let Some(spanned) = &operation.value else {
         return match kind {
-            Kind::Incr | Kind::Sadd | Kind::Srem => {
+            _ if kind.is_edit() && kind.has_operand() => {
                 refuse(operation.op.span(), format!("this {name} needs a value"), "a value")
             }
             _ => Ok(None),
@@ -124,11 +119,13 @@ fn written(operation: &Operation, kind: Kind) -> Checked<Option<Bytes>> {
     };
     let text = spanned.get_ref();
     match kind {
-        Kind::Get | Kind::Delete => {
+        _ if !kind.has_operand() => {
             return refuse(spanned.span(), format!("a {name} does not take a value"), "no value");
         }
-        Kind::Incr if text.parse::<i64>().is_err() => {
-            return refuse(spanned.span(), format!("invalid counter increment {text}"), "an integer");
+        _ if !kind.accepts(text.as_bytes()) => {
+            let allowed =
+                if kind == Kind::Incr { "an integer" } else { "a field and an integer, such as a=1" };
+            return refuse(spanned.span(), format!("invalid counter increment {text}"), allowed);
         }
         _ => {}
     }

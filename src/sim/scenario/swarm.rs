@@ -57,6 +57,9 @@ pub fn draw(text: &str, seed: u64) -> Result<String, Problem> {
         storm::faults::draw(&mut draft, duration, &size);
         storm::disks::draw(&mut draft, duration, &size);
     }
+    if !has_clients {
+        clients::draw_commands(&mut draft, duration);
+    }
     // Storms rarely include spares, because spares come with a load spike, which is many times more expensive to
     // simulate than a storm.
     let may_have_spares =

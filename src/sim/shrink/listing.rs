@@ -120,6 +120,9 @@ fn expect_only(plan: &mut Plan, failure: &Failure) {
     if !failure.is_over_limit() {
         expect.retain(|key, _| !LIMITS.contains(&key));
     }
+    if failure.check != "cleanup" {
+        expect.remove("cleanup");
+    }
     if let Some(holds) = expect.get_mut("holds").and_then(Value::as_array_mut) {
         holds.retain(|name| name.as_str() == Some(&failure.check));
     }
@@ -182,7 +185,7 @@ fn entry(operation: &Operation, client: u32, context: Option<&str>) -> Value {
         }
     }
     table.extend(context.map(|context| (String::from("context"), Value::from(context))));
-    if let Some(lifetime) = lifetime {
+    if let Some(lifetime) = lifetime.filter(|_| operation.is_write()) {
         set_span(&mut table, "expires", Instant(lifetime.sure_until_ns).since(*start));
     }
     table.insert("node".into(), ["n", &node.to_string()].concat().into());

@@ -97,6 +97,11 @@ pub fn true_time(at: Instant) -> WallTime {
     WallTime(EPOCH + at.0)
 }
 
+/// The inverse of [`true_time`].
+pub fn virtual_time(at: WallTime) -> Instant {
+    Instant(at.0.saturating_sub(EPOCH))
+}
+
 /// The clocks of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Clock {

@@ -29,12 +29,24 @@ pub enum Kind {
     Srem,
     /// Replaces the value of a register and returns the previous one.
     GetSet,
+    /// A put that keeps the key's expiry time.
+    KeepTtl,
+    /// Sets the key's expiry time, or removes it if the operation has no lifetime.
+    Expire,
+    /// Assigns values to the [`fields`] of a hash.
+    Hset,
+    /// Removes [`fields`] from a hash.
+    Hdel,
+    /// Adds a number to one of the [`fields`] of a hash.
+    Hincr,
 }
 
 impl Kind {
     /// The operations that nodes support.
-    pub const ALL: [Kind; 7] =
-        [Kind::Get, Kind::Put, Kind::Delete, Kind::Incr, Kind::Sadd, Kind::Srem, Kind::GetSet];
+    pub const ALL: [Kind; 12] = {
+        use Kind::{Delete, Expire, Get, GetSet, Hdel, Hincr, Hset, Incr, KeepTtl, Put, Sadd, Srem};
+        [Get, Put, Delete, Incr, Sadd, Srem, GetSet, KeepTtl, Expire, Hset, Hdel, Hincr]
+    };
 
     pub fn name(self) -> &'static str {
         match self {
@@ -46,13 +58,54 @@ impl Kind {
             Kind::Sadd => "sadd",
             Kind::Srem => "srem",
             Kind::GetSet => "getset",
+            Kind::KeepTtl => "keepttl",
+            Kind::Expire => "expire",
+            Kind::Hset => "hset",
+            Kind::Hdel => "hdel",
+            Kind::Hincr => "hincr",
         }
     }
 
-    /// Returns whether the operation edits a value of a convergent type.
+    /// Returns whether the operation edits a value of a convergent type or the key's lifetime.
     pub fn is_edit(self) -> bool {
-        matches!(self, Kind::Incr | Kind::Sadd | Kind::Srem)
+        matches!(
+            self,
+            Kind::Incr | Kind::Sadd | Kind::Srem | Kind::Expire | Kind::Hset | Kind::Hdel | Kind::Hincr
+        )
     }
+
+    /// Returns whether the operation builds on what the key holds. After such an operation, the puts alone no longer
+    /// determine the key's values and their lifetimes.
+    pub fn is_relative(self) -> bool {
+        self.is_edit() || self == Kind::KeepTtl
+    }
+
+    pub fn has_operand(self) -> bool {
+        !matches!(self, Kind::Get | Kind::Delete | Kind::Expire)
+    }
+
+    /// Returns whether `operand` is valid. Only increments restrict their operands.
+    pub fn accepts(self, operand: &[u8]) -> bool {
+        match self {
+            Kind::Incr => number(operand).is_some(),
+            Kind::Hincr => {
+                fields(operand).count() == 1 && fields(operand).all(|(_, step)| number(step).is_some())
+            }
+            _ => true,
+        }
+    }
+}
+
+/// Splits the operand of a hash operation into fields and values: `a=1 b=2`, or `a b` if there are no values.
+pub fn fields(operand: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    operand.split(|&byte| byte == b' ').map(|pair| match pair.iter().position(|&byte| byte == b'=') {
+        Some(at) => (&pair[..at], &pair[at + 1..]),
+        None => (pair, &[][..]),
+    })
+}
+
+pub fn number(text: &[u8]) -> Option<i64> {
+    core::str::from_utf8(text).ok()?.parse().ok()
 }
 
 /// The outcome of an operation, as far as the client knows.
@@ -173,7 +226,7 @@ pub struct Operation {
     pub key: Bytes,
     /// Whether the key is a register.
     pub is_strong: bool,
-    /// The operand: the value of a put, the amount of an increment, or a set member.
+    /// The operand: the value of a put, the amount of an increment, a set member, or [`fields`].
     pub value: Option<Bytes>,
     /// For a `cas`: the expected value, or `Some(None)` if the key must have no value. For a `getset`: the previous
     /// value, if the response included it.
@@ -181,7 +234,7 @@ pub struct Operation {
     pub context: Option<Bytes>,
     /// The client's ID for the write, shared by all attempts.
     pub request: Option<RequestId>,
-    /// The window within which the value of a put expires.
+    /// The window within which the key expires, as set by a put or an `expire`, or as reported by a get.
     pub lifetime: Option<Lifetime>,
     /// The coordinator, numbered from 1.
     pub node: u32,

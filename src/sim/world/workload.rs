@@ -7,10 +7,11 @@
 //! clients do.
 //!
 //! The first letter of a key indicates its type: `k` for plain values, `e` for plain values that expire, `c` for
-//! counters, `s` for sets, and `m` for whatever type the first writer uses. Register keys start with one of the
-//! cluster's strong prefixes instead. Increments are large and random, so that a sum reveals which increments it
-//! contains.
+//! counters, `s` for sets, `m` for whatever type the first writer uses, and `p` or `q` for keys that receive every kind
+//! of command. A `p` key belongs to one client. Register keys start with one of the cluster's strong prefixes instead.
+//! Increments are large and random, so that a sum reveals which increments it contains.
 
+mod commands;
 pub mod plan;
 pub mod script;
 
@@ -28,11 +29,10 @@ use crate::base::id::{ClusterId, RequestId};
 use crate::base::rng::{Ppm, Stream};
 use crate::base::time::{Duration, Instant};
 use crate::causal::context;
-use crate::causal::types::edit::{Edit, Update};
-use crate::node::request::{Alteration, Command, Expiry, Options, Request};
-use crate::sim::world::clock;
+use crate::node::request::{Options, Request};
 use crate::sim::world::operation::{Class, End, Kind, Lifetime, Operation};
 
+use self::commands::{command, draw_kind, draw_operand};
 use self::plan::{ClientPlan, Coordinators, Pace, is_expiring};
 use self::script::{Carried, Listed};
 
@@ -57,11 +57,13 @@ struct Next {
     context: Option<Bytes>,
     then: &'static [Kind],
     again: Option<Again>,
+    /// The lifetime that the operation sets, if it has been decided already.
+    expires: Option<Duration>,
 }
 
 impl Next {
     fn first(kind: Kind, key: Bytes, context: Option<Bytes>, then: &'static [Kind]) -> Next {
-        Next { kind, key, value: None, context, then, again: None }
+        Next { kind, key, value: None, context, then, again: None, expires: None }
     }
 }
 
@@ -117,6 +119,9 @@ pub struct Client {
     values: u32,
     /// The number of writes issued with a request ID so far.
     requests: u64,
+    /// The number of writes with an unknown outcome. After each, the client switches to new keys of its own, because
+    /// it can no longer tell what the old ones hold.
+    doubts: u32,
     /// The number of actions the client has started so far.
     turns: u64,
     /// The client's current node, for clients that switch nodes only on failure.
@@ -154,6 +159,7 @@ impl Client {
             ordinal: 0,
             values: 0,
             requests: 0,
+            doubts: 0,
             turns: 0,
             home: None,
             due: plan.start,
@@ -196,7 +202,7 @@ impl Client {
     /// Starts the next operation. `index` is the operation's index in the history.
     pub fn begin(&mut self, plan: &ClientPlan, index: usize, now: Instant) -> Operation {
         assert!(self.open.is_none(), "a client can have only one open operation");
-        let Next { kind, key, value, context, then, again } =
+        let Next { kind, key, value, context, then, again, expires } =
             self.next.take().unwrap_or_else(|| match plan.script.get(self.place, self.turns) {
                 Some(listed) => self.follow(plan, listed),
                 None => self.draw(plan),
@@ -208,10 +214,10 @@ impl Client {
             None => self.node(plan),
         };
         let is_strong = plan.strong.cover(&key);
-        let expires = kind == Kind::Put && is_expiring(&key, &plan.strong);
+        let must_expire = kind == Kind::Put && is_expiring(&key, &plan.strong);
         let until = match again {
             Some(again) => again.until,
-            None => expires.then(|| now + self.lifetime(plan)),
+            None => expires.or_else(|| must_expire.then(|| self.lifetime())).map(|lifetime| now + lifetime),
         };
         let command = command(kind, value.as_ref(), context.as_ref(), until);
         // Register requests ignore the group's consistency options, because a read at a lower level could return a
@@ -252,6 +258,7 @@ impl Client {
         if plan.coordinators == Coordinators::Failover && end.class() != Class::Ok {
             self.home = None;
         }
+        self.doubts += u32::from(operation.is_write() && end.class() == Class::Unknown);
         let Operation { kind, key, .. } = operation;
         match end {
             End::Found { context, values, .. } => {
@@ -298,14 +305,14 @@ impl Client {
             kind if kind.is_edit() => None,
             _ => Some(context.clone()),
         };
-        self.next = Some(Next { kind, key: key.clone(), value, context, then, again: None });
+        self.next = Some(Next { kind, key: key.clone(), value, context, then, again: None, expires: None });
     }
 
     fn try_again(&mut self, operation: &Operation, open: &Open) {
         let (Some(id), Some(left)) = (operation.request, open.left.checked_sub(1)) else { return };
         let Operation { kind, key, value, context, .. } = operation.clone();
         let again = Some(Again { id, node: open.node, left, until: open.until });
-        self.next = Some(Next { kind, key, value, context, then: open.then, again });
+        self.next = Some(Next { kind, key, value, context, then: open.then, again, expires: None });
     }
 
     fn note_members(&mut self, key: &Bytes, values: &[Bytes]) {
@@ -348,7 +355,7 @@ impl Client {
     fn follow(&mut self, plan: &ClientPlan, listed: &Listed) -> Next {
         self.turns += 1;
         self.home = Some(listed.node);
-        let Listed { kind, key, value, .. } = listed.clone();
+        let Listed { kind, key, value, expires, .. } = listed.clone();
         let context = match listed.context {
             _ if kind == Kind::Get => self.seen.get(&key).filter(|_| plan.sessions).cloned(),
             Carried::Nothing => None,
@@ -356,7 +363,7 @@ impl Client {
             Carried::Response => Some(self.seen.get(&key).cloned().unwrap_or_default()),
             Carried::Write => Some(self.written.get(&key).cloned().unwrap_or_default()),
         };
-        Next { kind, key, value, context, then: &[], again: None }
+        Next { kind, key, value, context, then: &[], again: None, expires }
     }
 
     fn draw(&mut self, plan: &ClientPlan) -> Next {
@@ -400,6 +407,10 @@ impl Client {
                 return Next::first(Kind::GetSet, register_key(plan, "", number), None, &[]);
             }
             () if falls_on(mix.lock) => return self.draw_for_lock(register_key(plan, "e", number)),
+            () if falls_on(mix.own) => {
+                return self.draw_command(&format!("p{number}-c{}-{}", self.number, self.doubts), number);
+            }
+            () if falls_on(mix.shared) => return self.draw_command(&format!("q{number}"), number),
             () if falls_on(mix.srem) => {
                 typed('s');
                 (Kind::Get, None, &[Kind::Srem])
@@ -441,12 +452,22 @@ impl Client {
         Next::first(kind, key, context, then)
     }
 
-    /// Returns the lifetime of the current operation's value. If the scenario does not list one, returns 10 ms times a
-    /// random power of two, up to about 10 s.
-    fn lifetime(&mut self, plan: &ClientPlan) -> Duration {
-        let listed = plan.script.get(self.place, self.turns.saturating_sub(1));
-        let lifetime = listed.and_then(|listed| listed.expires);
-        lifetime.unwrap_or_else(|| Duration::from_millis(10 << self.edits.below(11)))
+    /// Draws a command of any kind for the key with the given number.
+    fn draw_command(&mut self, key: &str, number: u64) -> Next {
+        let kind = draw_kind(&mut self.edits, number);
+        self.values += 1;
+        let unique = (u64::from(self.number) + 1) * 1_000_000_000 + u64::from(self.values);
+        let value = draw_operand(&mut self.edits, kind, unique);
+        let expires = matches!(kind, Kind::Put | Kind::Expire) && self.edits.below(3) > 0;
+        let expires = expires.then(|| self.lifetime());
+        let key = Bytes::from(key);
+        let context = self.seen.get(&key).filter(|_| kind == Kind::Get).cloned();
+        Next { value, expires, ..Next::first(kind, key, context, &[]) }
+    }
+
+    /// Draws a lifetime: 10 ms times a random power of two, up to about 10 s.
+    fn lifetime(&mut self) -> Duration {
+        Duration::from_millis(10 << self.edits.below(11))
     }
 
     /// Picks one of the plan's nodes at random, excluding `than`. If there is no other node, returns `than`.
@@ -473,7 +494,7 @@ impl Client {
     /// Returns the value that an operation of this kind writes.
     fn value(&mut self, plan: &ClientPlan, kind: Kind, key: &Bytes) -> Option<Bytes> {
         match kind {
-            Kind::Put | Kind::Cas | Kind::GetSet => Some(self.unique(plan)),
+            Kind::Put | Kind::KeepTtl | Kind::Cas | Kind::GetSet => Some(self.unique(plan)),
             Kind::Incr => {
                 let step = 1 + self.edits.below(STEP_MAX) as i64;
                 let step = if self.edits.chance(DOWN) { -step } else { step };
@@ -488,8 +509,10 @@ impl Client {
                         .unwrap_or_else(|| Bytes::from(format!("c{}-{}", self.number, self.values).as_str())),
                 )
             }
-            Kind::Srem => unreachable!("a client removes only members that it has read"),
-            Kind::Get | Kind::Delete => None,
+            Kind::Srem | Kind::Hset | Kind::Hdel | Kind::Hincr => {
+                unreachable!("the operand is already known")
+            }
+            Kind::Get | Kind::Delete | Kind::Expire => None,
         }
     }
 
@@ -511,32 +534,6 @@ fn register_key(plan: &ClientPlan, letter: &str, number: u64) -> Bytes {
     let prefixes: Vec<&str> = plan.strong.all().collect();
     let prefix = prefixes[(number % prefixes.len() as u64) as usize];
     Bytes::from(format!("{prefix}{letter}{number}").as_str())
-}
-
-fn command(kind: Kind, value: Option<&Bytes>, context: Option<&Bytes>, until: Option<Instant>) -> Command {
-    let (value, context) = (value.cloned(), context.cloned());
-    let expiry = until.map_or(Expiry::Never, |until| Expiry::At(clock::true_time(until)));
-    let edit = |update: Update| Command::Edit { edits: Vec::from([Edit { field: None, update }]) };
-    match (kind, value) {
-        (Kind::Put | Kind::Cas, Some(value)) => Command::Put { value, context, expiry },
-        (Kind::GetSet, value @ Some(_)) => {
-            Command::Alter(Alteration::Swap { value, expiry, if_exists: None })
-        }
-        (Kind::Incr, Some(step)) => edit(Update::Count(number(&step))),
-        (Kind::Sadd, Some(member)) => edit(Update::Add(member)),
-        (Kind::Srem, Some(member)) => edit(Update::TakeOut(member)),
-        (Kind::Delete, _) => Command::Delete { context },
-        (Kind::Get, _) => Command::Get { context },
-        (_, None) => unreachable!("this kind of write always has a value"),
-    }
-}
-
-/// Parses an increment that a client wrote as text.
-fn number(text: &[u8]) -> i64 {
-    core::str::from_utf8(text)
-        .ok()
-        .and_then(|text| text.parse().ok())
-        .expect("an increment is always a valid number")
 }
 
 /// Returns an exponentially distributed interval between actions, so that the actions form a Poisson process. Von

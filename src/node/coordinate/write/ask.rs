@@ -8,12 +8,16 @@
 //! only in a hint. The query therefore also goes to the nodes that are known to keep hints for the key's replicas.
 //!
 //! The same query precedes a write whose effect depends on an expiry time that this node may have missed.
+//!
+//! An edit builds on the coordinator's copy, which may lack an acknowledged write. Where that matters, the coordinator
+//! first [catches up](must_catch_up). Such a query ends as soon as the answers form a write quorum.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::time::Instant;
+use crate::causal::types::edit::{Edit, Update};
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -23,7 +27,8 @@ use crate::node::fact::Fact;
 use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
 use crate::node::replica::numbering::Certainty;
-use crate::node::request::Request;
+use crate::node::request::{Command, Expiry, Rejection, Request};
+use crate::quorum::need::{Demands, Mask, Replicas, Shortfall, shortfall};
 use crate::ring::token::slot_of;
 
 /// A write that is waiting for answers from the other replicas.
@@ -41,6 +46,86 @@ pub struct Question {
     waits_for: Vec<NodeId>,
     /// Whether the query went to every other replica and every answer so far has been merged.
     is_complete: bool,
+    /// The progress of a query that only needs to catch up.
+    quorum: Option<Quorum>,
+}
+
+/// The replicas whose copies this node has merged, including itself, and the condition that they must meet.
+#[derive(Clone, Debug, Hash)]
+pub struct Quorum {
+    replicas: Replicas,
+    demands: Demands,
+    merged: Mask,
+}
+
+impl Quorum {
+    fn shortfall(&self) -> Option<Shortfall> {
+        shortfall(&self.demands, |_| self.merged)
+    }
+}
+
+/// How a query has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Learned {
+    /// How certain this node now is of its own earlier writes to the key.
+    Own(Certainty),
+    /// This node has caught up as far as the request requires.
+    Latest,
+    /// Too few replicas have answered for a strict request.
+    TooLittle(Rejection),
+}
+
+/// Returns the quorum whose copies this node must merge before it coordinates a client's write, if there is one.
+///
+/// With a strict quorum, every edit and every plain delete catches up, so its effect and its reply are the same as on a
+/// single copy. A sloppy request saves the round trip, unless a stale copy would leave a removal without effect, or
+/// this node knows that it has missed writes.
+pub fn must_catch_up(
+    command: &Command,
+    consistency: &Consistency,
+    replicas: &Replicas,
+    demands: &Demands,
+    ctx: &Context,
+) -> Option<Quorum> {
+    let removes = |edit: &Edit| matches!(edit.update, Update::TakeOut(_) | Update::Clear);
+    let must = match command {
+        Command::Edit { edits } => {
+            !consistency.sloppy || edits.iter().any(removes) || ctx.view.keepers().has_any_for(ctx.me())
+        }
+        Command::Delete { context: None } | Command::Put { expiry: Expiry::Keep, context: None, .. } => {
+            !consistency.sloppy
+        }
+        _ => false,
+    };
+    let merged = || replicas.mask(|node| node == ctx.me());
+    let quorum =
+        must.then(|| Quorum { replicas: replicas.clone(), demands: demands.clone(), merged: merged() });
+    quorum.filter(|quorum| quorum.shortfall().is_some())
+}
+
+impl Question {
+    fn learned(&self) -> Learned {
+        let Some(quorum) = &self.quorum else {
+            let is_certain = self.is_complete && self.waits_for.is_empty();
+            return Learned::Own(if is_certain { Certainty::Asked } else { Certainty::Alone });
+        };
+        match quorum.shortfall().filter(|_| !self.consistency.sloppy) {
+            None => Learned::Latest,
+            Some(short) if self.waits_for.is_empty() => Learned::TooLittle(Rejection::unavailable(short)),
+            Some(Shortfall { knob, have, needed }) => {
+                Learned::TooLittle(Rejection::Timeout { knob, answers: have, needed })
+            }
+        }
+    }
+
+    /// Returns whether further answers are unnecessary. A query always waits for the nodes that keep hints.
+    fn is_answered(&self) -> bool {
+        let is_met = |quorum: &Quorum| {
+            quorum.shortfall().is_none()
+                && self.waits_for.iter().all(|node| quorum.replicas.nodes().contains(node))
+        };
+        self.waits_for.is_empty() || self.quorum.as_ref().is_some_and(is_met)
+    }
 }
 
 /// Returns how certain this node is of its own earlier writes to a key, without querying any replica.
@@ -60,30 +145,43 @@ pub fn certainty(route: &Route, ctx: &Context) -> Certainty {
 pub struct Questions(BTreeMap<OpId, Question>);
 
 impl Questions {
-    /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas.
+    /// Queries a key's responsive replicas and the nodes that keep hints for any of the key's replicas. A strict query
+    /// for a `quorum` also goes to the replicas that have been silent, because it cannot do without them.
     pub fn ask(
         &mut self,
         asker: Asker,
         route: &Route,
         request: &Request,
         consistency: &Consistency,
+        quorum: Option<Quorum>,
         ctx: &mut Context,
     ) {
         let replicas = route.placement.replicas(route.slot).iter().copied();
         let is_complete = replicas.clone().all(|node| ctx.responds(node));
-        let mut waits_for = keepers(route.placement, route.slot, ctx);
+        let is_strict = quorum.is_some() && !consistency.sloppy;
+        let mut waits_for = if is_strict { Vec::new() } else { keepers(route.placement, route.slot, ctx) };
         waits_for.splice(..0, replicas);
-        waits_for.retain(|&node| node != ctx.me() && ctx.responds(node));
+        waits_for.retain(|&node| node != ctx.me() && (is_strict || ctx.responds(node)));
         let (started, deadline) = (ctx.now.mono, ctx.now.mono + consistency.timeout);
         let op = ctx.begin_op(deadline);
         let late = ctx.wait(op, ctx.responses.read_patience());
-        ctx.fact(Fact::OwnWritesAsked);
+        ctx.fact(if quorum.is_some() { Fact::CaughtUp } else { Fact::OwnWritesAsked });
         for &node in &waits_for {
             ctx.send(node, Message::Fetch { op, key: request.key.clone(), digest: false });
         }
         let (request, consistency, zone) = (request.clone(), *consistency, route.zone.clone());
-        let question =
-            Question { asker, request, consistency, zone, started, deadline, late, waits_for, is_complete };
+        let question = Question {
+            asker,
+            request,
+            consistency,
+            zone,
+            started,
+            deadline,
+            late,
+            waits_for,
+            is_complete,
+            quorum,
+        };
         self.0.insert(op, question);
     }
 
@@ -92,8 +190,7 @@ impl Questions {
         self.0.contains_key(&op)
     }
 
-    /// Merges the data or hints from a node. Once all answers have arrived, returns the write and indicates how certain
-    /// this node is of its own earlier writes to the key.
+    /// Merges the data or hints from a node. Once enough answers have arrived, returns the write.
     pub fn on_fetched(
         &mut self,
         op: OpId,
@@ -101,7 +198,7 @@ impl Questions {
         held: &Held,
         replica: &mut Replica,
         ctx: &mut Context,
-    ) -> Option<(Question, Certainty)> {
+    ) -> Option<(Question, Learned)> {
         let question = self.0.get_mut(&op)?;
         let at = question.waits_for.iter().position(|&asked| asked == node)?;
         question.waits_for.remove(at);
@@ -112,32 +209,52 @@ impl Questions {
         // A replica that replies with hints has a different layout and has not read its own copy of the key.
         let is_replica =
             ctx.placement.is_some_and(|placement| placement.owns(node, slot_of(&question.request.key)));
-        question.is_complete &= match held {
+        let is_merged = match held {
             Held::Hints(_) if is_replica => false,
             Held::Siblings(held) | Held::Hints(held) => {
                 replica.merge(&question.request.key, held, ctx).is_ok()
             }
             Held::Digest(_) | Held::Refused => false,
         };
-        let certainty = if question.is_complete { Certainty::Asked } else { Certainty::Alone };
-        if question.waits_for.is_empty() { self.end(op, certainty, ctx) } else { None }
+        question.is_complete &= is_merged;
+        if let Some(quorum) =
+            question.quorum.as_mut().filter(|_| is_merged && matches!(held, Held::Siblings(_)))
+        {
+            quorum.merged |= quorum.replicas.mask(|replica| replica == node);
+        }
+        if question.is_answered() { self.end(op, ctx) } else { None }
+    }
+
+    /// Handles a query that some nodes have not answered within the usual time. If the write cannot proceed without
+    /// their answers, asks them again. Otherwise, gives up on them.
+    pub fn hurry(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
+        let question = self.0.get_mut(&op)?;
+        if !matches!(question.learned(), Learned::TooLittle(_)) {
+            return self.give_up(op, ctx);
+        }
+        for &node in &question.waits_for {
+            ctx.send(node, Message::Fetch { op, key: question.request.key.clone(), digest: false });
+        }
+        question.late = ctx.wait(op, ctx.now.mono.since(question.started));
+        None
     }
 
     /// Gives up on a query that some replicas have not answered in time.
-    pub fn give_up(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Certainty)> {
+    pub fn give_up(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
         let question = self.0.get(&op)?;
         let started = question.started;
         for &node in &question.waits_for {
             ctx.note_absent(node, started);
         }
-        self.end(op, Certainty::Alone, ctx)
+        self.end(op, ctx)
     }
 
-    fn end(&mut self, op: OpId, certainty: Certainty, ctx: &mut Context) -> Option<(Question, Certainty)> {
+    fn end(&mut self, op: OpId, ctx: &mut Context) -> Option<(Question, Learned)> {
         let question = self.0.remove(&op)?;
         ctx.end_op(op, question.deadline);
         ctx.end_wait(op, question.late);
-        Some((question, certainty))
+        let learned = question.learned();
+        Some((question, learned))
     }
 
     /// Discards all outstanding queries on shutdown. None of the waiting writes has been applied.
@@ -155,7 +272,7 @@ mod tests {
     use super::*;
     use crate::base::bytes::Bytes;
     use crate::base::id::ClientTag;
-    use crate::node::request::{Command, Options};
+    use crate::node::request::Options;
     use crate::node::testing::{Bench, written};
     use crate::ring::token::slot_of;
     use alloc::sync::Arc;
@@ -171,7 +288,7 @@ mod tests {
         bench.act(|_, ctx| {
             let (zone, placement) = (Zone("z".into()), ctx.placement.expect("the cluster has formed"));
             let route = Route { placement, slot: slot_of(&key), zone: &zone };
-            questions.ask(Asker::Client(ClientTag(1)), &route, &request, &Consistency::default(), ctx);
+            questions.ask(Asker::Client(ClientTag(1)), &route, &request, &Consistency::default(), None, ctx);
         });
         let sent = bench.sent();
         assert_eq!(sent.iter().map(|sent| sent.0).collect::<alloc::vec::Vec<_>>(), others);
@@ -194,7 +311,7 @@ mod tests {
             assert!(questions.has(op));
             let (question, certainty) =
                 questions.on_fetched(op, second, &held, replica, ctx).expect("all have answered");
-            assert_eq!((question.request.key, certainty), (key.clone(), Certainty::Asked));
+            assert_eq!((question.request.key, certainty), (key.clone(), Learned::Own(Certainty::Asked)));
             assert!(!questions.has(op));
             let stored = replica.store.load(&key, ctx.disk).expect("readable");
             assert_eq!(stored, written("own write that was lost"));
@@ -209,9 +326,9 @@ mod tests {
             bench.act(|replica, ctx| questions.on_fetched(op, node, &held, replica, ctx)).map(|ended| ended.1)
         };
         assert_eq!(answer(first, Held::Refused), None, "the query should wait for the other replica");
-        assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Certainty::Alone));
+        assert_eq!(answer(second, Held::Siblings(Arc::default())), Some(Learned::Own(Certainty::Alone)));
         let (mut bench, mut questions, op, ..) = asked();
         let late = bench.act(|_, ctx| questions.give_up(op, ctx)).expect("the query was open");
-        assert_eq!((late.1, questions.len()), (Certainty::Alone, 0));
+        assert_eq!((late.1, questions.len()), (Learned::Own(Certainty::Alone), 0));
     }
 }

@@ -34,7 +34,7 @@ use crate::node::context::Context;
 use crate::node::coordinate::answer::{Asker, answer};
 use crate::node::coordinate::route::{Route, all_write_demands, counting, write_demands};
 use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
-use crate::node::coordinate::write::ask::{Question, Questions};
+use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::number::{
     Numbered, Origin, number_again, number_and_store, number_hints,
 };
@@ -42,7 +42,6 @@ use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
 use crate::node::fact::Fact;
 use crate::node::message::{Held, Message, NO_REPLY};
 use crate::node::replica::Replica;
-use crate::node::replica::numbering::Certainty;
 use crate::node::request::{Command, Outcome, Rejection, Request};
 use crate::node::responses::Absence;
 use crate::quorum::need::Knob;
@@ -78,20 +77,22 @@ impl Writes {
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
-        let certainty = ask::certainty(route, ctx);
-        self.begin_if_sure(asker, route, request, consistency, certainty, replica, ctx)
+        self.begin_if_sure(asker, route, request, consistency, None, replica, ctx)
     }
 
-    /// Coordinates a write. If this node might be missing some of its own earlier writes, it first queries the other
-    /// replicas.
-    #[expect(clippy::too_many_arguments, reason = "takes the arguments of `begin` plus a `Certainty`")]
+    /// Coordinates a write. If this node might be missing earlier writes that matter, it first queries the other
+    /// replicas. `learned` is the result of the previous query, if there was one.
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "takes the arguments of `begin` plus the result of a query"
+    )]
     fn begin_if_sure(
         &mut self,
         asker: Asker,
         route: &Route,
         request: &Request,
         consistency: &Consistency,
-        certainty: Certainty,
+        learned: Option<Learned>,
         replica: &mut Replica,
         ctx: &mut Context,
     ) -> Result<(), Rejection> {
@@ -102,6 +103,20 @@ impl Writes {
             ctx.fact(Fact::RebuildingRefused);
             return Err(Rejection::Rebuilding);
         }
+        let certainty = match learned {
+            Some(Learned::TooLittle(rejection)) => return Err(rejection),
+            Some(Learned::Own(certainty)) => certainty,
+            Some(Learned::Latest) | None => ask::certainty(route, ctx),
+        };
+        // A node that is short of space could not store the answers, but it must still be able to delete.
+        if learned.is_none()
+            && !replica.store.engine.is_short_of_space()
+            && let quorum @ Some(_) =
+                ask::must_catch_up(&request.command, consistency, &replicas, &demands, ctx)
+        {
+            self.questions.ask(asker, route, request, consistency, quorum, ctx);
+            return Ok(());
+        }
         let origin = if asker.is_node(ctx.me()) { Origin::Expiry } else { Origin::Client };
         let Some((numbered, position)) = number_and_store(request, origin, route, certainty, replica, ctx)?
         else {
@@ -110,7 +125,7 @@ impl Writes {
                 // them.
                 return Err(Rejection::DiskFull);
             }
-            self.questions.ask(asker, route, request, consistency, ctx);
+            self.questions.ask(asker, route, request, consistency, None, ctx);
             return Ok(());
         };
         let actor = numbered.dot.actor;
@@ -168,12 +183,7 @@ impl Writes {
     }
 
     /// Resumes a write that was waiting for answers from the other replicas.
-    fn resume(
-        &mut self,
-        (question, certainty): (Question, Certainty),
-        replica: &mut Replica,
-        ctx: &mut Context,
-    ) {
+    fn resume(&mut self, (question, learned): (Question, Learned), replica: &mut Replica, ctx: &mut Context) {
         let Question { asker, request, mut consistency, zone, deadline, .. } = question;
         let Some(placement) = ctx.placement else {
             return answer(asker, Outcome::Rejected(Rejection::Forming), ctx);
@@ -185,7 +195,7 @@ impl Writes {
             let rejection = Rejection::Unavailable { knob: Knob::W, usable: 0, needed: 1 };
             return answer(asker, Outcome::Rejected(rejection), ctx);
         }
-        let begun = self.begin_if_sure(asker, &route, &request, &consistency, certainty, replica, ctx);
+        let begun = self.begin_if_sure(asker, &route, &request, &consistency, Some(learned), replica, ctx);
         if let Err(rejection) = begun {
             answer(asker, Outcome::Rejected(rejection), ctx);
         }
@@ -420,7 +430,7 @@ impl Writes {
     /// nodes to keep hints. Also resends the write to the replicas that have not responded, in case a frame was lost. A
     /// replica that already has the write simply acknowledges it again.
     pub fn hurry(&mut self, op: OpId, replica: &mut Replica, ctx: &mut Context) {
-        if let Some(ended) = self.questions.give_up(op, ctx) {
+        if let Some(ended) = self.questions.hurry(op, ctx) {
             return self.resume(ended, replica, ctx);
         }
         let Some(write) = self.open.get_mut(&op).filter(|write| !write.replied) else { return };
@@ -642,145 +652,4 @@ fn stand_in_for(target: NodeId, op: OpId, write: &mut WriteOp, ctx: &mut Context
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::base::bytes::Bytes;
-    use crate::base::id::{ClientTag, Generation, Zone};
-    use crate::base::time::WallTime;
-    use crate::causal::dot::{Actor, Dot, Write};
-    use crate::causal::types::edit::{Edit, Update};
-    use crate::causal::types::part::PartContent;
-    use crate::node::hints::Hints;
-    use crate::node::message::NO_REPLY;
-    use crate::node::request::{Command, Options};
-    use crate::node::testing::{Bench, ME, written};
-    use crate::ring::placement::Placement;
-
-    /// Starts a plain write while none of the key's replicas is responding, and stores this node's hint for the write.
-    /// Returns the write's operation number and dot.
-    fn stand_in(bench: &mut Bench, writes: &mut Writes, hints: &mut Hints, key: &Bytes) -> (OpId, Dot) {
-        let (command, replicas) = (Command::put(Bytes::from("new"), None), bench.others(key));
-        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
-        bench
-            .act(|replica, ctx| {
-                replicas.iter().for_each(|&node| {
-                    ctx.note_closed(node);
-                });
-                let placement = ctx.placement.expect("the cluster has formed");
-                let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
-                let asker = Asker::Client(ClientTag(1));
-                writes.begin_as_stand_in(asker, &route, &request, &Consistency::default(), replica, ctx)
-            })
-            .expect("a sloppy write succeeds without any replica");
-        let sent = bench.sent();
-        let own = sent.iter().find_map(|(to, message)| match message {
-            Message::Hint { op, target, siblings, .. } if *to == ME && *op != NO_REPLY => {
-                Some((*op, *target, siblings.clone()))
-            }
-            _ => None,
-        });
-        let (op, target, siblings) = own.expect("this node keeps a hint");
-        bench.act(|replica, ctx| hints.on_hint((ME, op), target, key, &siblings, replica, ctx));
-        (op, siblings.versions()[0].dot)
-    }
-
-    #[test]
-    fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_layout_change() {
-        let (mut bench, mut writes) = (Bench::new(3), Writes::default());
-        let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
-        let request = Request { key: key.clone(), command, options: Options::default(), id: None };
-        let begun = bench.act(|replica, ctx| {
-            let placement = ctx.placement.expect("the cluster has formed");
-            let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
-            let (asker, consistency) = (Asker::Client(ClientTag(1)), Consistency::default());
-            writes.begin_if_sure(asker, &route, &request, &consistency, Certainty::Asked, replica, ctx)
-        });
-        begun.expect("all replicas are up");
-        let own = bench.sync();
-        assert!(matches!(own[..], [(ME, Message::Stored { .. })]), "{own:?}");
-        let layout = bench.placement.layout();
-        let next = layout.next(2, layout.members()[..2].to_vec(), Vec::new()).expect("a valid layout");
-        bench.placement = Placement::of(&next);
-        bench.act(|replica, ctx| writes.relocate(replica, ctx));
-        assert!(bench.sync().into_iter().chain(bench.sent()).any(|message| message == own[0]));
-    }
-
-    /// The hint from the first round does not contain the second round's dot.
-    #[test]
-    fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
-        let (mut bench, mut writes) = (Bench::new(5), Writes::default());
-        let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
-        let key = bench.key(false);
-        let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        // All replicas respond again and report that they already hold a different value.
-        let replicas = bench.others(&key);
-        bench.act(|replica, ctx| {
-            replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));
-            writes.on_hinted(op, ME, true, None, replica, ctx);
-            for keeper in (2..=5).map(NodeId) {
-                writes.on_fetched(op, keeper, &Held::Hints(Arc::default()), replica, ctx);
-            }
-            for &node in &replicas {
-                writes.on_stored(op, node, Some(Ack::OnDisk), Some(&written("other")), replica, ctx);
-            }
-        });
-        let again = bench.sent().into_iter().find_map(|(_, message)| match message {
-            Message::Store { siblings, .. } => Some(siblings.versions()[0].dot),
-            _ => None,
-        });
-        let (_, next) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        assert_ne!(next, again.expect("a second round"));
-    }
-
-    /// Returns the siblings that this node has sent to other nodes since the last call.
-    fn sent(bench: &mut Bench) -> Vec<Arc<Siblings>> {
-        let messages = bench.sent().into_iter().filter_map(|(_, message)| match message {
-            Message::Store { siblings, .. } | Message::Hint { siblings, .. } => Some(siblings),
-            _ => None,
-        });
-        messages.collect()
-    }
-
-    /// Stores a plain write on two stand-ins. One of them reports a hint for an earlier write, which the new write has
-    /// to replace. Returns the siblings from both rounds of the new write.
-    fn two_rounds(earlier: &Siblings) -> [Arc<Siblings>; 2] {
-        let (mut bench, mut writes) = (Bench::new(5), Writes::default());
-        let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
-        let key = bench.key(false);
-        let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
-        let (first, replicas) =
-            (writes.open.get(&op).expect("an open write").siblings.clone(), bench.others(&key));
-        let other = (2..=5).map(NodeId).find(|node| !replicas.contains(node)).expect("a second stand-in");
-        bench.pass(Duration::from_secs(1));
-        bench.act(|replica, ctx| {
-            writes.on_hinted(op, ME, true, None, replica, ctx);
-            for keeper in (2..=5).map(NodeId) {
-                writes.on_fetched(op, keeper, &Held::Hints(Arc::default()), replica, ctx);
-            }
-            writes.on_hinted(op, other, true, Some(earlier), replica, ctx);
-        });
-        [first, sent(&mut bench).pop().expect("a second round")]
-    }
-
-    #[test]
-    fn a_plain_write_replaces_the_versions_reported_by_a_stand_in() {
-        let earlier = written("earlier");
-        let [first, second] = two_rounds(&earlier);
-        let ([before], [after]) = (first.versions(), second.versions()) else { panic!("{second:?}") };
-        assert!(before.dot != after.dot && second.clock().descends(earlier.clock()));
-        assert_eq!(after.stamp, before.stamp, "the second round must not change the stamp");
-    }
-
-    /// If a replica that missed the write keeps incrementing the counter, the other replicas need to know which total
-    /// the write replaced.
-    #[test]
-    fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
-        let mut counter = Siblings::default();
-        let actor = Actor { node: NodeId(99), epoch: 1 };
-        let write = Write { actor, above: 0, stamp: WallTime(1), id: None };
-        counter.edit(write, &[Edit { field: None, update: Update::Count(5) }]).expect("a new counter");
-        let [_, second] = two_rounds(&counter);
-        let [part] = second.parts() else { panic!("{second:?}") };
-        assert!(matches!(&part.content, PartContent::Cleared(all) if all[0].total == 5), "{part:?}");
-    }
-}
+mod tests;

@@ -9,7 +9,7 @@ use crate::causal::context;
 use crate::causal::done::Replaced;
 use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::siblings::{Siblings, SiblingsOf, Value};
-use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::edit::{Edit, EditError, Update};
 use crate::causal::types::part::{PartContent, TypedPart};
 use crate::node::context::Context;
 use crate::node::coordinate::route::Route;
@@ -41,6 +41,13 @@ enum Basis<'a> {
     /// The data that this node holds as one of the given replicas.
     Data(Certainty, &'a [NodeId]),
     Hints,
+}
+
+impl Basis<'_> {
+    /// Returns whether querying the other replicas would reveal nothing new.
+    fn has_asked(self) -> bool {
+        !matches!(self, Basis::Data(Certainty::Stored | Certainty::Partial, _))
+    }
 }
 
 /// The origin of a write, which determines its stamp.
@@ -79,7 +86,7 @@ fn store(
     replica: &mut Replica,
     ctx: &mut Context,
 ) -> Result<Option<(Numbered, Position)>, Rejection> {
-    if matches!(request.command, Command::Edit { .. }) && replica.store.engine.is_short_of_space() {
+    if !matches!(request.command, Command::Delete { .. }) && replica.store.engine.is_short_of_space() {
         // Even an edit that only removes data needs a copy that is up to date, and this node cannot update its copy.
         return Err(refuse(StoreError::Full, ctx));
     }
@@ -225,7 +232,11 @@ fn number<V: Value>(
     let ((siblings, dot), result) = match &request.command {
         Command::Edit { edits } => {
             let mut siblings = before.to_owned();
-            let edited = siblings.edit_at(write, edits, ctx.now.wall)?;
+            let edited = match siblings.edit_at(write, edits, ctx.now.wall) {
+                // Another replica may know that the value of the wrong type has been deleted.
+                Err(EditError::Type { .. }) if !basis.has_asked() => return Ok(None),
+                edited => edited?,
+            };
             ((siblings, edited.dot), edited.result)
         }
         Command::Put { value, expiry, .. } => {
@@ -277,8 +288,7 @@ fn choose_actor<V: Value>(
     if missing.is_some() && certainty == Certainty::Stored {
         return None;
     }
-    let has_asked = matches!(certainty, Certainty::Asked | Certainty::Alone);
-    if !has_asked && depends_on_lifetime(&request.command, before, ctx.now.wall) {
+    if !basis.has_asked() && depends_on_lifetime(&request.command, before, ctx.now.wall) {
         return None;
     }
     let counting = before.counting_actors();
@@ -364,7 +374,8 @@ fn seen_by_client<V: Value>(
     let is_later =
         |part: &TypedPart| matches!(part.content, PartContent::Counted(_)) && !seen.covers(part.dot);
     let is_delete = matches!(request.command, Command::Delete { .. });
-    if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) {
+    let is_retry = || request.id.is_some_and(|id| before.coordinated(id).is_some());
+    if is_delete && context::is_typed(token) && before.parts().iter().any(is_later) && !is_retry() {
         return Err(Rejection::Changed);
     }
     Ok(Some(seen))

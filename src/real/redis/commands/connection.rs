@@ -5,6 +5,7 @@ use std::format;
 use std::string::String;
 
 use crate::base::bytes::Bytes;
+use crate::base::limits::KEY_MAX;
 use crate::real::redis::action::{Acl, Action, Step};
 use crate::real::redis::clients::{self, About};
 use crate::real::redis::commands::wrong_number;
@@ -70,6 +71,9 @@ fn watch(args: &[&[u8]], strong: &StrongPrefixes) -> Result<Action, String> {
              so two clients could both succeed",
             quoted(key)
         )),
+        None if args.iter().any(|key| key.len() > KEY_MAX) => {
+            Err(format!("ERR a key must be 1 to {KEY_MAX} bytes long"))
+        }
         None => Ok(args.iter().map(|key| Bytes::new(key)).collect()),
     }))
 }

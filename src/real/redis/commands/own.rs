@@ -22,8 +22,8 @@ use crate::real::redis::users::Right;
 use crate::real::redis::word::{integer, upper};
 use crate::real::redis::{kv, peek, reply};
 
-const CLUSTER_USAGE: &str = "STATUS | [PLAN] (ADD node | REMOVE node [FORCE] | REPLICAS n | UPDATE)... | [PLAN] ABORT \
-     | [PLAN] FORCE node...";
+const CLUSTER_USAGE: &str = "STATUS | [PLAN] (ADD node | REMOVE node [FORCE] | REPLICAS n | UPDATE)... \
+     | [PLAN] ABORT [FORCE] | [PLAN] FORCE node...";
 
 pub const TABLE: &[Spec] = &[
     Spec::new("KV.GET", -2, "readonly fast", ONE, |args| kv::get(args[0], &args[1..]))
@@ -119,7 +119,10 @@ fn cluster(words: &[&[u8]]) -> Result<Ask, String> {
     let mut changes = Vec::new();
     while changes.is_empty() || !words.is_empty() {
         let (change, rest): (_, &[&[u8]]) = match words {
-            [verb] if is(verb, "ABORT") && changes.is_empty() => (Change::Abort, &[]),
+            [verb] if is(verb, "ABORT") && changes.is_empty() => (Change::Abort { is_forced: false }, &[]),
+            [verb, force] if is(verb, "ABORT") && is(force, "FORCE") && changes.is_empty() => {
+                (Change::Abort { is_forced: true }, &[])
+            }
             [verb, names @ ..] if is(verb, "FORCE") && changes.is_empty() => {
                 (Change::Force(names.iter().map(text).collect()), &[])
             }

@@ -45,7 +45,7 @@ pub const TABLE: &[Spec] = &[
 
 /// The options for `SCAN`, `SSCAN` and `HSCAN`.
 struct Filter {
-    pattern: Option<Vec<u8>>,
+    pattern: Option<glob::Pattern>,
     count: usize,
     kind: Option<String>,
     has_values: bool,
@@ -58,7 +58,7 @@ impl Filter {
             words = match words {
                 [] => return Ok(filter),
                 [word, pattern, rest @ ..] if is(word, "MATCH") => {
-                    filter.pattern = Some(glob::pattern(pattern)?);
+                    filter.pattern = Some(glob::Pattern::new(pattern)?);
                     rest
                 }
                 [word, count, rest @ ..] if is(word, "COUNT") => {
@@ -80,7 +80,7 @@ impl Filter {
     }
 
     fn matches(&self, name: &[u8]) -> bool {
-        self.pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name))
+        self.pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 
     fn takes(&self, (key, holds): &Entry) -> bool {
@@ -137,9 +137,9 @@ fn scan_members(args: &[&[u8]], is_hash: bool) -> Result<Action, String> {
 }
 
 fn keys(args: &[&[u8]]) -> Result<Action, String> {
-    let pattern = glob::pattern(args[0])?;
+    let pattern = glob::Pattern::new(args[0])?;
     Ok(over_all(async move |node| {
-        let found = scan::all(&node, KEYS_MAX, |(key, _)| glob::matches(&pattern, key)).await?;
+        let found = scan::all(&node, KEYS_MAX, |(key, _)| pattern.matches(key)).await?;
         match found {
             (found, true) => Ok(names(found)),
             (_, false) => Err(std::format!("ERR more than {KEYS_MAX} keys match: use SCAN")),

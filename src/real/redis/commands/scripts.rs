@@ -57,15 +57,19 @@ fn run(
     }
     let (key, args) = (Bytes::new(key), owned(args));
     let touches = vec![Touch::write(&key)];
-    Ok(Action::Task(Task::new(Taker::Steps, touches, async move |node| {
-        let code = find(&node)?;
-        let reply = change(&node, &key, None, |mut copy| {
-            let (code, args) = (code.clone(), args.clone());
-            // The script runs on a separate thread so that the node can keep serving other clients.
-            let run = move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy));
-            async { spawn_blocking(run).await.map_err(|_| "ERR the script crashed")? }
-        });
-        Ok(reply.await?.unwrap_or(Value::Null))
+    Ok(Action::Task(Task::new(Taker::Steps, touches, move |node| {
+        // `EVAL` caches its script before it waits for its turn, because a pipelined `EVALSHA` may not have to wait.
+        let code = find(&node);
+        async move {
+            let code = code?;
+            let reply = change(&node, &key, None, |mut copy| {
+                let (code, args) = (code.clone(), args.clone());
+                // The script runs on a separate thread so that the node can keep serving other clients.
+                let run = move || lua::run(&code, &args, &mut copy).map(|reply| (reply, copy));
+                async { spawn_blocking(run).await.map_err(|_| "ERR the script crashed")? }
+            });
+            Ok(reply.await?.unwrap_or(Value::Null))
+        }
     })))
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::few::Few;
 use crate::node::config::Config;
-use crate::node::request::{Found, Outcome, Rejection, Request};
+use crate::node::request::{Command, Expiry, Found, Outcome, Rejection, Request};
 use crate::real::host::inbox::Inbox;
 use crate::real::host::inbox::{self, Event, Outlet};
 use crate::real::redis::commands::strings::condition;
@@ -576,6 +576,34 @@ async fn a_transaction_does_nothing_if_a_watched_key_has_changed() {
     let told = bench.output();
     assert!(told.contains("-UNSUPPORTED nothing was run: a transaction that watches 'strong:a'"), "{told}");
     assert!(bench.asked().is_empty());
+}
+
+#[tokio::test]
+async fn a_pipelined_read_does_not_overtake_watch() {
+    let input = b"WATCH strong:k\r\nGET strong:k\r\n";
+    assert_eq!(Bench::new().session.feed(input, 0), 16);
+}
+
+#[tokio::test]
+async fn a_large_transaction_does_not_keep_other_commands_waiting() {
+    let mut bench = Bench::new();
+    let writes: String = (0..100).map(|number| format!("SET k{number} v\r\n")).collect();
+    bench.session.feed(format!("MULTI\r\n{writes}EXEC\r\n").as_bytes(), 0);
+    let mut other = Session::new(bench.session.server.clone(), Default::default(), unbounded_channel().0);
+    other.feed(b"APPEND k99 v\r\n", 0);
+    assert_eq!([bench.next().await, bench.next().await], ["k0", "k99"].map(Bytes::from));
+}
+
+#[tokio::test]
+async fn a_lifetime_in_a_transaction_counts_from_exec() {
+    let mut bench = Bench::new();
+    bench.session.feed(b"MULTI\r\nSET k v PX 1\r\n", 0);
+    tokio::time::sleep(Duration::from_millis(5)).await;
+    let before = crate::real::host::clock::wall();
+    bench.session.feed(b"EXEC\r\n", 0);
+    tokio::task::yield_now().await;
+    let (request, _) = bench.asked().remove(0);
+    assert!(matches!(request.command, Command::Put { expiry: Expiry::At(until), .. } if until > before));
 }
 
 /// Inside a transaction, `WATCH` is rejected for any key, but the error does not abort the transaction.

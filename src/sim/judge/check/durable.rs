@@ -95,7 +95,7 @@ fn check_key(
     let mut known = None;
     // A write to a register replaces the current version, regardless of what its client has seen. The `types` check
     // examines the values of edited keys.
-    let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_edit());
+    let replaces_all = writes.iter().any(|write| write.is_strong || write.kind.is_relative());
     for &write in &writes {
         let End::Written { dot, .. } = write.result else { continue };
         acknowledged += 1;

@@ -51,6 +51,9 @@ impl<'a> Answers<'a> {
         let alone = alone(operations);
         let deletes = operations.iter().filter(|one| one.kind == Kind::Delete || one.lifetime.is_some());
         let first_delete = deletes.map(|delete| delete.start).min();
+        // An edit that leaves nothing behind gives a plain write nothing to replace, so no replica reports its dot.
+        let has_removals =
+            operations.iter().any(|one| matches!(one.kind, Kind::Srem | Kind::Hdel | Kind::Expire));
         let dense = Dense::with_reads(operations, &answers.reads);
         answers.reads.iter_mut().for_each(|(_, seen)| *seen = dense.clock(seen));
         for &operation in operations {
@@ -60,6 +63,7 @@ impl<'a> Answers<'a> {
             answers.writes.push((end, dense.dot(*dot), operation));
             if operation.context.is_none()
                 && !operation.kind.is_edit()
+                && !has_removals
                 && alone.contains(&operation.start)
                 && !(dot.actor.is_guest() && first_delete.is_some_and(|first| first < operation.start))
                 && let Ok(seen) = context::open(cluster, &operation.key, context)

@@ -55,7 +55,7 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
         let options = Options { zones, ..plan.options.clone() };
         let asked = Asked::of(&options, &config);
         if !scenario.changes_layout() {
-            return (plan.count, asked);
+            return (plan.count, Asked { sources: sources(scenario, &options, &config), ..asked });
         }
         // During a layout change, one of the layouts may also have no replica in the client's zone. A local quorum then
         // requires nothing under that layout, so this check applies local quorums only to the required number of
@@ -64,6 +64,19 @@ fn asked_by_clients(scenario: &Scenario, n: u8) -> Vec<Asked> {
         (plan.count, Asked { acks: asked.acks, ..at_least })
     });
     groups.flat_map(|(count, asked)| std::iter::repeat_n(asked, count as usize)).collect()
+}
+
+/// Returns the number of replicas that must have a read's result in a cluster whose layout never changes.
+fn sources(scenario: &Scenario, options: &Options, config: &Config) -> u8 {
+    let all = options.resolve(&config.consistency);
+    let has_one_zone = scenario.nodes.iter().all(|node| node.site.zone == config.site.zone);
+    let plain = |level| match level {
+        Level::LocalQuorum | Level::EachQuorum if has_one_zone => Some(Level::Quorum),
+        level => Some(level),
+    };
+    // If every node is a replica, no node can stand in.
+    let sloppy = Some(all.sloppy && scenario.nodes.len() > usize::from(config.n));
+    Asked::of(&Options { r: plain(all.r), pr: plain(all.pr), sloppy, ..options.clone() }, config).sources
 }
 
 /// Returns the options with each local quorum replaced by 0.

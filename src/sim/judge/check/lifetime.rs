@@ -3,7 +3,7 @@
 //!
 //! Until a value expires, [`visibility`](super::visibility) requires reads to return it like any other value.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::format;
 use std::vec::Vec;
 
@@ -11,8 +11,14 @@ use crate::base::bytes::Bytes;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
 use crate::sim::world::operation::{Class, End, Operation};
 
-/// Checks all reads. Returns `None` if the history contains no expiring values.
+/// Checks the reads of keys that only puts and deletes have changed; [`sequence`](super::sequence) covers the other
+/// keys. Returns `None` if the history contains no expiring values.
 pub fn check(history: &[Operation]) -> Option<Check> {
+    history.iter().find(|operation| operation.lifetime.is_some())?;
+    let changed: BTreeSet<&Bytes> =
+        history.iter().filter(|one| one.kind.is_relative()).map(|one| &one.key).collect();
+    let history: &[&Operation] =
+        &history.iter().filter(|one| !changed.contains(&one.key)).collect::<Vec<_>>();
     let puts = history.iter().filter_map(|put| Some((put.put()?, (put, put.lifetime?))));
     let puts: BTreeMap<&Bytes, _> = puts.collect();
     let (mut findings, mut returned) = (Findings::default(), 0);
@@ -33,7 +39,7 @@ pub fn check(history: &[Operation]) -> Option<Check> {
 
 /// Reports each read that returns the last value written to a key, but not as the newest sibling. A write is last only
 /// if all the others had ended before it began, by a margin that exceeds the difference between any two clocks.
-fn find_hidden(history: &[Operation], findings: &mut Findings) {
+fn find_hidden(history: &[&Operation], findings: &mut Findings) {
     // Each write is paired with the time at which the earlier writes to its key had all ended.
     let mut writes: BTreeMap<&Bytes, Vec<(&Operation, u64)>> = BTreeMap::new();
     let end =

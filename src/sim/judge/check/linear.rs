@@ -61,7 +61,7 @@ fn judge_some(
     let (mut broken, mut undecided) = (Findings::default(), Findings::default());
     let mut count = 0;
     for (key, operations) in &keys {
-        let is_typed = |operation: &&Operation| operation.kind.is_edit() && !operation.is_strong;
+        let is_typed = |operation: &&Operation| operation.kind.is_relative() && !operation.is_strong;
         let expires = operations.iter().any(|operation| operation.lifetime.is_some());
         if operations.iter().any(is_typed) || expires && !register::is_meant(operations) {
             let text = || {

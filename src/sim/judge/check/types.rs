@@ -109,7 +109,7 @@ pub fn held(history: &[Operation], probe: &Probe) -> Option<Check> {
     (!keys.is_empty()).then(|| findings.conclude("types-held", looked_at))
 }
 
-/// For each key that was edited but never overwritten, returns the operations on that key.
+/// Returns the operations on each counter or set that was never overwritten or given a lifetime.
 pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
     let edits = history.iter().filter(|operation| operation.kind.is_edit());
     let edited: BTreeSet<&Bytes> = edits.map(|edit| &edit.key).collect();
@@ -117,7 +117,7 @@ pub(super) fn keys(history: &[Operation]) -> BTreeMap<&Bytes, Edits<'_>> {
     let mut keys: BTreeMap<&Bytes, Edits> =
         keys.into_iter().map(|(name, operations)| (name, Edits::of(operations))).collect();
     keys.retain(|_, key| {
-        key.edits.iter().all(|edit| !matches!(edit.kind, Kind::Put | Kind::Cas | Kind::GetSet))
+        key.edits.iter().all(|edit| matches!(edit.kind, Kind::Incr | Kind::Sadd | Kind::Srem | Kind::Delete))
     });
     keys
 }

@@ -87,7 +87,7 @@ pub fn keys(cluster: ClusterId, history: &[Operation]) -> BTreeMap<&Bytes, Write
     };
     let mut keys = by_key(history);
     keys.retain(|_, operations| {
-        let is_edited = operations.iter().any(|operation| operation.kind.is_edit());
+        let is_edited = operations.iter().any(|operation| operation.kind.is_relative());
         !is_edited && operations.iter().any(|operation| operation.is_write())
     });
     let of_key = |operations: Vec<_>| {

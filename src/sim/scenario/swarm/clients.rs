@@ -64,6 +64,31 @@ pub fn wave(draft: &Draft, duration: Duration, size: &Size) -> Table {
     table
 }
 
+/// For some seeds, adds a group that sends every kind of Redis command. The group has its own keys, and most of the
+/// time it uses strict quorums, so that each reply can be compared with that of Redis.
+pub fn draw_commands(draft: &mut Draft, duration: Duration) {
+    let draws = &mut draft.stream("clients", "commands", 0);
+    // The session guarantees apply only to plain values.
+    if !percent(draws, 30) || draft.get("expect", "holds").is_some() {
+        return;
+    }
+    let (clients, operations) = (log(draws, 2, 12), log(draws, 200, 1_500));
+    let think = duration.saturating_mul(2 * clients).divided(operations).min(Duration::from_secs(60));
+    let mix = [("own", log(draws, 10, 60)), ("shared", draws.below(20))];
+    let settings = [
+        ("start", span(duration.divided(10))),
+        ("count", number(clients)),
+        ("keys", number(log(draws, 3, 24))),
+        ("think", between(span(Duration::ZERO), span(think))),
+        ("mix", Table::from_iter(mix.map(|(name, weight)| (String::from(name), number(weight)))).into()),
+        ("consistency", pick(draws, &["quorum", "quorum", "quorum", "available"]).into()),
+        ("retry", number(draws.below(2))),
+    ];
+    if let Some(groups) = draft.made.get_mut("clients").and_then(Value::as_array_mut) {
+        groups.push(Table::from_iter(settings.map(|(key, value)| (String::from(key), value))).into());
+    }
+}
+
 struct Group<'a> {
     draft: &'a Draft,
     number: u64,

@@ -89,6 +89,10 @@ pub fn draw_cluster(draft: &mut Draft) -> Size {
         let sweep = log_span(draws, millis(100), millis(20_000));
         percent(draws, 70).then(|| span(sweep))
     });
+    let sweeps = draft.get("cluster", "sweep_every").is_some();
+    draft.set("expect", "cleanup", |draws| {
+        (percent(draws, 25) && sweeps).then(|| span(Duration::from_secs(600)))
+    });
     draft.set("cluster", "request_timeout", |draws| {
         let timeout = log_span(draws, millis(200), millis(5_000));
         percent(draws, 30).then(|| span(timeout))

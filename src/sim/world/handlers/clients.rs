@@ -1,6 +1,7 @@
 //! Client operations: how they start, reach a node and complete.
 
 use core::mem;
+use std::format;
 use std::sync::Arc;
 
 use crate::base::id::ClientTag;
@@ -9,8 +10,9 @@ use crate::node::input::Input;
 use crate::node::request::Outcome;
 use crate::sim::scenario::Scenario;
 use crate::sim::world::World;
+use crate::sim::world::clock;
 use crate::sim::world::event::Event;
-use crate::sim::world::operation::{End, Kind};
+use crate::sim::world::operation::{End, Kind, Lifetime};
 use crate::sim::world::timing::Subject;
 use crate::sim::world::workload::plan::ClientPlan;
 use crate::sim::world::workload::{Client, LATENCY_MIN};
@@ -79,10 +81,27 @@ impl World {
             Some(Outcome::Written { result: 0, .. }) if operation.kind == Kind::GetSet => Some(None),
             _ => None,
         };
-        let end = outcome.map_or(End::Rejected(None), End::from);
         let plan = &self.scenario.clients[client.group];
+        let until = match &outcome {
+            Some(Outcome::Found { values, .. }) => values.first().and_then(|found| found.until),
+            Some(Outcome::Typed { until, .. }) => *until,
+            _ => None,
+        };
+        if let Some(until) = until.filter(|_| !operation.is_strong) {
+            operation.lifetime = Some(Lifetime::new(clock::virtual_time(until), plan.clock_error));
+        }
+        let is_unsorted = match &outcome {
+            Some(Outcome::Found { values, .. }) => !values.is_sorted_by(|one, next| one.stamp >= next.stamp),
+            _ => false,
+        };
+        let end = outcome.map_or(End::Rejected(None), End::from);
         client.end(plan, self.scenario.nodes[0].cluster, operation, &end);
         operation.result = end;
+        if is_unsorted {
+            let (node, what) =
+                (operation.node as usize - 1, format!("{operation} did not list the newest sibling first"));
+            self.unexplained(node, "unsorted", what);
+        }
         self.think(number);
     }
 

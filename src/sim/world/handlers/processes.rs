@@ -7,6 +7,7 @@ use crate::base::time::Duration;
 use crate::node::open::OpenError;
 use crate::node::outbox::{Halt, Outbox};
 use crate::sim::world::World;
+use crate::sim::world::disk::Files;
 use crate::sim::world::disk::Unsynced;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::{Action, Effect, Moment};
@@ -205,7 +206,7 @@ impl World {
             self.effects[fault].amount += u64::from(right);
         } else if self.hosts[node].is_hurt() && is_of_disk(error) {
             self.call_supervisor(node);
-        } else if self.hosts[node].harmed && is_damage(error) {
+        } else if self.hosts[node].harmed && is_damage(error) && self.has_harmed_more_than_tables() {
             self.hosts[node].disk.wipe();
             self.hosts[node].harmed = false;
             self.hosts[node].has_new_disk = true;
@@ -215,6 +216,14 @@ impl World {
             let what = format!("n{} failed to start at {}: {error}", node + 1, self.now);
             self.unexplained(node, "not-started", what);
         }
+    }
+
+    /// A node must be able to start with damaged tables, so only other damage justifies a refusal.
+    fn has_harmed_more_than_tables(&self) -> bool {
+        self.faults.iter().zip(&self.effects).any(|(fault, effect)| {
+            effect.effective
+                && matches!(fault.action, Action::Damage { files: Files::Any, .. } | Action::Disk { .. })
+        })
     }
 }
 

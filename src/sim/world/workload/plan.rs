@@ -145,11 +145,15 @@ pub struct Mix {
     /// Acquires a lock by writing a short-lived value if the key is absent. The holder then releases the lock with a
     /// conditional delete or lets it expire. Sometimes the action only reads the lock.
     pub lock: u32,
+    /// Any Redis command on a string, counter, set or hash, or on its lifetime. Each client has its own keys.
+    pub own: u32,
+    /// Like `own`, but all clients use the same keys.
+    pub shared: u32,
 }
 
 impl Mix {
     /// Returns the name and weight of each action.
-    pub fn weights(&self) -> [(&'static str, u32); 15] {
+    pub fn weights(&self) -> [(&'static str, u32); 17] {
         [
             ("get", self.get),
             ("update", self.update),
@@ -166,6 +170,8 @@ impl Mix {
             ("strong", self.strong),
             ("getset", self.getset),
             ("lock", self.lock),
+            ("own", self.own),
+            ("shared", self.shared),
         ]
     }
 

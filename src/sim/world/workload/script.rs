@@ -55,7 +55,7 @@ pub struct Listed {
     /// The value, or `None` if the operation writes no value or leaves the choice to the client.
     pub value: Option<Bytes>,
     pub context: Carried,
-    /// The value's lifetime, or `None` for a random lifetime. Only some keys have expiring values.
+    /// The lifetime that a put or an `expire` sets. Without one, a put to an expiring key draws a lifetime.
     pub expires: Option<Duration>,
 }
 

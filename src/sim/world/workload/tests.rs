@@ -333,7 +333,8 @@ fn clients_add_new_or_previously_read_members_and_sometimes_decrement_counters()
     assert!(known.len() > 80 && new.len() > 2 * known.len(), "{} {}", known.len(), new.len());
     assert_eq!(new.iter().collect::<BTreeSet<&Bytes>>().len(), new.len(), "new members must be unique");
     assert!(of(Kind::Srem).all(|member| *member == *b"known"));
-    let steps: Vec<i64> = of(Kind::Incr).map(|step| number(&step)).collect();
+    let steps: Vec<i64> =
+        of(Kind::Incr).map(|step| crate::sim::world::operation::number(&step).expect("a number")).collect();
     let down = steps.iter().filter(|step| **step < 0).count();
     assert!(down > steps.len() / 8 && down < steps.len() / 2, "{down} of {}", steps.len());
 }

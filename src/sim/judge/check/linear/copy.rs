@@ -167,8 +167,6 @@ impl OneCopy {
             known.dots.extend(operation.dot());
         }
         match operation.kind {
-            // Convergent types are handled by other checks.
-            Kind::Get | Kind::Incr | Kind::Sadd | Kind::Srem => None,
             Kind::Cas | Kind::GetSet if operation.expected.is_some() => {
                 let from = operation.expected.iter().flatten().map(|value| versions[value]);
                 Some(Op::Swap { from: self.number(from.collect()), to: version? })
@@ -176,6 +174,8 @@ impl OneCopy {
             Kind::Put | Kind::Delete | Kind::Cas | Kind::GetSet => {
                 Some(Op::Write { version, replaces: replaces(cluster, operation, shown) })
             }
+            // Convergent types and lifetimes are handled by other checks.
+            _ => None,
         }
     }
 

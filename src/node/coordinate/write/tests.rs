@@ -1,0 +1,151 @@
+//! Tests of write coordination.
+
+use super::*;
+use crate::base::bytes::Bytes;
+use crate::base::id::{ClientTag, Generation, Zone};
+use crate::base::time::WallTime;
+use crate::causal::dot::{Actor, Dot, Write};
+use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::part::PartContent;
+use crate::node::hints::Hints;
+use crate::node::message::NO_REPLY;
+use crate::node::replica::numbering::Certainty;
+use crate::node::request::{Command, Options};
+use crate::node::testing::{Bench, ME, written};
+use crate::ring::placement::Placement;
+
+/// Starts a plain write while none of the key's replicas is responding, and stores this node's hint for the write.
+/// Returns the write's operation number and dot.
+fn stand_in(bench: &mut Bench, writes: &mut Writes, hints: &mut Hints, key: &Bytes) -> (OpId, Dot) {
+    let (command, replicas) = (Command::put(Bytes::from("new"), None), bench.others(key));
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    bench
+        .act(|replica, ctx| {
+            replicas.iter().for_each(|&node| {
+                ctx.note_closed(node);
+            });
+            let placement = ctx.placement.expect("the cluster has formed");
+            let route = Route { placement, slot: slot_of(key), zone: &Zone("z".into()) };
+            let asker = Asker::Client(ClientTag(1));
+            writes.begin_as_stand_in(asker, &route, &request, &Consistency::default(), replica, ctx)
+        })
+        .expect("a sloppy write succeeds without any replica");
+    let sent = bench.sent();
+    let own = sent.iter().find_map(|(to, message)| match message {
+        Message::Hint { op, target, siblings, .. } if *to == ME && *op != NO_REPLY => {
+            Some((*op, *target, siblings.clone()))
+        }
+        _ => None,
+    });
+    let (op, target, siblings) = own.expect("this node keeps a hint");
+    bench.act(|replica, ctx| hints.on_hint((ME, op), target, key, &siblings, replica, ctx));
+    (op, siblings.versions()[0].dot)
+}
+
+#[test]
+fn a_coordinator_that_remains_a_replica_acknowledges_its_write_again_after_a_layout_change() {
+    let (mut bench, mut writes) = (Bench::new(3), Writes::default());
+    let (key, command) = (bench.key(true), Command::put(Bytes::from("new"), None));
+    let request = Request { key: key.clone(), command, options: Options::default(), id: None };
+    let begun = bench.act(|replica, ctx| {
+        let placement = ctx.placement.expect("the cluster has formed");
+        let route = Route { placement, slot: slot_of(&key), zone: &Zone("z".into()) };
+        let (asker, consistency) = (Asker::Client(ClientTag(1)), Consistency::default());
+        writes.begin_if_sure(
+            asker,
+            &route,
+            &request,
+            &consistency,
+            Some(Learned::Own(Certainty::Asked)),
+            replica,
+            ctx,
+        )
+    });
+    begun.expect("all replicas are up");
+    let own = bench.sync();
+    assert!(matches!(own[..], [(ME, Message::Stored { .. })]), "{own:?}");
+    let layout = bench.placement.layout();
+    let next = layout.next(2, layout.members()[..2].to_vec(), Vec::new()).expect("a valid layout");
+    bench.placement = Placement::of(&next);
+    bench.act(|replica, ctx| writes.relocate(replica, ctx));
+    assert!(bench.sync().into_iter().chain(bench.sent()).any(|message| message == own[0]));
+}
+
+/// The hint from the first round does not contain the second round's dot.
+#[test]
+fn a_stand_in_does_not_reuse_a_dot_that_is_missing_from_its_hint() {
+    let (mut bench, mut writes) = (Bench::new(5), Writes::default());
+    let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
+    let key = bench.key(false);
+    let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
+    // All replicas respond again and report that they already hold a different value.
+    let replicas = bench.others(&key);
+    bench.act(|replica, ctx| {
+        replicas.iter().for_each(|&node| ctx.responses.heard(node, Generation::nth(1), ctx.now.mono));
+        writes.on_hinted(op, ME, true, None, replica, ctx);
+        for keeper in (2..=5).map(NodeId) {
+            writes.on_fetched(op, keeper, &Held::Hints(Arc::default()), replica, ctx);
+        }
+        for &node in &replicas {
+            writes.on_stored(op, node, Some(Ack::OnDisk), Some(&written("other")), replica, ctx);
+        }
+    });
+    let again = bench.sent().into_iter().find_map(|(_, message)| match message {
+        Message::Store { siblings, .. } => Some(siblings.versions()[0].dot),
+        _ => None,
+    });
+    let (_, next) = stand_in(&mut bench, &mut writes, &mut hints, &key);
+    assert_ne!(next, again.expect("a second round"));
+}
+
+/// Returns the siblings that this node has sent to other nodes since the last call.
+fn sent(bench: &mut Bench) -> Vec<Arc<Siblings>> {
+    let messages = bench.sent().into_iter().filter_map(|(_, message)| match message {
+        Message::Store { siblings, .. } | Message::Hint { siblings, .. } => Some(siblings),
+        _ => None,
+    });
+    messages.collect()
+}
+
+/// Stores a plain write on two stand-ins. One of them reports a hint for an earlier write, which the new write has
+/// to replace. Returns the siblings from both rounds of the new write.
+fn two_rounds(earlier: &Siblings) -> [Arc<Siblings>; 2] {
+    let (mut bench, mut writes) = (Bench::new(5), Writes::default());
+    let mut hints = Hints::open(&mut bench.replica.store, &mut bench.disk).expect("an empty store");
+    let key = bench.key(false);
+    let (op, _) = stand_in(&mut bench, &mut writes, &mut hints, &key);
+    let (first, replicas) =
+        (writes.open.get(&op).expect("an open write").siblings.clone(), bench.others(&key));
+    let other = (2..=5).map(NodeId).find(|node| !replicas.contains(node)).expect("a second stand-in");
+    bench.pass(Duration::from_secs(1));
+    bench.act(|replica, ctx| {
+        writes.on_hinted(op, ME, true, None, replica, ctx);
+        for keeper in (2..=5).map(NodeId) {
+            writes.on_fetched(op, keeper, &Held::Hints(Arc::default()), replica, ctx);
+        }
+        writes.on_hinted(op, other, true, Some(earlier), replica, ctx);
+    });
+    [first, sent(&mut bench).pop().expect("a second round")]
+}
+
+#[test]
+fn a_plain_write_replaces_the_versions_reported_by_a_stand_in() {
+    let earlier = written("earlier");
+    let [first, second] = two_rounds(&earlier);
+    let ([before], [after]) = (first.versions(), second.versions()) else { panic!("{second:?}") };
+    assert!(before.dot != after.dot && second.clock().descends(earlier.clock()));
+    assert_eq!(after.stamp, before.stamp, "the second round must not change the stamp");
+}
+
+/// If a replica that missed the write keeps incrementing the counter, the other replicas need to know which total
+/// the write replaced.
+#[test]
+fn a_plain_write_records_the_totals_of_a_counter_that_it_replaces() {
+    let mut counter = Siblings::default();
+    let actor = Actor { node: NodeId(99), epoch: 1 };
+    let write = Write { actor, above: 0, stamp: WallTime(1), id: None };
+    counter.edit(write, &[Edit { field: None, update: Update::Count(5) }]).expect("a new counter");
+    let [_, second] = two_rounds(&counter);
+    let [part] = second.parts() else { panic!("{second:?}") };
+    assert!(matches!(&part.content, PartContent::Cleared(all) if all[0].total == 5), "{part:?}");
+}

@@ -1,0 +1,91 @@
+//! Checks that a recovered cluster frees the space that it no longer needs.
+//!
+//! A sweep that never ends loses no data and fails no request, so no other check would notice it. This check lets a
+//! copy of the recovered world run on without clients until its members have removed all leftovers.
+
+use std::collections::BTreeSet;
+use std::format;
+
+use crate::base::bytes::Bytes;
+use crate::base::time::Duration;
+use crate::causal::siblings::Siblings;
+use crate::sim::drive::simulation::Simulation;
+use crate::sim::judge::check::finding::{Check, Finding, Findings};
+use crate::sim::judge::inspect::Inspect;
+use crate::sim::world::clock;
+
+/// Checks that no member has any leftovers once the cluster has been idle for at most `within`.
+pub fn check(recovered: &Simulation, within: Duration) -> Check {
+    let mut simulation = recovered.clone();
+    simulation.judge.stop_audits();
+    let began = simulation.world.now();
+    let keys: BTreeSet<&Bytes> = recovered.world.history().iter().map(|operation| &operation.key).collect();
+    let (mut waited, mut findings) = (Duration::ZERO, Findings::default());
+    loop {
+        let first = first_leftover(&simulation, &keys, within);
+        if first.is_none() || waited >= within {
+            first.into_iter().for_each(|finding| findings.add(|| finding.at(simulation.world.now())));
+            return findings
+                .conclude("cleanup", format!("no tombstones, expired keys or moved data after {waited}"));
+        }
+        waited = Duration(waited.0 + waited.0 / 4 + Duration::from_secs(1).0).min(within);
+        simulation.run_until(began + waited);
+    }
+}
+
+fn first_leftover(
+    Simulation { world, judge }: &Simulation,
+    keys: &BTreeSet<&Bytes>,
+    within: Duration,
+) -> Option<Finding> {
+    let scenario = world.scenario();
+    // A node keeps a tombstone until its stamp is in the past, which takes as long as the clocks differ.
+    let has_good_clocks =
+        scenario.clients.iter().all(|plan| plan.clock_error.is_some_and(|error| error < within.divided(8)));
+    let sweeps = has_good_clocks && scenario.nodes[0].sweep_every > Duration::ZERO;
+    // If damage has destroyed the first replica's index entry, the next replica takes over only after an hour.
+    let expires = has_good_clocks && judge.ghost().is_quiet();
+    let has_expired = |held: &Siblings| held.ends().is_some_and(|ends| ends < clock::true_time(world.now()));
+    let members =
+        world.hosts().iter().filter_map(|host| Some((host, host.node.as_ref().filter(|it| it.is_member())?)));
+    members.into_iter().find_map(|(host, node)| {
+        let mut reader = node.reader(&host.disk);
+        keys.iter().find_map(|&key| {
+            let held = reader.read(key).ok().filter(|held| !held.is_empty())?;
+            let (kind, what) = match () {
+                () if !node.replicas(key).contains(&node.id()) => ("surplus", "data that has moved"),
+                () if sweeps && held.is_deleted() && is_sweepable(&held) => ("tombstone", "a tombstone"),
+                () if expires && has_expired(&held) => ("expired", "expired data"),
+                () => return None,
+            };
+            let text = format!("{} still has {what} for {}", node.id(), key.escape_ascii());
+            Some(Finding::new(kind, text).key(key).on([node.id()]))
+        })
+    })
+}
+
+fn is_sweepable(held: &Siblings) -> bool {
+    held.clock().entries().iter().chain(held.clock().cloud()).all(|dot| dot.is_sweepable())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::time::Instant;
+    use crate::sim::scenario::Scenario;
+    use std::sync::Arc;
+
+    #[test]
+    fn a_sweep_that_does_not_end_is_detected() {
+        let text = "[cluster]\nnodes = 3\nsweep_every = '2s'\n[run]\nduration = '4s'\n\
+                    [clients]\ncount = 1\nkeys = 3\nstart = '3s'\nmix = { delete = 1 }";
+        let mut simulation =
+            Simulation::new(Arc::new(Scenario::read(text, "cleanup").expect("a scenario")), 1);
+        simulation.run_until(Instant::ZERO + Duration::from_secs(5));
+        let within = Duration::from_secs(120);
+        assert!(check(&simulation, within).ok);
+        simulation.world.host_mut(1).stop();
+        let stalled = check(&simulation, within);
+        assert!(!stalled.ok && stalled.detail.contains("still has a tombstone"), "{stalled:?}");
+    }
+}
