@@ -407,7 +407,7 @@ impl Engine {
     /// Returns true if compaction has fallen too far behind or if the active memtable's log has reached twice its
     /// normal size. The latter happens if the previous memtable is still being flushed or if a sync takes a very long
     /// time.
-    fn is_behind(&mut self) -> bool {
+    pub fn is_behind(&mut self) -> bool {
         let stall = self.config.level0_tables.saturating_mul(LEVEL0_STALL);
         let behind = self.levels.level(0).len() >= stall as usize;
         (behind && (self.compaction.is_some() || self.pick().is_some()))

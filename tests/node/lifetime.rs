@@ -183,3 +183,17 @@ fn a_replica_that_has_missed_a_write_can_set_or_keep_its_expiry_time() {
     table.request(home, put("k", "w", Expiry::Keep)).expect("written");
     assert_eq!(values(&mut table, home, "k"), [("w".into(), Some(until))]);
 }
+
+/// `APPEND` reads the key through one node and may then write it through another.
+#[test]
+fn a_write_with_a_context_keeps_the_expiry_time_that_its_read_has_seen() {
+    let mut table = Table::new(3);
+    table.request(1, put("k", "a", Expiry::At(after(&table, 60)))).expect("written");
+    table.partition(&[3]);
+    table.request(1, edit("k", None, Update::Expire(None))).expect("written");
+    let context = Some(table.get(1, "k").1);
+    table.heal();
+    let command = Command::Put { value: "ab".into(), context, expiry: Expiry::Keep };
+    table.request(3, Request { command, ..get("k") }).expect("written");
+    assert_eq!(values(&mut table, 1, "k"), [("ab".into(), None)]);
+}

@@ -311,3 +311,26 @@ fn a_strict_edit_that_cannot_catch_up_is_rejected_and_has_no_effect() {
     ));
     assert!(table.peek(replicas[2], "k").is_empty());
 }
+
+#[test]
+fn a_write_whose_coordinator_was_suspended_during_the_query_is_not_applied() {
+    let mut table = Table::new(3);
+    table.put(1, "k", "old");
+    [2, 3].into_iter().for_each(|node| table.put_to_sleep(node));
+    let tag = table.ask(1, strict(delete("k", None)));
+    table.put_to_sleep(1);
+    [2, 3].into_iter().for_each(|node| table.wake(node));
+    table.advance(Duration::from_secs(3));
+    table.put(2, "k", "new");
+    table.wake(1);
+    assert!(matches!(table.replies[&tag], Outcome::Rejected(_)), "{:?}", table.replies[&tag]);
+    assert_eq!(table.peek(2, "k").versions().len(), 1);
+}
+
+#[test]
+fn a_coordinator_that_is_known_to_be_alone_does_not_wait_before_a_removal() {
+    let (mut table, replicas) = split("k");
+    table.advance(Duration::from_secs(12));
+    let tag = table.ask(replicas[2], edit("k", None, Update::TakeOut("a".into())));
+    assert_eq!((table.count(Fact::CaughtUp), table.replies.contains_key(&tag)), (0, true));
+}

@@ -3,6 +3,7 @@
 
 use std::format;
 use std::string::String;
+use std::sync::OnceLock;
 use std::vec::Vec;
 
 /// The maximum length of a pattern, in bytes.
@@ -12,9 +13,28 @@ const WORDS: usize = PATTERN_MAX / 64 + 1;
 /// A set of positions in a pattern. Position n lies after the nth element that is not a `*`.
 type Positions = [u64; WORDS];
 
+/// A client's pattern. It is compiled when it is first used, so commands that are only parsed or queued stay cheap.
+pub struct Pattern {
+    text: Vec<u8>,
+    matcher: OnceLock<Matcher>,
+}
+
+impl Pattern {
+    pub fn new(text: &[u8]) -> Result<Pattern, String> {
+        let error = || format!("ERR a pattern can be at most {PATTERN_MAX} bytes long");
+        (text.len() <= PATTERN_MAX)
+            .then(|| Pattern { text: text.to_vec(), matcher: OnceLock::new() })
+            .ok_or_else(error)
+    }
+
+    pub fn matches(&self, text: &[u8]) -> bool {
+        self.matcher.get_or_init(|| Matcher::new(&self.text)).matches(text)
+    }
+}
+
 /// A compiled pattern. The node serves no other client while it matches, so the matcher follows all possible positions
 /// at once (the Shift-And algorithm). Its running time is linear in the length of the text, whatever the pattern.
-pub struct Pattern {
+struct Matcher {
     /// For each byte, the positions that precede an element that matches it.
     before: Vec<Positions>,
     /// The positions of the `*`s.
@@ -22,12 +42,9 @@ pub struct Pattern {
     end: usize,
 }
 
-impl Pattern {
-    pub fn new(mut rest: &[u8]) -> Result<Pattern, String> {
-        if rest.len() > PATTERN_MAX {
-            return Err(format!("ERR a pattern can be at most {PATTERN_MAX} bytes long"));
-        }
-        let mut pattern = Pattern { before: std::vec![[0; WORDS]; 256], stars: [0; WORDS], end: 0 };
+impl Matcher {
+    fn new(mut rest: &[u8]) -> Matcher {
+        let mut pattern = Matcher { before: std::vec![[0; WORDS]; 256], stars: [0; WORDS], end: 0 };
         while let Some((element, length)) = element(rest) {
             let (word, bit) = (pattern.end / 64, 1 << (pattern.end % 64));
             if rest[0] == b'*' {
@@ -39,10 +56,10 @@ impl Pattern {
             }
             rest = &rest[length..];
         }
-        Ok(pattern)
+        pattern
     }
 
-    pub fn matches(&self, text: &[u8]) -> bool {
+    fn matches(&self, text: &[u8]) -> bool {
         let mut reached: Positions = core::array::from_fn(|word| u64::from(word == 0));
         for &byte in text {
             let (before, mut carry) = (&self.before[usize::from(byte)], 0);

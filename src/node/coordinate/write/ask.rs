@@ -28,7 +28,8 @@ use crate::node::message::{Held, Message};
 use crate::node::replica::Replica;
 use crate::node::replica::numbering::Certainty;
 use crate::node::request::{Command, Expiry, Rejection, Request};
-use crate::quorum::need::{Demands, Mask, Replicas, Shortfall, shortfall};
+use crate::quorum::need::{Demand, Knob, Mask, Replicas, Shortfall, shortfall};
+use crate::quorum::tally::Level;
 use crate::ring::token::slot_of;
 
 /// A write that is waiting for answers from the other replicas.
@@ -54,13 +55,13 @@ pub struct Question {
 #[derive(Clone, Debug, Hash)]
 pub struct Quorum {
     replicas: Replicas,
-    demands: Demands,
+    demand: Demand,
     merged: Mask,
 }
 
 impl Quorum {
     fn shortfall(&self) -> Option<Shortfall> {
-        shortfall(&self.demands, |_| self.merged)
+        shortfall(core::slice::from_ref(&self.demand), |_| self.merged)
     }
 }
 
@@ -82,25 +83,30 @@ pub enum Learned {
 /// this node knows that it has missed writes.
 pub fn must_catch_up(
     command: &Command,
+    route: &Route,
     consistency: &Consistency,
-    replicas: &Replicas,
-    demands: &Demands,
     ctx: &Context,
 ) -> Option<Quorum> {
     let removes = |edit: &Edit| matches!(edit.update, Update::TakeOut(_) | Update::Clear);
     let must = match command {
-        Command::Edit { edits } => {
-            !consistency.sloppy || edits.iter().any(removes) || ctx.view.keepers().has_any_for(ctx.me())
+        Command::Edit { edits } if consistency.sloppy => {
+            (edits.iter().any(removes) || ctx.view.keepers().has_any_for(ctx.me()))
+                && certainty(route, ctx) != Certainty::Alone
         }
-        Command::Delete { context: None } | Command::Put { expiry: Expiry::Keep, context: None, .. } => {
-            !consistency.sloppy
-        }
+        Command::Edit { .. }
+        | Command::Delete { context: None }
+        | Command::Put { expiry: Expiry::Keep, .. } => !consistency.sloppy,
         _ => false,
     };
-    let merged = || replicas.mask(|node| node == ctx.me());
-    let quorum =
-        must.then(|| Quorum { replicas: replicas.clone(), demands: demands.clone(), merged: merged() });
-    quorum.filter(|quorum| quorum.shortfall().is_some())
+    let replicas = must.then(|| route.replicas())?;
+    // A majority overlaps any larger quorum, and a replica that is rebuilding its disk stores writes but answers no
+    // queries.
+    let n = route.placement.layout().n;
+    let is_majority = consistency.w.needed(n).is_ok_and(|needed| needed > n / 2);
+    let need = replicas.need(if is_majority { Level::Quorum } else { consistency.w }).ok()?;
+    let merged = replicas.mask(|node| node == ctx.me());
+    Some(Quorum { replicas, demand: Demand { knob: Knob::W, need }, merged })
+        .filter(|it| it.shortfall().is_some())
 }
 
 impl Question {

@@ -27,7 +27,7 @@ use crate::base::id::{ClusterId, NodeId, OpId};
 use crate::base::invariant::{Broken, holds};
 use crate::base::limits::PerReplica;
 use crate::base::sorted_queue::SortedQueue;
-use crate::base::time::{Duration, Instant};
+use crate::base::time::Instant;
 use crate::causal::siblings::Siblings;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
@@ -36,7 +36,7 @@ use crate::node::coordinate::route::{Route, all_write_demands, counting, write_d
 use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::number::{
-    Numbered, Origin, number_again, number_and_store, number_hints,
+    Numbered, Origin, can_catch_up, number_again, number_and_store, number_hints,
 };
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
 use crate::node::fact::Fact;
@@ -108,11 +108,9 @@ impl Writes {
             Some(Learned::Own(certainty)) => certainty,
             Some(Learned::Latest) | None => ask::certainty(route, ctx),
         };
-        // A node that is short of space could not store the answers, but it must still be able to delete.
         if learned.is_none()
-            && !replica.store.engine.is_short_of_space()
-            && let quorum @ Some(_) =
-                ask::must_catch_up(&request.command, consistency, &replicas, &demands, ctx)
+            && let quorum @ Some(_) = ask::must_catch_up(&request.command, route, consistency, ctx)
+            && can_catch_up(request, replica, ctx)?
         {
             self.questions.ask(asker, route, request, consistency, quorum, ctx);
             return Ok(());
@@ -188,7 +186,12 @@ impl Writes {
         let Some(placement) = ctx.placement else {
             return answer(asker, Outcome::Rejected(Rejection::Forming), ctx);
         };
-        consistency.timeout = deadline.since(ctx.now.mono).max(Duration(1));
+        if ctx.now.mono >= deadline {
+            // The client may have given up and moved on. With a new stamp, this write would undo its later ones.
+            let rejection = if let Learned::TooLittle(why) = learned { why } else { Rejection::Overloaded };
+            return answer(asker, Outcome::Rejected(rejection), ctx);
+        }
+        consistency.timeout = deadline.since(ctx.now.mono);
         let route = Route { placement, slot: slot_of(&request.key), zone: &zone };
         if !placement.owns(ctx.me(), route.slot) {
             // The slot has moved to other nodes in the meantime.

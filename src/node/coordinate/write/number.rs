@@ -112,6 +112,24 @@ fn store(
     Ok(Some((numbered, position)))
 }
 
+/// Returns whether this node can merge other replicas' copies of a key. If it cannot, a delete proceeds without them,
+/// because it may free the space that is missing. Any other write is rejected now, while it can still be passed on.
+pub fn can_catch_up(request: &Request, replica: &mut Replica, ctx: &mut Context) -> Result<bool, Rejection> {
+    let store = &mut replica.store;
+    let error = if store.engine.is_full() || store.engine.is_short_of_space() {
+        Some(StoreError::Full)
+    } else if store.engine.is_behind() {
+        Some(StoreError::Overloaded)
+    } else {
+        store.look_at(&request.key, ctx.disk, |_| ()).err()
+    };
+    match error {
+        Some(StoreError::Full) if matches!(request.command, Command::Delete { .. }) => Ok(false),
+        Some(error) => Err(refuse(error, ctx)),
+        None => Ok(true),
+    }
+}
+
 /// Assigns a dot to a write that this node coordinates as a stand-in. The dot is based on the hints that this node
 /// keeps for the key's `replicas`.
 pub fn number_hints(
@@ -288,7 +306,7 @@ fn choose_actor<V: Value>(
     if missing.is_some() && certainty == Certainty::Stored {
         return None;
     }
-    if !basis.has_asked() && depends_on_lifetime(&request.command, before, ctx.now.wall) {
+    if !basis.has_asked() && depends_on_lifetime(&request.command, seen, before, ctx.now.wall) {
         return None;
     }
     let counting = before.counting_actors();
@@ -296,7 +314,12 @@ fn choose_actor<V: Value>(
 }
 
 /// Returns whether a command would do lasting harm if `held` lacked the key's latest value or expiry time.
-fn depends_on_lifetime<V: Value>(command: &Command, held: &SiblingsOf<V>, now: WallTime) -> bool {
+fn depends_on_lifetime<V: Value>(
+    command: &Command,
+    seen: Option<&Clock>,
+    held: &SiblingsOf<V>,
+    now: WallTime,
+) -> bool {
     match command {
         // The edit would have no effect, so the key might never expire.
         Command::Edit { edits }
@@ -306,7 +329,7 @@ fn depends_on_lifetime<V: Value>(command: &Command, held: &SiblingsOf<V>, now: W
         }
         // The edit would remove the expired data, although a client may have extended its lifetime.
         Command::Edit { .. } => held.has_expired_data(now),
-        Command::Put { expiry: Expiry::Keep, context: None, .. } => true,
+        Command::Put { expiry: Expiry::Keep, .. } => seen.is_none_or(|seen| !held.clock().descends(seen)),
         _ => false,
     }
 }

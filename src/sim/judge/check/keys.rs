@@ -64,6 +64,8 @@ impl<'a> Answers<'a> {
             if operation.context.is_none()
                 && !operation.kind.is_edit()
                 && !has_removals
+                // If the value expires during the write, a node may delete it and leave nothing to write again.
+                && operation.lifetime.is_none_or(|lifetime| end.0 < lifetime.sure_until_ns)
                 && alone.contains(&operation.start)
                 && !(dot.actor.is_guest() && first_delete.is_some_and(|first| first < operation.start))
                 && let Ok(seen) = context::open(cluster, &operation.key, context)
