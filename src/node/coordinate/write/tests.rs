@@ -3,7 +3,7 @@
 use super::*;
 use crate::base::bytes::Bytes;
 use crate::base::id::{ClientTag, Generation, Zone};
-use crate::base::time::WallTime;
+use crate::base::time::{Duration, WallTime};
 use crate::causal::dot::{Actor, Dot, Write};
 use crate::causal::types::edit::{Edit, Update};
 use crate::causal::types::part::PartContent;
