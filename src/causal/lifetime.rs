@@ -70,11 +70,18 @@ impl<V: Value> SiblingsOf<V> {
         )
     }
 
-    /// Returns the latest timestamp among the versions and parts that `seen` covers.
-    pub fn last_stamp_within(&self, seen: &Clock) -> WallTime {
-        let versions = self.versions().iter().map(|version| (version.dot, version.stamp));
-        let all = versions.chain(self.parts().iter().map(|part| (part.dot, part.stamp)));
-        all.filter(|&(dot, _)| seen.covers(dot)).map(|(_, stamp)| stamp).max().unwrap_or_default()
+    /// Returns the siblings that result from a delete, along with its dot. If the delete has a context, the tombstone
+    /// takes over the stamp of the data that it replaces. With a new stamp, it would hide a value that another client
+    /// has written in the meantime.
+    pub fn after_delete(&self, write: Write, seen: Option<&Clock>) -> (Siblings, Dot) {
+        let (mut next, dot) = self.after_put(write, seen, None);
+        if let (Some(seen), Some(tombstone)) = (seen, next.version_mut(dot)) {
+            let versions = self.versions().iter().map(|version| (version.dot, version.stamp));
+            let all = versions.chain(self.parts().iter().map(|part| (part.dot, part.stamp)));
+            let replaced = all.filter(|&(dot, _)| seen.covers(dot)).map(|(_, stamp)| stamp);
+            tombstone.stamp = replaced.max().unwrap_or_default();
+        }
+        (next, dot)
     }
 
     /// Returns the latest change to the key's lifetime: its stamp and dot, and the new expiry time.
@@ -142,7 +149,7 @@ impl Siblings {
             let fields: BTreeSet<Option<Bytes>> =
                 self.parts().iter().map(|part| part.field.clone()).collect();
             for field in fields {
-                let gone = self.take_parts(&field, |_| true);
+                let gone = self.take_parts(&field, |part| !part.is_record());
                 self.leave_cleared(write, &field, &gone);
             }
         }

@@ -21,7 +21,6 @@ use crate::causal::ballot::{Accepted, RegisterBallot};
 use crate::causal::clock::Clock;
 use crate::causal::done::{Done, Entry, Replaced};
 use crate::causal::dot::{Actor, Dot, Write};
-use crate::causal::types::counter::Counter;
 use crate::causal::types::part::{PartContent, TypedPart};
 
 /// A value or tombstone created by one write.
@@ -315,12 +314,13 @@ impl<V: Value> SiblingsOf<V> {
     ) -> (Siblings, Dot) {
         // Without a context, the write replaces everything stored here.
         let covers = |dot: Dot| context.is_none_or(|seen| seen.covers(dot));
-        let gone = by_field(self.parts.iter().filter(|part| covers(part.dot)).cloned());
+        let goes = |part: &&TypedPart| covers(part.dot) && !part.is_record();
+        let gone = by_field(self.parts.iter().filter(goes).cloned());
         let stay = self.versions.iter().filter(|version| !covers(version.dot));
         let mut next = Siblings {
             clock: self.clock.clone(),
             versions: stay.map(Version::to_owned).collect(),
-            parts: self.parts.iter().filter(|part| !covers(part.dot)).cloned().collect(),
+            parts: self.parts.iter().filter(|part| !goes(part)).cloned().collect(),
             done: self.done.clone(),
             accepted: self.accepted.clone(),
         };
@@ -330,7 +330,7 @@ impl<V: Value> SiblingsOf<V> {
         for (field, parts) in &gone {
             next.leave_cleared(write, field, parts);
         }
-        next.renew_cleared(write);
+        next.drop_superseded_records();
         let dot = next.number(write);
         let at = next.versions.partition_point(|version| version.dot < dot);
         next.versions.insert(at, Version { dot, stamp: write.stamp, until: None, value });
@@ -458,35 +458,6 @@ impl Siblings {
         let dot = self.number(write);
         self.insert(TypedPart { dot, stamp: write.stamp, field: field.clone(), content });
         dot
-    }
-
-    /// Records a counter's totals as of the deletion of the parts in `gone`. Does nothing if none of those parts
-    /// belonged to a counter.
-    pub(in crate::causal) fn leave_cleared(
-        &mut self,
-        write: Write,
-        field: &Option<Bytes>,
-        gone: &[TypedPart],
-    ) -> Option<Dot> {
-        let cleared = Counter::of(gone.iter()).cleared();
-        (!cleared.is_empty()).then(|| self.leave(write, field, PartContent::Cleared(cleared)))
-    }
-
-    /// Gives a new dot to each record of a deleted counter that lists the write's actor and belongs to an earlier
-    /// series. The actor's later increments continue from the recorded total, so the record must survive even if
-    /// another replica sweeps the delete before this write arrives there.
-    pub(in crate::causal) fn renew_cleared(&mut self, write: Write) {
-        if self.parts.is_empty() {
-            return;
-        }
-        let series = self.clock.next_dot(write.actor, write.above).series();
-        let is_at_risk = |part: &TypedPart| {
-            let PartContent::Cleared(all) = &part.content else { return false };
-            part.dot.series() < series && all.iter().any(|cleared| cleared.actor == write.actor)
-        };
-        for (field, parts) in by_field(self.extract(is_at_risk).into_iter()) {
-            self.leave_cleared(write, &field, &parts);
-        }
     }
 
     pub(in crate::causal) fn drop_tombstones(&mut self) {

@@ -46,6 +46,8 @@ facts! {
     TombstoneRemoved = "tombstone_removed",
     /// A sweep removed the entries of old actors from a long clock.
     ClockShortened = "clock_shortened",
+    /// A sweep removed the records of deleted counters from a key that is still in use.
+    CounterRecordsRemoved = "counter_records_removed",
     /// A node received stale data for a deleted key whose tombstone had been removed. The node told the sender to
     /// discard the data.
     SweptReturned = "swept_returned",

@@ -152,11 +152,13 @@ impl Judge {
             self.audit.audit(world.hosts(), at);
         }
         let Event::Fault { index } = event else { return true };
-        let is_replaced = matches!(world.faults()[*index].action, Action::Replace { .. });
-        world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction, is_replaced))
+        let action = &world.faults()[*index].action;
+        world.next_destruction().is_none_or(|destruction| self.allows(world, at, &destruction, action))
     }
 
-    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction, is_replaced: bool) -> bool {
+    fn allows(&mut self, world: &World, at: Instant, destruction: &Destruction, action: &Action) -> bool {
+        let is_replaced = matches!(action, Action::Replace { .. });
+        let is_damage = matches!(action, Action::Disk { .. } | Action::Damage { .. });
         let Destruction { host, disk, forgets, .. } = destruction;
         let lost = self.ghost.lost(world, Some((*host, disk)));
         let majority = majority::after(world, &self.ghost, *host, is_replaced);
@@ -170,7 +172,7 @@ impl Judge {
             || ghost::newest_placement(world)
                 .is_some_and(|placement| placement.layout().members().len() == 1);
         let allowed = budget::allows(scenario.unrestricted, &self.ghost, &harm, within, lost.versions.len())
-            && !is_alone
+            && (!is_alone || scenario.unrestricted && !is_damage)
             && (majority == Majority::Kept || is_forcible)
             && !ghost::loses_layout(world, *host, disk);
         if allowed {

@@ -37,10 +37,15 @@ class Client:
         self.socket = socket.create_connection(("127.0.0.1", port), timeout=20)
         self.file = self.socket.makefile("rb")
 
+    def send(self, *commands):
+        parts = []
+        for words in commands:
+            words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
+            parts += [b"*%d\r\n" % len(words), *(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)]
+        self.socket.sendall(b"".join(parts))
+
     def call(self, *words):
-        words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-        parts = [b"$%d\r\n%s\r\n" % (len(word), word) for word in words]
-        self.socket.sendall(b"*%d\r\n%s" % (len(words), b"".join(parts)))
+        self.send(words)
         try:
             return self.reply()
         except EOFError:

@@ -115,7 +115,7 @@ fn every_node_returns_the_last_written_sibling_first() {
     }
 }
 
-/// A delete with an empty context replaces no siblings, but it is newer than all of them.
+/// The delete replaces only the newest sibling, and takes its place.
 #[test]
 fn a_read_reports_whether_the_last_write_was_a_delete() {
     let (mut table, replicas) = with_siblings();
@@ -124,8 +124,10 @@ fn a_read_reports_whether_the_last_write_was_a_delete() {
         other => panic!("{other:?}"),
     };
     assert_eq!(found(&mut table), (2, false));
-    let command = Command::Delete { context: Some(Bytes::default()) };
-    table.request(replicas[0], Request { command, ..get("cart") });
+    let written = table.request(replicas[0], put_with("cart", "butter", Some(Bytes::default())));
+    let Some(Outcome::Written { context, .. }) = written else { panic!("{written:?}") };
+    table
+        .request(replicas[0], Request { command: Command::Delete { context: Some(context) }, ..get("cart") });
     assert_eq!(found(&mut table), (2, true));
     table.request(replicas[0], put_with("cart", "bread", Some(Bytes::default())));
     assert_eq!(found(&mut table), (3, false));

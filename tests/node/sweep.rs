@@ -146,6 +146,54 @@ fn a_key_that_is_full_of_counters_can_be_deleted_and_swept() {
     assert!(storing(&mut table, "map").is_empty());
 }
 
+#[test]
+fn a_hash_whose_counter_fields_come_and_go_does_not_grow() {
+    let mut table = table();
+    let change = |table: &mut Table, node, field: &str, update| {
+        let outcome = table.request(node, edit("map", Some(field), update));
+        let Some(Outcome::Written { result, .. }) = outcome else { panic!("{outcome:?}") };
+        result
+    };
+    for round in 1..=3 {
+        assert_eq!(change(&mut table, 1, "lasting", Update::Count(1)), round);
+        for field in ["returning".to_string(), format!("new {round}")] {
+            assert_eq!(change(&mut table, round as u64, &field, Update::Count(7)), 7);
+            assert_eq!(change(&mut table, 2, &field, Update::Clear), 1);
+        }
+        table.advance(Duration::from_secs(60));
+        assert!((1..=3).all(|node| table.peek(node, "map").parts().len() == 1));
+    }
+    let sweeps = table.count(Fact::SweepEnded);
+    table.advance(Duration::from_secs(60));
+    assert_eq!(table.count(Fact::SweepEnded), sweeps, "nothing is left to sweep");
+}
+
+#[test]
+fn a_field_can_be_deleted_from_a_key_that_is_full_of_counters() {
+    let mut table = table();
+    let mut change = |field: usize, update| {
+        let outcome = table.request(1, edit("map", Some(&format!("{field:01000}")), update));
+        matches!(outcome, Some(Outcome::Written { .. }))
+    };
+    assert!(!(0..300).all(|field| change(field, Update::Count(1))));
+    assert!((0..100).all(|field| change(field, Update::Clear)));
+}
+
+/// `GETDEL` and `RENAME` delete a key in this way.
+#[test]
+fn a_delete_with_a_context_does_not_hide_a_value_that_it_has_not_seen() {
+    let mut table = table();
+    table.put(1, "key", "read");
+    let (_, context) = table.get(1, "key");
+    table.put(2, "key", "written meanwhile");
+    table.request(1, Request { command: Command::Delete { context: Some(context) }, ..get("key") });
+    let found = table.request(3, get("key"));
+    assert!(
+        matches!(&found, Some(Outcome::Found { values, is_deleted: false, .. }) if values.len() == 1),
+        "{found:?}"
+    );
+}
+
 /// A node must preserve its floor, because it cannot restore the floor from another replica.
 #[test]
 fn the_floor_survives_a_crash_after_all_tables_are_lost() {

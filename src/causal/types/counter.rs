@@ -5,8 +5,8 @@
 //! incrementing. The actor's next part carries its entire running total, and the delete does not cover that part. The
 //! deleted count would then reappear (the anomaly of embedded counters described by Baquero, Almeida and Lerche, PaPoC
 //! 2016). To prevent this, a delete records the total that each actor had reached, and the value includes only what
-//! each actor has counted since then. Totals are never reset to zero, so after several deletes, only each actor's most
-//! recently recorded total matters.
+//! each actor has counted since then. After several deletes, only each actor's most recently recorded total
+//! matters. [`cleared`](crate::causal::types::cleared) describes how the records are removed.
 //!
 //! *Retries.* A client that receives no reply retries its request, possibly through a different coordinator that has
 //! not seen the first attempt. Two actors then apply the same increment. To detect such duplicates, each actor keeps
@@ -61,10 +61,14 @@ impl<'a> Counter<'a> {
         }
     }
 
-    /// Returns the value, or `None` if nothing has been counted since the last delete. Coordinators reject an increment
-    /// that would overflow an `i64`. The sum of concurrent increments can still overflow, in which case the value
-    /// saturates.
+    /// Returns the value, or `None` if nothing has been counted since the last delete.
     pub fn value(&self) -> Option<i64> {
+        self.added_to(0)
+    }
+
+    /// Returns the value plus `base`. Coordinators reject an increment that would overflow an `i64`. The sum of
+    /// concurrent increments can still overflow, in which case the result saturates.
+    pub fn added_to(&self, base: i64) -> Option<i64> {
         let live: Vec<(&Actor, &Counted)> = self.live().collect();
         if live.is_empty() {
             return None;
@@ -72,13 +76,12 @@ impl<'a> Counter<'a> {
         let sum: i128 = live.iter().map(|(actor, counted)| counted.total - self.cleared_total(actor)).sum();
         let twice: i128 =
             live.iter().flat_map(|(actor, _)| self.counted_by_others(actor)).map(|s| i128::from(s.by)).sum();
-        let value = (sum - twice).clamp(i64::MIN.into(), i64::MAX.into());
+        let value = (i128::from(base) + sum - twice).clamp(i64::MIN.into(), i64::MAX.into());
         Some(i64::try_from(value).expect("clamped"))
     }
 
-    /// Returns the part that `dot.actor` contributes after one more increment, or `None` if the value would overflow.
+    /// Returns the part that `dot.actor` contributes after one more increment, or `None` if its total would overflow.
     pub fn count(&self, dot: Dot, by: i64, id: Option<RequestId>) -> Option<Counted> {
-        self.value().unwrap_or(0).checked_add(by)?;
         let own = self.counted.get(&dot.actor);
         let mut next = own.map_or_else(Counted::default, |(_, counted)| (*counted).clone());
         // If the actor's part was deleted, the new part resumes from the total recorded by the delete.
@@ -94,13 +97,10 @@ impl<'a> Counter<'a> {
         (-TOTAL_MAX..=TOTAL_MAX).contains(&next.total).then_some(next)
     }
 
-    /// Returns the totals that must be recorded when this counter is deleted, sorted by actor.
+    /// Returns the totals that must be recorded when this counter's increments are deleted, sorted by actor.
     pub fn cleared(&self) -> Vec<Cleared> {
-        let mut all = Counter { counted: BTreeMap::new(), cleared: self.cleared.clone() };
-        for (&actor, &(upto, counted)) in &self.counted {
-            all.clear(Cleared { actor, upto, total: counted.total });
-        }
-        all.cleared.into_values().collect()
+        let totals = self.counted.iter();
+        totals.map(|(&actor, &(upto, counted))| Cleared { actor, upto, total: counted.total }).collect()
     }
 
     /// Returns the actors that have incremented the counter since the last delete, with their increments.

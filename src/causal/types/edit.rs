@@ -76,6 +76,11 @@ impl Edit {
         matches!(self.update, Update::Count(_))
     }
 
+    /// Returns whether the edit removes a member or a field.
+    pub fn removes(&self) -> bool {
+        matches!(self.update, Update::TakeOut(_) | Update::Clear)
+    }
+
     /// Returns whether both edits apply to the same field and have the same type.
     fn is_like(&self, other: &Edit) -> bool {
         self.field == other.field && self.update.kind() == other.update.kind()
@@ -160,7 +165,7 @@ impl Siblings {
             // carry over to the new value.
             next.take_parts(&None, |part| matches!(part.content, PartContent::Expires(_)));
         }
-        next.renew_cleared(write);
+        edits.iter().filter(|edit| edit.counts()).for_each(|edit| next.renew_cleared(write, &edit.field));
         let mut dot = Dot::default();
         // A field that held only a counter already existed, so it must not count as an added field.
         let mut result = -next.clear_counters(write, edits);
@@ -173,8 +178,9 @@ impl Siblings {
             // A removal adds no part, but it still gets a dot, which is recorded only in the clock. As a result, the
             // nth dot corresponds to the nth edit every time the request is attempted.
             dot = left.unwrap_or_else(|| next.number(write));
-            result = if matches!(edit.update, Update::Count(_)) { changed } else { result + changed };
+            result = if edit.counts() { changed } else { result.saturating_add(changed) };
         }
+        next.drop_superseded_records();
         next.drop_tombstones();
         let is_gone =
             |part: &TypedPart| next.parts().binary_search_by_key(&part.dot, |held| held.dot).is_err();
@@ -191,7 +197,7 @@ impl Siblings {
         let mut cleared = 0;
         for Edit { field, .. } in edits.iter().filter(|edit| matches!(edit.update, Update::Assign(_))) {
             if Counter::of(self.field(field.as_ref())).value().is_some() {
-                let gone = self.take_parts(field, TypedPart::is_of_counter);
+                let gone = self.take_parts(field, |part| matches!(part.content, PartContent::Counted(_)));
                 self.leave_cleared(write, field, &gone);
                 cleared += i64::from(self.leaves(field.as_ref()).is_empty());
             }
@@ -260,7 +266,7 @@ impl Siblings {
             }
             Update::Clear => {
                 let live = !self.leaves(field.as_ref()).is_empty();
-                let known = self.take_parts(field, |_| true);
+                let known = self.take_parts(field, |part| !part.is_record());
                 Ok((self.leave_cleared(write, field, &known), i64::from(live)))
             }
             Update::Expire(until) => {

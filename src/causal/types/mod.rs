@@ -13,12 +13,13 @@
 //! | remove a member | no new part; the clock covers the removal | parts with the same member |
 //! | assign | the value | parts of the register |
 //! | count | the running total of the actor's increments | the actor's own part |
-//! | clear a counter | the total that each actor had reached | all parts of the counter |
+//! | clear a counter | the total that each actor had reached | the running totals, and any records that the new one supersedes |
 //! | set the key's expiry time | the new expiry time | parts with previous expiry times |
 //!
 //! A part that the coordinator has not seen survives the write. This is why an addition wins over a concurrent removal
 //! and why an increment survives a concurrent delete.
 
+pub mod cleared;
 pub mod counter;
 pub mod edit;
 pub mod part;

@@ -79,11 +79,8 @@ impl Leaf {
         let register = parts().filter_map(|part| Some((part.stamp, part.dot, part.assigned()?))).max();
         let register = register.map(|(_, _, value)| value);
         let base = register.map(|value| &**value).or(assigned);
-        match (Counter::of(parts()).value(), base.map(integer)) {
-            (Some(count), None) => all.push(Leaf::Counter(count)),
-            (Some(count), Some(Some(base))) => all.push(Leaf::Counter(base.saturating_add(count))),
-            (_, _) => all.extend(register.cloned().map(Leaf::Register)),
-        }
+        let count = base.map_or(Some(0), integer).and_then(|base| Counter::of(parts()).added_to(base));
+        all.extend(count.map(Leaf::Counter).or_else(|| register.cloned().map(Leaf::Register)));
         all
     }
 }

@@ -24,10 +24,6 @@ pub enum Asker {
 }
 
 impl Asker {
-    pub fn is_node(self, id: NodeId) -> bool {
-        matches!(self, Asker::Peer { node, .. } if node == id)
-    }
-
     /// Returns the context for a successful outcome: the result of `seal`, or an empty context if the asker needs none.
     pub fn context(self, seal: impl FnOnce() -> Bytes) -> Bytes {
         if matches!(self, Asker::PlainClient(_)) { Bytes::default() } else { seal() }

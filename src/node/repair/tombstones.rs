@@ -43,7 +43,7 @@ use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
 use crate::node::replica::floor::Floor;
-use crate::node::replica::store::{Previous, StoreError, weight};
+use crate::node::replica::store::{Previous, StoreError, is_swept_later, weight};
 use crate::node::replica::{Replica, keyspace, promises};
 use crate::node::timer::Timer;
 use crate::repair::exchange::{self, Exchange};
@@ -417,9 +417,10 @@ fn deleted(from: Option<Vec<u8>>, max: usize, replica: &mut Replica, ctx: &mut C
     keys
 }
 
-/// Removes a key's tombstone if every replica has all writes to the key and none of those writes is recent, or shortens
-/// the clock of a key with a value. Also removes the promise for a strong key that has no data. Removes the index entry
-/// unless a later sweep has more to do. Returns the size of the rewritten values, in bytes.
+/// Removes a key's tombstone if every replica has all writes to the key and none of those writes is recent, or else
+/// shortens the key's clock and drops the records of its deleted counters. Also removes the promise for a strong key
+/// that has no data. Removes the index entry unless a later sweep has more to do. Returns the size of the rewritten
+/// values, in bytes.
 fn sweep_key(
     key: &Bytes,
     sweep: &Sweep,
@@ -429,34 +430,45 @@ fn sweep_key(
     let series = sweep.removes.min(replica.store.floor_of(key));
     let recent = WallTime(ctx.now.wall.0.saturating_sub(ctx.config.sweep_every.0));
     let is_recent = |at: WallTime| at > recent && at.0.saturating_sub(ctx.now.wall.0) < BOGUS_STAMP.0;
-    let (is_empty, is_deleted, is_old, is_long) = replica.store.look_at(key, ctx.disk, |held| {
+    let counter_series = series.min(sweep.removes_counters);
+    let (is_empty, is_old, is_deleted, can_shrink) = replica.store.look_at(key, ctx.disk, |held| {
         let is_counter = held.parts().iter().any(TypedPart::is_of_counter);
-        let series = if is_counter { series.min(sweep.removes_counters) } else { series };
-        let is_old = held.clock().is_before(series) && !is_recent(held.last_coordinated());
-        (held.is_empty(), held.is_deleted() && !held.is_empty(), is_old, held.clock().is_long())
+        let is_old = held.clock().is_before(if is_counter { counter_series } else { series })
+            && !is_recent(held.last_coordinated());
+        let is_deleted = held.is_deleted() && !held.is_empty();
+        (
+            held.is_empty(),
+            is_old,
+            is_deleted,
+            !is_deleted && held.clock().is_long() || held.has_deleted_counters(),
+        )
     })?;
-    if is_deleted && !is_old {
-        return Ok(0);
-    }
     let mut rewritten = 0;
-    if is_deleted {
+    if is_deleted && is_old {
         promises::remove(key, ctx.is_strong(key), &mut replica.store, ctx.disk)?;
         ctx.fact(Fact::TombstoneRemoved);
     } else if is_empty && ctx.is_strong(key) {
         promises::remove(key, true, &mut replica.store, ctx.disk)?;
-    } else if is_long {
+    } else if can_shrink {
         // Every replica makes the same change, so the trees match again without a repair.
         let mut held = replica.store.load(key, ctx.disk)?;
         let (before, entries) = (Previous::of(&held), held.clock().len());
-        held.raise_floor(series);
-        if held.clock().len() < entries {
+        if held.clock().is_long() && !is_deleted {
+            held.raise_floor(series);
+        }
+        let (is_shorter, has_dropped) =
+            (held.clock().len() < entries, held.sweep_deleted_counters(counter_series));
+        if is_shorter || has_dropped {
             replica.store.save(key, before, &held, ctx.disk)?;
             rewritten = held.value_bytes();
-            ctx.fact(Fact::ClockShortened);
+            ctx.out.facts.extend(is_shorter.then_some(Fact::ClockShortened));
+            ctx.out.facts.extend(has_dropped.then_some(Fact::CounterRecordsRemoved));
         }
-        if held.clock().is_long() {
+        if is_swept_later(&held) {
             return Ok(rewritten);
         }
+    } else if is_deleted {
+        return Ok(0);
     }
     let mut engine_key = Vec::new();
     keyspace::deleted_key(key, &mut engine_key);

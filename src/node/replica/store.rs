@@ -543,8 +543,10 @@ pub fn weight(bytes: usize) -> usize {
 }
 
 /// Returns whether a key belongs in the index of keys that await a sweep.
-fn is_swept_later(siblings: &Siblings) -> bool {
-    siblings.is_deleted() && !siblings.is_empty() || siblings.clock().is_long()
+pub fn is_swept_later(siblings: &Siblings) -> bool {
+    siblings.is_deleted() && !siblings.is_empty()
+        || siblings.clock().is_long()
+        || siblings.has_deleted_counters()
 }
 
 fn add_to_forest(forest: &mut Forest, engine_key: &[u8], value: &[u8]) {

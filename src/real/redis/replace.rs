@@ -1,6 +1,7 @@
 //! Replaces a key's entire value. Commands such as `COPY`, `RENAME` and `SUNIONSTORE` store their results this way.
 
 use std::collections::BTreeSet;
+use std::mem::discriminant;
 use std::string::String;
 use std::vec::Vec;
 
@@ -16,58 +17,63 @@ use crate::real::redis::held::{Content, Held};
 use crate::real::redis::reply;
 
 /// Sets `key` to `next`, with the expiry time `until`. When a set replaces a set or a hash replaces a hash, only the
-/// differences are written, so other clients never see the key as missing. When a set or hash replaces a value of a
-/// different type, the old value is deleted first.
+/// differences are written, so other clients never see the key as missing. If the old value has a different type, or
+/// if both values would not fit into the key together, the old value is deleted first.
 pub async fn replace(
     node: &Handle,
     key: &Bytes,
     next: Content,
     until: Option<WallTime>,
 ) -> Result<(), String> {
-    let (old, edits) = match next {
-        Content::Nothing => {
-            return node.write(key, Command::Delete { context: None }).await.map(drop);
-        }
+    let max = siblings_bytes_max(node.server.node.value_max as usize);
+    match next {
+        Content::Nothing => return node.write(key, Command::Delete { context: None }).await.map(drop),
         Content::Text(value) => {
             let expiry = until.map_or(Expiry::Never, Expiry::At);
             return node.write(key, Command::Put { value, context: None, expiry }).await.map(drop);
         }
-        Content::Set(members) => {
-            let max = siblings_bytes_max(node.server.node.value_max as usize);
-            if members.iter().map(|member| OVERHEAD + member.len()).sum::<usize>() > max {
-                return Err(reply::error(&Outcome::Rejected(Rejection::Large { max: max as u32 })));
-            }
-            let (old, until) = match node.read(key).await? {
-                Held { content: Content::Set(old), until, .. } => (old, until),
-                other => clear(node, key, &other.content).await?,
-            };
-            (until, set_edits(&old, &members))
+        _ if weight(&edits(&Content::Nothing, &next)) > max => {
+            return Err(reply::error(&Outcome::Rejected(Rejection::Large { max: max as u32 })));
         }
-        Content::Map(fields) => {
-            let (old, until) = match node.read(key).await? {
-                Held { content: Content::Map(old), until, .. } => (old, until),
-                other => clear(node, key, &other.content).await?,
-            };
-            (until, map_edits(&old, &fields))
+        Content::Set(_) | Content::Map(_) => {}
+    }
+    let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
+    let Held { content: mut old, until: old_until, .. } = node.read(key).await?;
+    let fits = weight(&edits(&Content::Nothing, &old)) + weight(&edits(&old, &next)) <= max;
+    if discriminant(&old) != discriminant(&next) || !fits {
+        // A strong key holds only strings, so the first edit will be rejected.
+        if old != Content::Nothing && !node.server.inbox.strong().cover(key) {
+            node.write(key, Command::Delete { context: None }).await?;
         }
-    };
-    for some in edits.chunks(EDITS_MAX) {
+        old = Content::Nothing;
+    } else if old_until.is_some() && expire(until).await? == 0 {
+        // The old value has just expired. Had it expired later, it would have taken the unchanged members with it.
+        old = Content::Nothing;
+    }
+    for some in edits(&old, &next).chunks(EDITS_MAX) {
         node.edit(key, some.to_vec()).await?;
     }
-    if old != until {
-        node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }])).await?;
+    if until.is_some() {
+        expire(until).await?;
     }
     Ok(())
 }
 
-/// Deletes the current value `old`, if any, to make way for a value of a different type. Returns an empty list and no
-/// expiry time, since the key no longer exists.
-async fn clear<T>(node: &Handle, key: &Bytes, old: &Content) -> Result<(Vec<T>, Option<WallTime>), String> {
-    // A strong key holds only strings, so the first edit will be rejected.
-    if *old != Content::Nothing && !node.server.inbox.strong().cover(key) {
-        node.write(key, Command::Delete { context: None }).await?;
+/// Returns the edits that turn `old` into the set or hash `next`. An old value of another type counts as empty.
+fn edits(old: &Content, next: &Content) -> Vec<Edit> {
+    match (old, next) {
+        (Content::Set(old), Content::Set(next)) => set_edits(old, next),
+        (Content::Map(old), Content::Map(next)) => map_edits(old, next),
+        (_, Content::Set(next)) => set_edits(&[], next),
+        (_, Content::Map(next)) => map_edits(&[], next),
+        (_, Content::Nothing | Content::Text(_)) => Vec::new(),
     }
-    Ok((Vec::new(), None))
+}
+
+/// Returns how much the edits add to a key's size, ignoring what they remove.
+fn weight(edits: &[Edit]) -> usize {
+    let field = |edit: &Edit| edit.field.as_ref().map_or(0, |field| field.len());
+    edits.iter().filter(|edit| !edit.removes()).map(|edit| OVERHEAD + field(edit) + edit.update.bytes()).sum()
 }
 
 /// Returns the edits that turn the set `old` into the set `next`. Additions come first, so that the set is never

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 
 use crate::base::id::{NodeId, OpId, Zone};
 use crate::base::time::Instant;
-use crate::causal::types::edit::{Edit, Update};
+use crate::causal::types::edit::Edit;
 use crate::node::consistency::Consistency;
 use crate::node::context::Context;
 use crate::node::coordinate::answer::Asker;
@@ -87,10 +87,9 @@ pub fn must_catch_up(
     consistency: &Consistency,
     ctx: &Context,
 ) -> Option<Quorum> {
-    let removes = |edit: &Edit| matches!(edit.update, Update::TakeOut(_) | Update::Clear);
     let must = match command {
         Command::Edit { edits } if consistency.sloppy => {
-            (edits.iter().any(removes) || ctx.view.keepers().has_any_for(ctx.me()))
+            (edits.iter().any(Edit::removes) || ctx.view.keepers().has_any_for(ctx.me()))
                 && certainty(route, ctx) != Certainty::Alone
         }
         Command::Edit { .. }

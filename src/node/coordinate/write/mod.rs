@@ -36,7 +36,7 @@ use crate::node::coordinate::route::{Route, all_write_demands, counting, write_d
 use crate::node::coordinate::seats::{StandIns, keepers, stand_ins};
 use crate::node::coordinate::write::ask::{Learned, Question, Questions};
 use crate::node::coordinate::write::number::{
-    Numbered, Origin, can_catch_up, number_again, number_and_store, number_hints,
+    Numbered, can_catch_up, number_again, number_and_store, number_hints,
 };
 use crate::node::coordinate::write::state::{Source, WriteKind, WriteOp};
 use crate::node::fact::Fact;
@@ -115,9 +115,7 @@ impl Writes {
             self.questions.ask(asker, route, request, consistency, quorum, ctx);
             return Ok(());
         }
-        let origin = if asker.is_node(ctx.me()) { Origin::Expiry } else { Origin::Client };
-        let Some((numbered, position)) = number_and_store(request, origin, route, certainty, replica, ctx)?
-        else {
+        let Some((numbered, position)) = number_and_store(request, route, certainty, replica, ctx)? else {
             if replica.store.engine.is_full() {
                 // This node would be unable to store the other replicas' answers, so there is no point in querying
                 // them.

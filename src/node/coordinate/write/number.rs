@@ -50,21 +50,11 @@ impl Basis<'_> {
     }
 }
 
-/// The origin of a write, which determines its stamp.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
-    Client,
-    /// The node itself, which is deleting expired data. The tombstone takes over the stamp of that data. With a new
-    /// stamp, the tombstone would hide a value that a client has written in the meantime.
-    Expiry,
-}
-
 /// Assigns a dot to a write that this node coordinates as a replica of the key, and stores the write. Returns the
 /// numbered write and the position up to which the log must be durable for the write to survive a crash. Returns `None`
 /// if the node must query the other replicas first.
 pub fn number_and_store(
     request: &Request,
-    origin: Origin,
     route: &Route,
     certainty: Certainty,
     replica: &mut Replica,
@@ -73,7 +63,7 @@ pub fn number_and_store(
     let &Route { placement, slot, .. } = route;
     let stored = replica.store.read_out(slot, &request.key, ctx.disk).map_err(|error| refuse(error, ctx))?;
     let basis = Basis::Data(certainty, placement.replicas(slot));
-    let kept = store(&stored, request, origin, basis, replica, ctx);
+    let kept = store(&stored, request, basis, replica, ctx);
     replica.store.put_back(stored);
     kept
 }
@@ -81,7 +71,6 @@ pub fn number_and_store(
 fn store(
     stored: &Stored,
     request: &Request,
-    origin: Origin,
     basis: Basis,
     replica: &mut Replica,
     ctx: &mut Context,
@@ -93,7 +82,7 @@ fn store(
     let mut before = stored.siblings().map_err(|error| refuse(error, ctx))?;
     let previous = Previous::of(&before);
     before.raise_floor(stored.floor);
-    let Some(numbered) = number(&before, basis, request, origin, &mut replica.numbering, ctx)? else {
+    let Some(numbered) = number(&before, basis, request, &mut replica.numbering, ctx)? else {
         return Ok(None);
     };
     if numbered.again {
@@ -140,7 +129,7 @@ pub fn number_hints(
 ) -> Result<Numbered, Rejection> {
     let hints = hint_store::load_all(&mut replica.store, &request.key, replicas, ctx.disk);
     let hints = hints.map_err(|error| refuse(error, ctx))?;
-    let numbered = number(&hints, Basis::Hints, request, Origin::Client, &mut replica.numbering, ctx)?;
+    let numbered = number(&hints, Basis::Hints, request, &mut replica.numbering, ctx)?;
     Ok(numbered.expect("a stand-in can always fall back to a new actor"))
 }
 
@@ -229,7 +218,6 @@ fn number<V: Value>(
     before: &SiblingsOf<V>,
     basis: Basis,
     request: &Request,
-    origin: Origin,
     numbering: &mut Numbering,
     ctx: &mut Context,
 ) -> Result<Option<Numbered>, Rejection> {
@@ -241,10 +229,7 @@ fn number<V: Value>(
     let Some(actor) = choose_actor(before, basis, request, seen.as_ref(), numbering, ctx) else {
         return Ok(None);
     };
-    let stamp = match (origin, &seen) {
-        (Origin::Expiry, Some(seen)) => before.last_stamp_within(seen),
-        _ => numbering.stamp(before.last_stamp(), ctx),
-    };
+    let stamp = numbering.stamp(before.last_stamp(), ctx);
     let above = numbering.base_for(before.clock(), actor);
     let write = Write { actor, above, stamp, id: request.id };
     let ((siblings, dot), result) = match &request.command {
@@ -268,12 +253,15 @@ fn number<V: Value>(
             ((siblings, dot), 0)
         }
         Command::Delete { .. } => {
-            (before.after_put(write, seen.as_ref(), None), i64::from(before.exists(ctx.now.wall)))
+            (before.after_delete(write, seen.as_ref()), i64::from(before.exists(ctx.now.wall)))
         }
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
-    check_bounds(&siblings, before.value_bytes(), ctx).inspect_err(|why| {
+    // The record of a deleted counter is larger than the counter was.
+    let only_removes = matches!(&request.command, Command::Edit { edits } if edits.iter().all(Edit::removes));
+    let held = if only_removes { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
+    check_bounds(&siblings, held, ctx).inspect_err(|why| {
         ctx.out.facts.extend(match why {
             Rejection::Actors { .. } => Some(Fact::ClockFull),
             Rejection::Siblings { .. } | Rejection::Large { .. } => Some(Fact::KeyFull),
@@ -456,7 +444,7 @@ mod tests {
         let request = Request { key: Bytes::from("k"), command, options: Default::default(), id };
         Bench::new(3).act(|replica, ctx| {
             let basis = Basis::Data(Certainty::Asked, &[]);
-            let retried = number(&siblings, basis, &request, Origin::Client, &mut replica.numbering, ctx);
+            let retried = number(&siblings, basis, &request, &mut replica.numbering, ctx);
             let retried = retried.expect("the request is valid").expect("the request is known");
             let seen = retried.seen;
             assert!(retried.again && seen.covers(retried.dot) && !seen.covers(unseen), "{seen}");

@@ -50,7 +50,9 @@ pub const TABLE: &[Spec] = &[
     Spec::new("SRANDMEMBER", -2, "readonly", ONE, srandmember),
     Spec::new("SPOP", -2, "write fast", ONE, spop)
         .but("Concurrent clients on different nodes can get the same member."),
-    Spec::new("SMOVE", 4, "write fast", TWO, smove).but("The member is briefly in both sets."),
+    Spec::new("SMOVE", 4, "write fast", TWO, smove).but(
+        "The member is briefly in both sets. If two nodes move it in opposite directions at once, it can be lost.",
+    ),
     Spec::new("SINTER", -2, "readonly", ALL, |keys| Ok(combine(keys, inter))).but(SEVERAL),
     Spec::new("SUNION", -2, "readonly", ALL, |keys| Ok(combine(keys, union))).but(SEVERAL),
     Spec::new("SDIFF", -2, "readonly", ALL, |keys| Ok(combine(keys, diff))).but(SEVERAL),
