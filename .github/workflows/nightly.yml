@@ -61,12 +61,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [tests, kills, storage, fuzz, upgrade, mutants, causes]
+        part: [tests, kills, replies, storage, fuzz, upgrade, mutants, causes]
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the upgrade test builds an earlier revision
       - run: rustup toolchain install 1.95.0 --profile minimal --component clippy && rustup default 1.95.0
+      - run: sudo apt-get update -qq && sudo apt-get install -qq -y redis-server
+        if: matrix.part == 'replies'
       - run: .ci/nightly ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()

@@ -47,6 +47,13 @@ impl Clock {
         Clock { entries: Few::new(), cloud: Vec::new(), floor }
     }
 
+    /// Returns a clock that covers only one write.
+    pub fn of_dot(dot: Dot) -> Clock {
+        let mut clock = Clock::EMPTY;
+        clock.record(dot);
+        clock
+    }
+
     /// Returns whether the clock satisfies the type's invariants. Only clocks decoded from untrusted bytes can violate
     /// them.
     pub fn is_valid(&self) -> bool {

@@ -261,7 +261,9 @@ impl<V: Value> SiblingsOf<V> {
         if self.accepted.is_some() || write.accepted.is_some() {
             return None;
         }
-        let own = write.versions.iter().map(Version::dot).chain(write.parts.iter().map(TypedPart::dot));
+        // The record of a deleted counter outlives the write that replaces the rest.
+        let parts = write.parts.iter().filter(|part| !part.is_record());
+        let own = write.versions.iter().map(Version::dot).chain(parts.map(TypedPart::dot));
         let is_continued = |dot: Dot| {
             let mut counts = self.parts.iter().filter(|part| matches!(part.content, PartContent::Counted(_)));
             write.versions.is_empty() && counts.any(|part| part.dot.actor == dot.actor)
@@ -285,7 +287,7 @@ impl<V: Value> SiblingsOf<V> {
     }
 
     /// Returns the siblings that result from a write, along with the write's dot. `context` is the clock that the
-    /// client sent with the write; if it is `None`, the write replaces everything stored here.
+    /// client sent with the write; if it is `None`, the write replaces every value stored here.
     ///
     /// The new version replaces the versions covered by `context` and becomes a sibling of the rest. The key's clock
     /// absorbs the context, because the write supersedes everything that the client saw, including writes that this
@@ -312,7 +314,7 @@ impl<V: Value> SiblingsOf<V> {
         replaced: Replaced,
         value: Option<Bytes>,
     ) -> (Siblings, Dot) {
-        // Without a context, the write replaces everything stored here.
+        // Without a context, the write replaces every value stored here.
         let covers = |dot: Dot| context.is_none_or(|seen| seen.covers(dot));
         let goes = |part: &&TypedPart| covers(part.dot) && !part.is_record();
         let gone = by_field(self.parts.iter().filter(goes).cloned());

@@ -29,7 +29,7 @@ use crate::storage::OnDamage;
 const WINDOW_MIN: usize = 16;
 /// An operation is slow if it takes longer than its timeout divided by this number.
 const SLOW: u64 = 8;
-/// How long each replica leaves an expired key to the replica before it, which may have lost its index entry to damage.
+/// How long each replica leaves an expired key to the replica before it, which may be unable to delete the key.
 const TURN: Duration = Duration::from_secs(3600);
 
 /// The deletion of expired keys. In every gossip round, the node starts a pass over the index entries that are due,

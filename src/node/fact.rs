@@ -289,6 +289,8 @@ facts! {
     RepairRestarted = "repair_restarted",
     /// The Merkle trees of repaired slots could not be recomputed in a single round.
     RecountContinued = "recount_continued",
+    /// A node finished indexing its keys again, because a table repair may have dropped index entries.
+    IndexesRebuilt = "indexes_rebuilt",
     /// A node that had lost its disk refused to serve a read from a slot that it had not yet rebuilt.
     SlotRefused = "slot_refused",
     /// A node refused to coordinate a write because it was still rebuilding a lost disk.

@@ -23,6 +23,7 @@ use crate::node::latency::Foreground;
 use crate::node::mechanisms::Mechanisms;
 use crate::node::repair::Repair;
 use crate::node::repair::recount::Recount;
+use crate::node::repair::reindex::Reindex;
 use crate::node::repair::tombstones::Sweep;
 use crate::node::replica::Replica;
 use crate::node::replica::completeness::Completeness;
@@ -63,6 +64,7 @@ pub fn open(config: Config, seed: u64, env: &mut Env) -> Result<(Shared, Cluster
         expiry: ExpiredKeys::default(),
         duplicates,
     };
+    at.repair.table.reindex = Reindex::open(&mut at.replica.store, env.disk);
     at.repair.rebuild.is_new_disk = identity.generation.count == 1;
     let mut timers = Timers::first(&config, env.now.mono, &mut rng);
     if cluster.placement().is_some() {

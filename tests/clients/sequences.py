@@ -40,7 +40,7 @@ COMMANDS = {
 }
 COMMANDS = {kind: [line.split() for line in text.split(",")] for kind, text in COMMANDS.items()}
 UNORDERED = {"SMEMBERS", "SINTER", "SUNION", "SDIFF", "SPOP", "HKEYS", "HVALS"}
-BRIEF_MS = 40  # the lifetime of a key that the sequence waits for
+BRIEF_MS = 8  # the longest lifetime of a key that the sequence waits for
 NOW = int(time.time())
 
 Batch = collections.namedtuple("Batch", "how commands")
@@ -70,10 +70,14 @@ def draw_sequence(seed):
     kinds = ["string", "counter"] if is_strong else rng.sample(["string", "counter", "set", "hash"], rng.randint(1, 3))
     batches = []
     for _ in range(rng.randint(5, 30)):
-        how = rng.choices(["pipeline", "multi", "expire"], [30, 3, 1])[0]
+        how = rng.choices(["pipeline", "multi", "expire"], [30, 3, 2])[0]
         count = rng.choice([1, 1, 1, 2, 6])
         commands = [draw_command(rng, kinds, is_strong) for _ in range(count)]
-        batches.append(Batch(how, [["PEXPIRE", "@a", BRIEF_MS]] if how == "expire" else commands))
+        if how == "expire":
+            # The key expires before, during or after the second command, which makes no difference to the result.
+            second = rng.choice([["GET", "@b"], ["RENAME", "@b", "@a"], ["COPY", "@b", "@a", "REPLACE"]])
+            commands = [["PEXPIRE", "@a", rng.randint(1, BRIEF_MS)], second]
+        batches.append(Batch(how, commands))
     reads = ["TYPE", "GET", "PEXPIRETIME"] + ([] if is_strong else ["SMEMBERS", "HGETALL"])
     return "strong:" * is_strong, batches + [Batch("pipeline", [[read, key] for read in reads for key in ("@a", "@b")])]
 
@@ -189,7 +193,8 @@ class Cluster:
 
     def remove(self, port):
         self.members.remove(port)
-        self.until(lambda: not isinstance(Client(self.members[0]).call("KV.CLUSTER", "REMOVE", self.peers[port]), Error))
+        command = ["KV.CLUSTER", "REMOVE", self.peers[port]]
+        self.until(lambda: not isinstance(Client(self.members[0]).call(*command), Error))
         self.settle()
         self.processes[port].terminate()
 
@@ -215,7 +220,8 @@ class Cluster:
     def disturb(self):
         """Causes one fault or membership change, and waits until the cluster has recovered."""
         port = random.choice(self.members)
-        event = random.choice(["suspend", "suspend", "kill", "kill", "stop", "add" if len(self.members) < 5 else "remove"])
+        change = "add" if len(self.members) < 5 else "remove"
+        event = random.choice(["suspend", "suspend", "kill", "kill", "stop", change])
         self.events.append(f"{time.time() - NOW:.3f} s: {event} {port if event != 'add' else 'a node'}")
         process, pause = self.processes[port], random.choice([0.05, 0.3, 1.5, 4])
         if event == "add":

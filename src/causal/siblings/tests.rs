@@ -3,6 +3,7 @@
 use super::*;
 use crate::base::id::{NodeId, RequestId};
 use crate::base::limits::VALUE_MAX;
+use crate::causal::types::edit::{Edit, Update};
 use alloc::string::ToString;
 use proptest::prelude::*;
 
@@ -81,6 +82,15 @@ fn a_replica_returns_stored_data_not_covered_by_a_write() {
         let beside = stored.beside(&write).expect("the write does not cover the unknown value");
         assert!(beside.versions().is_empty() && beside.clock() == stored.clock(), "{beside:?}");
     }
+}
+
+#[test]
+fn a_superseded_write_needs_no_stored_data_although_the_key_used_to_be_a_counter() {
+    let mut counter = Siblings::default();
+    let write = Write { actor: actor(1), above: 0, stamp: WallTime(0), id: None };
+    counter.edit(write, &[Edit { field: None, update: Update::Count(1) }]).expect("a new counter");
+    let write = put(&counter, 1, counter.clock(), "write");
+    assert_eq!(put(&write, 2, write.clock(), "newer").beside(&write), None);
 }
 
 #[test]

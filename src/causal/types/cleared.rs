@@ -9,6 +9,9 @@
 //!
 //! - An actor that continues from a recorded total first copies that total into a record with a new dot.
 //! - No write gives another actor's recorded total a new dot, because that actor may already count from zero.
+//!
+//! The rules assume that no node still holds the deleted increments. A node that runs on an older copy of its disk does
+//! hold them until it has been repaired. If it deletes the field again, its record cancels them a second time.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

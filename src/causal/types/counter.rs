@@ -1,5 +1,5 @@
 //! The counter type: a PN counter. Each actor keeps one part, which holds the sum of all the increments (positive or
-//! negative) that the actor has ever applied. The counter's value is the sum of these parts.
+//! negative) that the actor has applied. The counter's value is the sum of these parts.
 //!
 //! *Deletes.* A delete cannot simply drop the parts, because an actor that has not yet received the delete keeps
 //! incrementing. The actor's next part carries its entire running total, and the delete does not cover that part. The

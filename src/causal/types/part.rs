@@ -48,7 +48,7 @@ pub enum PartContent {
 /// The increments that one actor has applied to a counter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct Counted {
-    /// The sum of all increments that the actor has ever applied, including those from before the counter was deleted.
+    /// The sum of all increments that the actor has applied, including deleted ones whose record has not been swept.
     pub total: i128,
     /// The actor's most recent increments that carried a request ID, oldest first.
     pub recent: Vec<Step>,

@@ -6,6 +6,7 @@
 //! | a replica missed a write | a periodic Merkle tree comparison | [`merkle`], and [`catch_up`] if it missed many |
 //! | a table is damaged | a checksum | [`table`]: refetches the damaged ranges and rewrites the table |
 //! | the damage has cleared | the engine's list of damaged tables | [`recount`]: completes the Merkle trees |
+//! | a repair has dropped index entries | the damaged ranges | [`reindex`]: indexes every key again |
 //! | the disk was lost or is an old copy | the identity file and the peers | [`rebuild`]: refetches everything |
 //! | the node has gained slots | the layout | [`rebuild`]: fetches their data |
 //! | the number of replicas is about to fall | the layout | [`verification`]: verifies all tables |
@@ -22,6 +23,7 @@ pub mod large_slots;
 pub mod merkle;
 pub mod rebuild;
 pub mod recount;
+pub mod reindex;
 pub mod surplus;
 pub mod table;
 pub mod throttle;
@@ -95,7 +97,8 @@ impl Repair {
 
     /// Discards any progress that applies only to this node's current cluster.
     pub fn leave_cluster(&mut self, now: Instant) {
-        (self.table, self.surplus) = Default::default();
+        self.table.abandon();
+        self.surplus = SurplusRemoval::default();
         self.sweep = Sweep::new(0, now);
     }
 

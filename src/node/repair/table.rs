@@ -41,6 +41,7 @@ use crate::causal::siblings::Siblings;
 use crate::node::context::Context;
 use crate::node::fact::Fact;
 use crate::node::message::Message;
+use crate::node::repair::reindex::Reindex;
 use crate::node::replica::{Replica, fence, keyspace, pages};
 use crate::repair::exchange::Exchange;
 use crate::repair::refetch::{Content, Part, Refetch};
@@ -57,6 +58,7 @@ pub struct TableRepair {
     task: Option<TableRepairTask>,
     /// The time since which the repair has been waiting because it [relies on newcomers](relies_on_newcomers).
     waits_since: Option<Instant>,
+    pub(in crate::node) reindex: Reindex,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -77,6 +79,7 @@ impl TableRepair {
     /// Requests the data that is still missing for the table under repair. If no table is under repair, starts
     /// repairing the damaged table on the deepest level.
     pub fn round(&mut self, replica: &mut Replica, ctx: &mut Context) {
+        self.reindex.round(&mut replica.store, ctx);
         let Some(placement) = ctx.placement else { return };
         if !replica.store.engine.is_damaged() || self.check_again(replica, ctx) {
             self.waits_since = None;
@@ -125,6 +128,11 @@ impl TableRepair {
         has_passed
     }
 
+    /// Abandons the repair in progress, because its sources belong to a cluster that this node has left.
+    pub fn abandon(&mut self) {
+        (self.task, self.waits_since) = (None, None);
+    }
+
     /// Returns whether this repair has requested `part` from `node`.
     pub fn has_asked(&self, node: NodeId, part: &Part) -> bool {
         self.task.as_ref().is_some_and(|job| job.refetch.question(node).as_ref() == Some(part))
@@ -161,7 +169,11 @@ impl TableRepair {
             return; // Encoding the entries is slow, so it is skipped until the fence is durable.
         }
         let Some(entries) = job.entries(ctx) else { return };
-        if *job.fenced.get_or_insert_with(|| fence::raise(&mut replica.store, ctx)) > durable {
+        let prepare = || {
+            self.reindex.prepare(&job.suspect.ranges, &mut replica.store, ctx.disk);
+            fence::raise(&mut replica.store, ctx)
+        };
+        if *job.fenced.get_or_insert_with(prepare) > durable {
             return;
         }
         if replica.store.saved.abandoned() > durable {

@@ -52,6 +52,12 @@ pub const FENCE: &[u8] = &[NOTE, b'f', b'e', b'n', b'c', b'e'];
 /// The engine key of the note listing this node's latest [generations](crate::node::cluster::witness).
 pub const RUNS: &[u8] = &[NOTE, b'r', b'u', b'n', b's'];
 
+/// The engine key of the note recording that the indexes have to be [rebuilt](crate::node::repair::reindex).
+pub const REINDEX: &[u8] = &[NOTE, b'i', b'n', b'd', b'e', b'x'];
+
+/// An upper bound on all engine keys.
+pub const END: &[u8] = &[PROMISE + 1];
+
 /// The key prefixes of the two journals that hold the [Merkle trees](crate::node::replica::saved_trees).
 pub const TREES: [&[u8]; 2] = [&[NOTE, b't', 0], &[NOTE, b't', 1]];
 
@@ -193,6 +199,16 @@ pub fn parse_deleted_key(engine_key: &[u8]) -> Option<&[u8]> {
 pub fn promise_key(key: &[u8], buffer: &mut Vec<u8>) {
     buffer.push(PROMISE);
     buffer.extend_from_slice(key);
+}
+
+/// Extracts the key from the engine key of a promise. Returns `None` for any other engine key.
+pub fn parse_promise_key(engine_key: &[u8]) -> Option<&[u8]> {
+    engine_key.strip_prefix(&[PROMISE])
+}
+
+/// Returns whether the engine keys `first..=last` can include an index entry or the [`REINDEX`] note.
+pub fn touches_indexes(first: &[u8], last: &[u8]) -> bool {
+    (first..=last).contains(&REINDEX) || *first < [PROMISE][..] && *last >= [EXPIRY][..]
 }
 
 /// Appends the format version and the encoded value to `buffer`.

@@ -279,7 +279,7 @@ impl Numbering {
     /// key's replicas. Returns `None` if the node must query the other replicas first.
     ///
     /// `counting` lists the actors that have a total in one of the key's counters. The node returns to such an actor
-    /// even if a sweep has dropped it from the clock, because every new actor would add a total that stays for good.
+    /// even if a sweep has dropped it from the clock, because every new actor would add a total to the counter.
     pub fn actor(
         &mut self,
         known: &Clock,

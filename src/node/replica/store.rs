@@ -543,7 +543,7 @@ pub fn weight(bytes: usize) -> usize {
 }
 
 /// Returns whether a key belongs in the index of keys that await a sweep.
-pub fn is_swept_later(siblings: &Siblings) -> bool {
+pub fn is_swept_later<V: Value>(siblings: &SiblingsOf<V>) -> bool {
     siblings.is_deleted() && !siblings.is_empty()
         || siblings.clock().is_long()
         || siblings.has_deleted_counters()

@@ -18,7 +18,7 @@ use crate::real::redis::reply;
 
 /// Sets `key` to `next`, with the expiry time `until`. When a set replaces a set or a hash replaces a hash, only the
 /// differences are written, so other clients never see the key as missing. If the old value has a different type, or
-/// if both values would not fit into the key together, the old value is deleted first.
+/// if both sets would not fit into the key together, the old value is deleted first.
 pub async fn replace(
     node: &Handle,
     key: &Bytes,
@@ -39,7 +39,9 @@ pub async fn replace(
     }
     let expire = |until| node.edit(key, Vec::from([Edit { field: None, update: Update::Expire(until) }]));
     let Held { content: mut old, until: old_until, .. } = node.read(key).await?;
-    let fits = weight(&edits(&Content::Nothing, &old)) + weight(&edits(&old, &next)) <= max;
+    // Deleting a hash would not necessarily make room, because its counters leave records behind.
+    let fits = !matches!(old, Content::Set(_))
+        || weight(&edits(&Content::Nothing, &old)) + weight(&edits(&old, &next)) <= max;
     if discriminant(&old) != discriminant(&next) || !fits {
         // A strong key holds only strings, so the first edit will be rejected.
         if old != Content::Nothing && !node.server.inbox.strong().cover(key) {

@@ -8,6 +8,7 @@ use std::format;
 
 use crate::base::bytes::Bytes;
 use crate::base::time::Duration;
+use crate::causal::register;
 use crate::causal::siblings::Siblings;
 use crate::sim::drive::simulation::Simulation;
 use crate::sim::judge::check::finding::{Check, Finding, Findings};
@@ -34,7 +35,7 @@ pub fn check(recovered: &Simulation, within: Duration) -> Check {
 }
 
 fn first_leftover(
-    Simulation { world, judge }: &Simulation,
+    Simulation { world, .. }: &Simulation,
     keys: &BTreeSet<&Bytes>,
     within: Duration,
 ) -> Option<Finding> {
@@ -43,8 +44,6 @@ fn first_leftover(
     let has_good_clocks =
         scenario.clients.iter().all(|plan| plan.clock_error.is_some_and(|error| error < within.divided(8)));
     let sweeps = has_good_clocks && scenario.nodes[0].sweep_every > Duration::ZERO;
-    // If damage has destroyed the first replica's index entry, the next replica takes over only after an hour.
-    let expires = has_good_clocks && judge.ghost().is_quiet();
     let has_expired = |held: &Siblings| held.ends().is_some_and(|ends| ends < clock::true_time(world.now()));
     let members =
         world.hosts().iter().filter_map(|host| Some((host, host.node.as_ref().filter(|it| it.is_member())?)));
@@ -55,7 +54,7 @@ fn first_leftover(
             let (kind, what) = match () {
                 () if !node.replicas(key).contains(&node.id()) => ("surplus", "data that has moved"),
                 () if sweeps && held.is_deleted() && is_sweepable(&held) => ("tombstone", "a tombstone"),
-                () if expires && has_expired(&held) => ("expired", "expired data"),
+                () if has_good_clocks && has_expired(&held) => ("expired", "expired data"),
                 () => return None,
             };
             let text = format!("{} still has {what} for {}", node.id(), key.escape_ascii());
@@ -65,7 +64,9 @@ fn first_leftover(
 }
 
 fn is_sweepable(held: &Siblings) -> bool {
-    held.clock().entries().iter().chain(held.clock().cloud()).all(|dot| dot.is_sweepable())
+    let clock = held.clock();
+    clock.entries().iter().chain(clock.cloud()).all(|dot| dot.is_sweepable())
+        && !(held.accepted().is_some() && register::is_taken_over(clock))
 }
 
 #[cfg(test)]

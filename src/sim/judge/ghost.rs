@@ -283,7 +283,12 @@ impl Ghost {
         let may_drop = |host: usize| instead.is_some() && has_little_hint_space(world.hosts()[host].config());
         let hinted = hints(&mut remains, &mut live, may_drop);
         let mut lost = Losses::default();
-        let placement = newest_placement(world);
+        // While all nodes are down, only their disks know the layout.
+        let running = newest_placement(world);
+        let layouts =
+            remains.iter_mut().filter(|_| running.is_none()).filter_map(|(_, remains)| remains.layout());
+        let stored = layouts.max_by_key(|layout| layout.version).map(|layout| Placement::of(&layout));
+        let placement = running.or(stored.as_ref());
         for (key, Told { writes, seen }) in self.told(world) {
             // A former replica may still hold the key's data, but no request reads that copy.
             let is_used = |number: usize| {

@@ -137,7 +137,8 @@ pub fn number_hints(
 /// that the first dot does not cover. Returns `None` if the value of `first` has since been overwritten on this node.
 ///
 /// The stamp stays the same, because a client may already have read and overwritten the value without seeing the second
-/// dot. In that case, the old and new values become siblings, and the client's value must have the later stamp.
+/// dot. In that case, the old and new values become siblings, and the client's value must have the later stamp. (A
+/// delete with a context has no later stamp, so it may leave the second dot visible.)
 pub fn number_again(
     first: &WriteOp,
     replica: &mut Replica,
@@ -258,7 +259,7 @@ fn number<V: Value>(
         Command::Get { .. } | Command::Alter(_) => unreachable!("only writes to ordinary keys get here"),
     };
     debug_assert!(siblings.clock().descends(before.clock()), "the new clock must cover the old clock");
-    // The record of a deleted counter is larger than the counter was.
+    // Like a delete, a removal may make the key grow.
     let only_removes = matches!(&request.command, Command::Edit { edits } if edits.iter().all(Edit::removes));
     let held = if only_removes { SIBLINGS_MERGED_BYTES_MAX } else { before.value_bytes() };
     check_bounds(&siblings, held, ctx).inspect_err(|why| {
@@ -270,10 +271,10 @@ fn number<V: Value>(
     })?;
     let seen = match request.command {
         // Edits may replace versions that the client has not seen, so the context covers only the edits.
-        Command::Edit { .. } => Clock::EMPTY,
-        _ => seen.unwrap_or_else(|| before.clock().clone()),
+        Command::Edit { .. } => Clock::of_dot(dot),
+        _ => with_write(seen.unwrap_or_else(|| before.clock().clone()), before, dot),
     };
-    Ok(Some(Numbered { siblings, dot, seen: with_write(seen, before, dot), result, again: false }))
+    Ok(Some(Numbered { siblings, dot, seen, result, again: false }))
 }
 
 /// Chooses the actor for a write. Returns `None` if the node must query the other replicas first.
