@@ -47,10 +47,12 @@ impl Clock {
         Clock { entries: Few::new(), cloud: Vec::new(), floor }
     }
 
-    /// Returns a clock that covers only one write.
-    pub fn of_dot(dot: Dot) -> Clock {
-        let mut clock = Clock::EMPTY;
-        clock.record(dot);
+    /// Returns a clock that covers only `count` consecutive writes by one actor, the last of which is `last`.
+    pub fn of_run(last: Dot, count: usize) -> Clock {
+        let first = last.counter.saturating_sub(count as u64) + 1;
+        let cloud = (first..=last.counter).map(|counter| Dot { counter, ..last }).collect();
+        let mut clock = Clock { cloud, ..Clock::EMPTY };
+        clock.dissolve(last.actor);
         clock
     }
 

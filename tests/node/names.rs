@@ -50,6 +50,22 @@ fn restart(table: &mut Table, node: u64) {
     table.boot(config).expect("it restarts");
 }
 
+/// The silent replica may hold later writes by the usual actor, whose dots must not be assigned again.
+#[test]
+fn after_a_crash_an_unanswered_query_leads_to_the_spare_actor() {
+    for is_silent in [false, true] {
+        let mut table = Table::new(3);
+        count(&mut table, 1, Level::Quorum);
+        restart(&mut table, 1);
+        table.advance(Duration::from_secs(1));
+        if is_silent {
+            table.put_to_sleep(3);
+        }
+        assert_eq!(count(&mut table, 1, Level::Quorum).actor.is_spare(), is_silent);
+        assert_eq!(table.count(Fact::OwnWritesAsked), 1);
+    }
+}
+
 /// After a crash, a node's disk may be an old copy. Writes that are missing from the copy may survive only on one
 /// replica or in a hint.
 #[test]

@@ -193,6 +193,21 @@ fn the_context_of_an_edit_covers_only_that_edit() {
 }
 
 #[test]
+fn the_context_of_a_request_covers_all_its_edits_also_after_a_retry() {
+    for attempts in 1..=2 {
+        let mut table = Table::new(3);
+        table.request(1, add("tags", "earlier"));
+        let edits = ["a", "b", "c"].map(|member| Edit { field: None, update: Update::Add(member.into()) });
+        let command = Command::Edit { edits: edits.into() };
+        let request = Request { command, id: Some(RequestId { client: 1, number: 1 }), ..get("tags") };
+        let outcome = (0..attempts).map(|_| table.request(1, request.clone())).fold(None, |_, last| last);
+        let Some(Outcome::Written { context, .. }) = outcome else { panic!("{outcome:?}") };
+        table.request(1, delete("tags", Some(context)));
+        assert_eq!(leaf(&mut table, 1, "tags"), set(&["earlier"]), "{attempts} attempts");
+    }
+}
+
+#[test]
 fn the_whole_request_is_rejected_if_one_edit_exceeds_a_limit() {
     let mut table = Table::new(3);
     let edits = |count: usize, bytes: usize| {

@@ -20,30 +20,53 @@ use crate::storage::{KeyRange, OnDamage, ReadError};
 pub struct Reindex {
     /// The engine key at which the scan resumes; `None` if the indexes are complete.
     next: Option<Vec<u8>>,
+    /// Whether the note has yet to be written, because the log rejected it.
+    is_unrecorded: bool,
 }
 
 impl Reindex {
     /// Starts the scan again if an earlier run did not finish it. The repair of a damaged note starts it too.
     pub fn open(store: &mut Store, disk: &mut dyn Disk) -> Reindex {
-        Reindex { next: (store.note(keyspace::REINDEX, disk) != Ok(false)).then(Vec::new) }
+        let is_unfinished = store.note(keyspace::REINDEX, disk) != Ok(false);
+        Reindex { next: is_unfinished.then(Vec::new), is_unrecorded: false }
     }
 
-    /// Schedules a scan if the repair of `ranges` may drop index entries. The note must be durable before the repair.
-    pub fn prepare(&mut self, ranges: &[KeyRange], store: &mut Store, disk: &mut dyn Disk) {
-        if ranges.iter().any(|range| keyspace::touches_indexes(&range.first, &range.last)) {
+    /// Prepares for a repair that replaces `ranges` with `entries`. The repair bypasses the store, so the entries are
+    /// indexed here. Schedules a scan if that fails, or if the repair may drop index entries. These writes must be
+    /// durable before the repair.
+    pub fn prepare(
+        &mut self,
+        ranges: &[KeyRange],
+        entries: &[(Bytes, Bytes)],
+        store: &mut Store,
+        disk: &mut dyn Disk,
+    ) {
+        let mut keys = entries.iter().filter_map(|(engine_key, value)| Indexed::of(engine_key, value));
+        if ranges.iter().any(|range| keyspace::touches_indexes(&range.first, &range.last))
+            || keys.any(|key| key.index(store, disk).is_err())
+        {
             self.next = Some(Vec::new());
-            // The repair must proceed even if the log rejects writes, because the damage may be blocking compaction.
-            store.write(keyspace::REINDEX, &true, disk).ok();
+            self.record(store, disk);
         }
+    }
+
+    /// Writes the note. The repair must proceed even if the log rejects writes, because the damage may be blocking
+    /// compaction. In that case, each round tries again.
+    fn record(&mut self, store: &mut Store, disk: &mut dyn Disk) {
+        self.is_unrecorded = store.write(keyspace::REINDEX, &true, disk).is_err();
     }
 
     /// Indexes the next batch of keys. After an error, the next round resumes at the same key.
     pub fn round(&mut self, store: &mut Store, ctx: &mut Context) {
+        if self.is_unrecorded {
+            self.record(store, ctx.disk);
+        }
         let Some(from) = self.next.as_ref().filter(|_| !store.engine.is_damaged()) else { return };
         let Ok((keys, next)) = scan(from, ctx.config.limits.recount_entries, store, ctx.disk) else { return };
         let failed = keys.into_iter().find(|key| key.index(store, ctx.disk).is_err());
         self.next = failed.map(|key| key.engine_key).or(next);
         if self.next.is_none() {
+            self.is_unrecorded = false;
             // A note that stays behind only causes another scan after the next restart.
             store.engine.put(keyspace::REINDEX, None, ctx.disk).ok();
             ctx.fact(Fact::IndexesRebuilt);
@@ -85,6 +108,7 @@ impl Indexed {
 }
 
 /// Reads about `max` entries, starting at `from`. Returns the keys to index and the start of the next batch, if any.
+/// Skips the indexes themselves, which may grow faster than the scan advances.
 fn scan(
     from: &[u8],
     max: usize,
@@ -92,15 +116,20 @@ fn scan(
     disk: &mut dyn Disk,
 ) -> Result<(Vec<Indexed>, Option<Vec<u8>>), ReadError> {
     let (mut keys, mut done, mut next) = (Vec::new(), 0, None);
-    store.scan_with(OnDamage::Fail, from, keyspace::END, disk, |_, engine_key, value| {
-        if done >= max {
-            next = Some(engine_key.to_vec());
-            return false;
+    for (start, end) in [keyspace::data_range(), keyspace::promises_range()] {
+        if next.is_some() || from >= &end[..] {
+            continue;
         }
-        done += weight(value.len());
-        keys.extend(Indexed::of(engine_key, value));
-        true
-    })?;
+        store.scan_with(OnDamage::Fail, from.max(&start), &end, disk, |_, engine_key, value| {
+            if done >= max {
+                next = Some(engine_key.to_vec());
+                return false;
+            }
+            done += weight(value.len());
+            keys.extend(Indexed::of(engine_key, value));
+            true
+        })?;
+    }
     Ok((keys, next))
 }
 
@@ -125,13 +154,27 @@ mod tests {
             store.engine.put(&promise, Some(&[]), ctx.disk).expect("the disk works");
             store.engine.put(&expiry, None, ctx.disk).expect("the disk works");
             let lost = KeyRange { first: expiry.clone().into(), last: swept.clone().into() };
-            Reindex::default().prepare(&[lost], store, ctx.disk);
+            Reindex::default().prepare(&[lost], &[], store, ctx.disk);
             let mut restarted = Reindex::open(store, ctx.disk);
             (0..10).for_each(|_| restarted.round(store, ctx));
             for entry in [&expiry, &swept] {
                 assert!(matches!(store.engine.get(entry, ctx.disk), Ok(Some(_))), "{entry:?}");
             }
             assert_eq!((restarted.next, Reindex::open(store, ctx.disk).next), (None, None));
+        });
+    }
+
+    #[test]
+    fn a_refetched_key_is_indexed_without_a_scan() {
+        let (mut expiring, at) = (written("value"), WallTime(7));
+        expiring.expire_at(expiring.versions()[0].dot, Some(at));
+        let entry = keyspace::entry(&Bytes::from("k"), &expiring);
+        let lost = KeyRange { first: entry.0.clone(), last: entry.0.clone() };
+        Bench::new(1).act(|replica, ctx| {
+            let mut reindex = Reindex::default();
+            reindex.prepare(&[lost], &[entry], &mut replica.store, ctx.disk);
+            let indexed = replica.store.engine.get(&keyspace::expiry_key(at, b"k"), ctx.disk);
+            assert!(matches!(indexed, Ok(Some(_))) && reindex.next.is_none());
         });
     }
 }

@@ -170,7 +170,7 @@ impl TableRepair {
         }
         let Some(entries) = job.entries(ctx) else { return };
         let prepare = || {
-            self.reindex.prepare(&job.suspect.ranges, &mut replica.store, ctx.disk);
+            self.reindex.prepare(&job.suspect.ranges, &entries, &mut replica.store, ctx.disk);
             fence::raise(&mut replica.store, ctx)
         };
         if *job.fenced.get_or_insert_with(prepare) > durable {

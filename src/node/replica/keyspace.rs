@@ -55,9 +55,6 @@ pub const RUNS: &[u8] = &[NOTE, b'r', b'u', b'n', b's'];
 /// The engine key of the note recording that the indexes have to be [rebuilt](crate::node::repair::reindex).
 pub const REINDEX: &[u8] = &[NOTE, b'i', b'n', b'd', b'e', b'x'];
 
-/// An upper bound on all engine keys.
-pub const END: &[u8] = &[PROMISE + 1];
-
 /// The key prefixes of the two journals that hold the [Merkle trees](crate::node::replica::saved_trees).
 pub const TREES: [&[u8]; 2] = [&[NOTE, b't', 0], &[NOTE, b't', 1]];
 
@@ -106,6 +103,11 @@ pub fn slot_range(slot: Slot) -> (Vec<u8>, Vec<u8>) {
 /// Returns the engine key range for the data of all slots.
 pub fn data_range() -> (Vec<u8>, Vec<u8>) {
     (alloc::vec![DATA], alloc::vec![HINT])
+}
+
+/// Returns the engine key range for all promises.
+pub fn promises_range() -> (Vec<u8>, Vec<u8>) {
+    (alloc::vec![PROMISE], alloc::vec![PROMISE + 1])
 }
 
 /// Parses an engine key in the data range into its slot and key. Returns `None` for any other engine key.

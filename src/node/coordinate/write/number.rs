@@ -269,9 +269,9 @@ fn number<V: Value>(
             _ => None,
         });
     })?;
-    let seen = match request.command {
+    let seen = match &request.command {
         // Edits may replace versions that the client has not seen, so the context covers only the edits.
-        Command::Edit { .. } => Clock::of_dot(dot),
+        Command::Edit { edits } => Clock::of_run(dot, edits.len()),
         _ => with_write(seen.unwrap_or_else(|| before.clock().clone()), before, dot),
     };
     Ok(Some(Numbered { siblings, dot, seen, result, again: false }))
@@ -340,9 +340,12 @@ fn is_retired<V: Value>(held: &SiblingsOf<V>, actor: Actor) -> bool {
 
 /// Returns the result of a retry whose first attempt already has `dot`.
 fn repeated<V: Value>(before: &SiblingsOf<V>, request: &Request, mut seen: Clock, dot: Dot) -> Numbered {
-    // Only the dot itself is added to the context, because after a sweep, the clock no longer shows whether earlier
-    // writes by the same actor are still siblings.
-    seen.record(dot);
+    // Only the request's own dots are added to the context, because after a sweep, the clock no longer shows whether
+    // earlier writes by the same actor are still siblings.
+    match &request.command {
+        Command::Edit { edits } => seen = Clock::of_run(dot, edits.len()),
+        _ => seen.record(dot),
+    }
     let (siblings, result) = (before.to_owned(), current(before, &request.command));
     Numbered { siblings, dot, seen, result, again: true }
 }
