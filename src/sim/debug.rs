@@ -8,12 +8,25 @@
 //! - [`compare`] lists the differences between two moments, or between the final states of two runs.
 //! - An [`address`] identifies a moment so that it can be shared.
 //! - [`why`] lists the events that led to a state.
+//! - [`data`] gives the same answers as JSON.
 //! - [`command`] interprets user input.
+
+use std::string::String;
+
+use serde_json::Value;
 
 pub mod address;
 pub mod command;
 pub mod compare;
 pub mod condition;
+pub mod data;
 pub mod session;
 pub mod show;
 pub mod why;
+
+/// The answer to a command, for people and for scripts.
+#[derive(Debug, Default)]
+pub struct Reply {
+    pub text: String,
+    pub data: Value,
+}

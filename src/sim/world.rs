@@ -103,6 +103,8 @@ pub struct World {
     troubled: BTreeSet<usize>,
     /// The number of times each fact has occurred, indexed by [`Fact`].
     facts: Vec<u64>,
+    /// The moments at which facts first exceeded the scenario's limits, in order.
+    excesses: Vec<Excess>,
     coverage: Coverage,
     /// The observations from the last event. Cleared by the next event.
     observations: Vec<Observation>,
@@ -110,6 +112,14 @@ pub struct World {
     /// Whether the clients have stopped and all faults have ended.
     calm: bool,
     scratch: Scratch,
+}
+
+/// The first occurrence of a fact beyond the count that the scenario allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Excess {
+    pub fact: Fact,
+    pub host: usize,
+    pub at: Instant,
 }
 
 /// The data needed to rewind a history to an earlier point in the run: the history's length at that point and the
@@ -197,6 +207,7 @@ impl World {
             troubled: BTreeSet::new(),
             seed,
             facts: vec![0; Fact::ALL.len()],
+            excesses: Vec::new(),
             coverage: Coverage::default(),
             observations: Vec::new(),
             trace: Trace::default(),
@@ -369,6 +380,10 @@ impl World {
         Fact::ALL.iter().copied().zip(self.facts.iter().copied())
     }
 
+    pub fn excesses(&self) -> &[Excess] {
+        &self.excesses
+    }
+
     /// Returns each fact that occurred during or shortly after a fault, paired with the kind of that fault.
     pub fn pairs(&self) -> impl Iterator<Item = (Fact, FaultKind)> {
         self.coverage.pairs()
@@ -395,7 +410,7 @@ impl World {
         #[rustfmt::skip]
         let World {
             scenario, seed, now, events, queue, hosts, network, clients, history, faults, drawn, effects, copies,
-            swapped, waiting_aims, troubled, facts, coverage, observations, trace, calm, timing,
+            swapped, waiting_aims, troubled, facts, excesses, coverage, observations, trace, calm, timing,
             scratch: _,
         } = self;
         let mut parts: Vec<(String, &dyn Part)> = Vec::new();
@@ -404,11 +419,12 @@ impl World {
         parts.extend(
             clients.iter().enumerate().map(|(n, client)| (format!("client {n}"), client as &dyn Part)),
         );
-        let named: [(&str, &dyn Part); 20] = [
+        let named: [(&str, &dyn Part); 21] = [
             ("network", network),
             ("timing", timing),
             ("history", history),
             ("facts", facts),
+            ("excesses", excesses),
             ("coverage", coverage),
             ("effects", effects),
             ("copies", copies),
@@ -442,6 +458,11 @@ impl World {
 
     /// Returns the history entries of all outstanding operations.
     pub fn open_operations(&self) -> impl Iterator<Item = &Operation> {
-        self.clients.iter().filter_map(|client| Some(&self.history[client.open.as_ref()?.index]))
+        self.open_indices().map(|index| &self.history[index])
+    }
+
+    /// Returns the positions of the [open operations](World::open_operations) in the history.
+    pub fn open_indices(&self) -> impl Iterator<Item = usize> {
+        self.clients.iter().filter_map(|client| Some(client.open.as_ref()?.index))
     }
 }

@@ -169,6 +169,40 @@ fn answer_at(address: &str, command: &str) -> Value {
     json(&kvsim(["debug", FAILURE, "--seed", "1", "--at", address, "--json", "-x", command]))
 }
 
+#[test]
+fn a_script_gets_each_answer_as_data() {
+    let commands = "until event c1 to n1; show; until event synced n1; show k0; show n1; diff 99ms; why n1 k0; \
+                    omit; verdict";
+    let output = kvsim(["debug", FAILURE, "--seed", "1", "--json", "-x", commands]);
+    let parse = |line| serde_json::from_str::<Value>(line).expect("one object per line")["data"].take();
+    let answers: Vec<Value> = out(&output).lines().map(parse).collect();
+    let [moved, cluster, _, key, node, diff, why, _, verdict] = &answers[..] else { panic!("{output:?}") };
+    assert!(text(&moved["last"]).contains("c1 to n1") && moved["next"]["at_ns"].is_u64(), "{moved}");
+    let (copy, put) = (&key["nodes"][0]["copy"], &key["operations"][1]);
+    assert_eq!((&cluster["waiting"][1], &put["number"]), (put, &2.into()));
+    assert!(put["value"].is_string() && copy["versions"][0]["value"] == put["value"], "{key}");
+    let log = &node["outlook"]["log"];
+    assert!(log["durable"].as_u64() < log["appended"].as_u64(), "later writes await the next sync: {log}");
+    assert_eq!((&diff["copies"][0]["node"], &diff["copies"][0]["new"]), (&1.into(), copy));
+    assert_eq!(why["events"][1]["from"], "n2", "the other value arrived last");
+    assert!(verdict["original"]["verdict"] != "pass" && verdict["changed"]["verdict"].is_string());
+}
+
+#[test]
+fn a_fact_that_exceeds_its_limit_is_reported_with_its_node_and_time() {
+    let folder = Folder::new("excess");
+    let scenario =
+        "[cluster]\nnodes = 3\n[run]\nduration = \"1s\"\n[expect]\nat_most = { write_acknowledged = 1 }\n";
+    let path = folder.0.join("limit.toml");
+    fs::write(&path, scenario).expect("a writable folder");
+    let path = path.to_str().expect("valid UTF-8");
+    let report = json(&kvsim(["run", path, "--seed", "1", "--json"]));
+    let second = debug(path, "1", "until fact write_acknowledged; until fact write_acknowledged");
+    let (node, at) = text(&report["summary"]["place"]).split_once(", at ").expect("a node and a time");
+    let event = second.lines().rfind(|line| line.starts_with('#')).expect("an event");
+    assert!(event.contains(at) && event.contains(node), "{event} is not on {node} at {at}");
+}
+
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }

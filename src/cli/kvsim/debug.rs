@@ -17,9 +17,9 @@ use serde_json::json;
 use super::typed::Debug;
 use super::{load, terminal};
 use crate::node::fact::Fact;
-use crate::sim::debug::address;
 use crate::sim::debug::command::{COMMANDS, Debugger};
 use crate::sim::debug::session::Session;
+use crate::sim::debug::{Reply, address};
 
 /// The exit code when a scripted command fails.
 const FAILED: u8 = 1;
@@ -53,14 +53,14 @@ pub(super) fn debug(typed: &Debug) -> Result<u8, String> {
         let answer = debugger.obey(command);
         if typed.json {
             let world = debugger.session.world();
-            let (text, error) = (answer.as_ref().ok(), answer.as_ref().err());
+            let (reply, error) = (answer.as_ref().ok(), answer.as_ref().err());
             let (event, at_ns) = (world.events(), world.now().0);
             let object = json!({
                 "command": command, "event": event, "at_ns": at_ns, "address": address::of(&debugger.session),
-                "text": text, "error": error,
+                "data": reply.map(|reply| &reply.data), "text": reply.map(|reply| &reply.text), "error": error,
             });
             say!("{object}");
-        } else if let Ok(text) = &answer {
+        } else if let Ok(Reply { text, .. }) = &answer {
             terminal::show(&format!("> {command}\n{text}"));
         }
         if let Err(error) = answer {
@@ -76,7 +76,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
     let mut editor: Editor<Words, DefaultHistory> = Editor::new()?;
     editor.set_helper(Some(Words));
     say!("`help` lists all commands. Ctrl-D quits.");
-    terminal::show(&debugger.place());
+    terminal::show(&debugger.place().text);
     loop {
         let line = match editor.readline(&format!("#{}> ", debugger.session.events())) {
             Ok(line) => line,
@@ -89,7 +89,7 @@ fn prompt(debugger: &mut Debugger) -> Result<(), ReadlineError> {
         }
         editor.add_history_entry(&line)?;
         match debugger.obey(&line) {
-            Ok(text) => terminal::show(&text),
+            Ok(reply) => terminal::show(&reply.text),
             Err(error) => say!("{error}"),
         }
     }

@@ -5,18 +5,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::string::{String, ToString};
 use std::vec::Vec;
 
+use serde_json::json;
 use toml::{Table, Value};
 
 use super::condition::{CONDITIONS, Condition, node};
 use super::session::{Edit, Session};
-use super::{address, compare, show, why};
+use super::{Reply, address, compare, data, show, why};
 use crate::base::bytes::Bytes;
 use crate::base::time::{Duration, Instant, SPANS};
 use crate::sim::explain::words;
 use crate::sim::report::{failure, story};
 use crate::sim::scenario::Scenario;
 use crate::sim::scenario::swarm::draws;
-use crate::sim::world::Change;
+use crate::sim::world::{Change, World};
 
 /// The syntax and description of each command.
 pub const COMMANDS: [(&str, &str); 28] = [
@@ -60,7 +61,7 @@ pub struct Debugger {
     pub width: usize,
 }
 
-type Answer = Result<String, String>;
+type Answer = Result<Reply, String>;
 
 impl Debugger {
     /// Runs a command and returns its output. If the core panics, the session rewinds to just before the panic.
@@ -75,7 +76,7 @@ impl Debugger {
     fn perform(&mut self, line: &str) -> Answer {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            [] => Ok(String::new()),
+            [] => Ok(Reply::default()),
             ["next" | "n"] => self.go_by(1),
             ["next" | "n", name] if name.starts_with('n') => {
                 self.until(Condition::on(node(self.session.world(), name)?))
@@ -86,22 +87,20 @@ impl Debugger {
             ["goto" | "g", place] => self.go_to(place),
             ["until" | "u", ref words @ ..] => self.until(Condition::parse(self.session.world(), words)?),
             ["since" | "s", ref condition @ ..] => self.since(condition),
-            ["show"] => Ok(show::cluster(self.session.world())),
+            ["show"] => Ok(self.look(show::cluster, data::cluster)),
             ["show", what] => self.show(what),
-            ["frames"] => Ok(show::frames(self.session.world(), None)),
-            ["frames", name] => {
-                Ok(show::frames(self.session.world(), Some(node(self.session.world(), name)?)))
-            }
+            ["frames"] => Ok(self.frames(None)),
+            ["frames", name] => Ok(self.frames(Some(node(self.session.world(), name)?))),
             ["diff", from] => self.diff(from, &self.session.events().to_string()),
             ["diff", from, to] => self.diff(from, to),
             ["diff", ..] => Err("expected one or two moments, such as: diff #120 1.5s".into()),
             ["address"] => {
-                Ok(format!("{} --at {}\n", self.opening, address::quoted(&address::of(&self.session))))
+                let command =
+                    format!("{} --at {}", self.opening, address::quoted(&address::of(&self.session)));
+                Ok(Reply { text: format!("{command}\n"), data: json!({ "command": command }) })
             }
-            ["pending"] => Ok(show::pending(self.session.world(), 10)),
-            ["pending", count] => {
-                Ok(show::pending(self.session.world(), number(count)?.unsigned_abs() as usize))
-            }
+            ["pending"] => Ok(self.pending(10)),
+            ["pending", count] => Ok(self.pending(number(count)?.unsigned_abs() as usize)),
             ["why", ref question @ ..] => self.why(question),
             ["omit"] => self.change(Edit::Next(Change::Omit)),
             ["delay", by] => {
@@ -121,16 +120,29 @@ impl Debugger {
     }
 
     /// Describes the current moment: the last event and the next one.
-    pub fn place(&self) -> String {
+    pub fn place(&self) -> Reply {
         let world = self.session.world();
         let last = self.session.last().unwrap_or("at the beginning");
-        match world.pending().next() {
+        let text = match world.pending().next() {
             _ if self.session.is_over() => format!("{last}\n  the run ends here\n"),
             Some((at, event)) => {
                 format!("{last}\n  next: {} {}\n", story::exact(at), words::event(world, event))
             }
             None => format!("{last}\n"),
-        }
+        };
+        Reply { text, data: data::place(&self.session) }
+    }
+
+    fn look(&self, text: impl Fn(&World) -> String, data: impl Fn(&World) -> serde_json::Value) -> Reply {
+        Reply { text: text(self.session.world()), data: data(self.session.world()) }
+    }
+
+    fn frames(&self, node: Option<usize>) -> Reply {
+        self.look(|world| show::frames(world, node), |world| data::frames(world, node))
+    }
+
+    fn pending(&self, count: usize) -> Reply {
+        self.look(|world| show::pending(world, count), |world| data::pending(world, count))
     }
 
     /// Describes a node or a key.
@@ -138,9 +150,11 @@ impl Debugger {
         let (world, key) = (self.session.world(), Bytes::from(what));
         let is_name = what.strip_prefix('n').is_some_and(|number| number.parse::<u64>().is_ok());
         match node(world, what) {
-            Ok(number) => Ok(show::node(world, number)),
+            Ok(number) => {
+                Ok(Reply { text: show::node(world, number), data: data::node(&world.hosts()[number]) })
+            }
             Err(error) if is_name && world.history().iter().all(|one| one.key != key) => Err(error),
-            Err(_) => Ok(show::key(world, &key)),
+            Err(_) => Ok(Reply { text: show::key(world, &key), data: data::key(world, &key) }),
         }
     }
 
@@ -173,7 +187,8 @@ impl Debugger {
         let now = self.session.events();
         let [old, new] = [from, to].map(|place| self.go_to(place).map(|_| self.session.world().clone()));
         self.session.go_to(now);
-        Ok(compare::worlds(&old?, &new?))
+        let (old, new) = (old?, new?);
+        Ok(Reply { text: compare::worlds(&old, &new), data: data::differences(&old, &new) })
     }
 
     /// Runs forward until the condition becomes true.
@@ -251,7 +266,8 @@ impl Debugger {
 
     fn change(&mut self, edit: Edit) -> Answer {
         self.session.edit(edit);
-        Ok(format!("change applied. Use `verdict` to see the new outcome\n{}", self.place()))
+        let Reply { text, data } = self.place();
+        Ok(Reply { text: format!("change applied. Use `verdict` to see the new outcome\n{text}"), data })
     }
 
     /// Injects a fault. The syntax is the same as in a scenario file, but `at` may be omitted.
@@ -277,18 +293,24 @@ impl Debugger {
         self.change(Edit::Faults { typed: text.trim().into(), faults: scenario.faults })
     }
 
-    fn verdict(&self) -> String {
+    fn verdict(&self) -> Reply {
         let original = self.session.end_with(&[]);
         let page = failure::page(&original, self.width);
         if self.session.edits().is_empty() {
-            return page;
+            return Reply { text: page, data: json!({ "original": data::verdict(&original) }) };
         }
         let changed = self.session.end_with(self.session.edits());
-        format!(
+        let text = format!(
             "without the changes\n{page}\nwith the changes\n{}\nat the end, without → with the changes\n{}",
             failure::page(&changed, self.width),
             compare::worlds(&original.world, &changed.world)
-        )
+        );
+        let data = json!({
+            "original": data::verdict(&original),
+            "changed": data::verdict(&changed),
+            "differences": data::differences(&original.world, &changed.world),
+        });
+        Reply { text, data }
     }
 }
 
@@ -305,10 +327,11 @@ fn seconds(text: &str) -> Option<Instant> {
     })
 }
 
-fn help() -> String {
+fn help() -> Reply {
     let list = |title: &str, rows: &[(&str, &str)]| {
         let rows: String = rows.iter().map(|(form, what)| format!("  {form:22}{what}\n")).collect();
         format!("{title}\n{rows}")
     };
-    list("commands", &COMMANDS) + &list("conditions", &CONDITIONS)
+    let text = list("commands", &COMMANDS) + &list("conditions", &CONDITIONS);
+    Reply { text, data: json!({ "commands": COMMANDS, "conditions": CONDITIONS }) }
 }

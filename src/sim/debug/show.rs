@@ -5,6 +5,8 @@ use std::string::{String, ToString};
 use std::vec::Vec;
 
 use crate::base::bytes::Bytes;
+use crate::base::id::NodeId;
+use crate::base::time::Instant;
 use crate::sim::explain::{watched, words};
 use crate::sim::judge::inspect::Inspect;
 use crate::sim::report::story;
@@ -41,21 +43,35 @@ pub fn faults(world: &World) -> impl Iterator<Item = String> {
         .map(|(fault, _)| format!("{} {}", fault.action.kind(), fault.action.whom()))
 }
 
-/// Lists the frames in flight and their arrival times. If `node` is given, lists only frames to or from it.
-pub fn frames(world: &World, node: Option<usize>) -> String {
-    let mut text = String::new();
-    for (at, event) in world.pending() {
-        let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { continue };
+/// A frame on its way between two nodes.
+pub struct InFlight<'a> {
+    pub at: Instant,
+    pub event: &'a Event,
+    /// The reason why the frame will not arrive unless something changes.
+    pub obstacle: Option<&'static str>,
+}
+
+/// Returns the frames in flight. If `node` is given, returns only frames to or from it.
+pub fn in_flight(world: &World, node: Option<usize>) -> impl Iterator<Item = InFlight<'_>> {
+    world.pending().filter_map(move |(at, event)| {
+        let (Event::Deliver { from, to, .. } | Event::Garbled { from, to, .. }) = *event else { return None };
         let (from, to) = (from as usize, to as usize);
-        let fate = match (world.network().would_stop(from, to, at), world.hosts()[to].is_up()) {
-            (true, _) => " (the link is cut)",
-            (false, false) => " (the recipient is not running)",
-            (false, true) => "",
+        let obstacle = match (world.network().would_stop(from, to, at), world.hosts()[to].is_up()) {
+            (true, _) => Some("the link is cut"),
+            (false, false) => Some("the recipient is not running"),
+            (false, true) => None,
         };
-        if node.is_none_or(|node| node == from || node == to) {
-            text.push_str(&format!("  {:>12}  {}{fate}\n", story::exact(at), words::event(world, event)));
-        }
-    }
+        node.is_none_or(|node| node == from || node == to).then_some(InFlight { at, event, obstacle })
+    })
+}
+
+/// Lists the frames [in flight](in_flight) and their arrival times.
+pub fn frames(world: &World, node: Option<usize>) -> String {
+    let line = |InFlight { at, event, obstacle }| {
+        let obstacle = obstacle.map(|obstacle| format!(" ({obstacle})")).unwrap_or_default();
+        format!("  {:>12}  {}{obstacle}\n", story::exact(at), words::event(world, event))
+    };
+    let text: String = in_flight(world, node).map(line).collect();
     if text.is_empty() { "no frames are in flight\n".into() } else { text }
 }
 
@@ -70,10 +86,15 @@ pub fn node(world: &World, number: usize) -> String {
     format!("n{}, boot {}, queued inputs: {}{busy}\n{state}\n", number + 1, host.boot, host.inbox.len())
 }
 
+/// Returns the replicas of a key according to the first running node.
+pub fn replicas(world: &World, key: &Bytes) -> Vec<NodeId> {
+    let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key).to_vec()));
+    replicas.unwrap_or_default()
+}
+
 /// Describes each node's data for a key.
 pub fn key(world: &World, key: &Bytes) -> String {
-    let replicas = world.hosts().iter().find_map(|host| Some(host.node.as_ref()?.replicas(key).to_vec()));
-    let replicas = replicas.unwrap_or_default();
+    let replicas = replicas(world, key);
     let mut text = format!("{}\n", key.escape_ascii());
     for host in world.hosts() {
         let id = host.id().0;

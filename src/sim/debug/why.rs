@@ -5,9 +5,11 @@ use std::format;
 use std::string::String;
 use std::vec::Vec;
 
+use serde_json::json;
+
 use super::condition::Condition;
 use super::session::Session;
-use super::show;
+use super::{Reply, show};
 use crate::base::bytes::Bytes;
 use crate::sim::explain::diagram::Diagram;
 use crate::sim::explain::record::{Kind, Lane, Recorder, Row};
@@ -37,8 +39,8 @@ fn repeat(session: &mut Session, key: Option<Bytes>, tell: &mut dyn FnMut(&Sessi
     recorder
 }
 
-fn draw(rows: Vec<Row>, width: usize) -> String {
-    let rows: Vec<Row> = rows.into_iter().map(|row| Row { concerns_key: true, ..row }).collect();
+fn draw(rows: &[Row], width: usize) -> String {
+    let rows: Vec<Row> = rows.iter().map(|row| Row { concerns_key: true, ..row.clone() }).collect();
     // A long diagram keeps its beginning and its faults as well as its end.
     let kept =
         rows.iter().enumerate().filter(|(place, row)| *place < ROWS_MAX / 2 || row.kind == Kind::Fault);
@@ -47,7 +49,7 @@ fn draw(rows: Vec<Row>, width: usize) -> String {
 }
 
 /// Traces the origin of a node's data for a key: which node or client sent it, where the sender got it, and so on.
-pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> String {
+pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> Reply {
     let rows = repeat(session, Some(key.clone()), &mut |_| {}).rows;
     let addressed = format!(" to n{}: {}: ", node + 1, key.escape_ascii());
     let frames = show::frames(session.world(), Some(node));
@@ -55,7 +57,8 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
     let coming = if coming.is_empty() { coming } else { format!("still in flight\n{coming}") };
     let is_change = |row: &Row| row.changed.contains(&(node as u32 + 1));
     let Some(mut place) = rows.iter().rposition(is_change) else {
-        return format!("n{} has never had data for {}\n{coming}", node + 1, key.escape_ascii());
+        let text = format!("n{} has never had data for {}\n{coming}", node + 1, key.escape_ascii());
+        return Reply { text, data: json!({ "events": [] }) };
     };
     let mut path = std::vec![rows[place].clone()];
     // If the data changed some time after arriving, the row has no sender, and the search continues on the same node.
@@ -68,7 +71,7 @@ pub fn data(session: &mut Session, node: usize, key: &Bytes, width: usize) -> St
         place = earlier;
     }
     path.reverse();
-    draw(path, width) + &coming
+    Reply { text: draw(&path, width) + &coming, data: json!({ "events": path }) }
 }
 
 /// Explains why one node believes that another is down. Shows the last frame received from the other node, the first
@@ -78,7 +81,7 @@ pub fn down(
     (node, whom): (usize, usize),
     mut condition: Condition,
     width: usize,
-) -> String {
+) -> Reply {
     let mut event = None;
     condition.begin(session.world());
     let recorder = repeat(session, None, &mut |session| {
@@ -86,7 +89,10 @@ pub fn down(
             event = Some(session.events());
         }
     });
-    let Some(event) = event else { return "this has not happened yet\n".into() };
+    let Some(event) = event else {
+        let data = json!({ "holds": false, "since": null, "events": [] });
+        return Reply { text: "this has not happened yet\n".into(), data };
+    };
     let (to, from) = (Some(Lane::Node(node as u32 + 1)), Some(Lane::Node(whom as u32 + 1)));
     let rows: Vec<Row> = recorder.rows.into_iter().take_while(|row| row.event <= event).collect();
     let arrives = |row: &Row| row.kind == Kind::Frame && row.to == to;
@@ -101,12 +107,13 @@ pub fn down(
     let mut shown: Vec<Row> = [&rows[last]].into_iter().chain(suspicions).chain(faults).cloned().collect();
     shown.sort_by_key(|row| row.event);
     let when = if condition.holds() { "since" } else { "no longer true; it last became true at" };
-    format!("{when} event #{event}\n{}", draw(shown, width))
+    let text = format!("{when} event #{event}\n{}", draw(&shown, width));
+    Reply { text, data: json!({ "holds": condition.holds(), "since": event, "events": shown }) }
 }
 
 /// Shows what happened to an operation's key while the client was waiting, even if the operation is still pending.
 /// `index` is the operation's position in the history.
-pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<String, String> {
+pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<Reply, String> {
     let now = session.events();
     let has_ended = |session: &Session| {
         let world = session.world();
@@ -119,12 +126,13 @@ pub fn operation(session: &mut Session, index: usize, width: usize) -> Result<St
     answer.ok_or_else(|| format!("no such operation: expected a number from 1 to {count}"))
 }
 
-fn course(session: &mut Session, index: usize, width: usize) -> String {
+fn course(session: &mut Session, index: usize, width: usize) -> Reply {
     let world = session.world();
     let operation = &world.history()[index];
     let (client, key) = (operation.client, operation.key.clone());
     let (start, end) = (operation.start, stats::waited_until(world, operation));
     let mut text = format!("{}, after {}\n", story::numbered(world, index), end.since(start));
+    let described = super::data::operations(world, [index]);
     // List the concurrent operations on the same key, because their frames also appear in the diagram.
     let mut concurrent = world.history().iter().enumerate().filter(|&(place, other)| {
         place != index && other.key == key && other.start < end && stats::waited_until(world, other) > start
@@ -143,5 +151,6 @@ fn course(session: &mut Session, index: usize, width: usize) -> String {
             .flatten()
             .any(|lane| matches!(lane, Lane::Client(other) if *other != client))
     };
-    text + &draw(recorder.rows.into_iter().filter(|row| is_during(row) && !is_other(row)).collect(), width)
+    let rows: Vec<Row> = recorder.rows.into_iter().filter(|row| is_during(row) && !is_other(row)).collect();
+    Reply { text: text + &draw(&rows, width), data: json!({ "operation": described[0], "events": rows }) }
 }

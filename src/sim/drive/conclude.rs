@@ -57,7 +57,7 @@ pub fn conclude(simulation: &Simulation, stop: &Stop) -> (Verdict, Vec<String>, 
     checks.push(check::handoff::check(world, judge.ghost()));
     checks.extend(expect::promises(&scenario.expect, scenario.nodes[0].cluster, world.history()));
     checks.extend(judge.cost().check(world));
-    checks.extend(expect::absent(&scenario.expect, world.facts()));
+    checks.extend(expect::absent(&scenario.expect, world.facts(), world.excesses()));
     checks.extend(expect::costs(&scenario.expect, judge.changes(), world.history()));
     checks.extend(scenario.expect.growth.map(|most| judge.footprint().check(most)));
     checks.extend(scenario.expect.clock_entries.map(|most| footprint::clocks(most, &probe)));

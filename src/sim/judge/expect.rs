@@ -23,6 +23,7 @@ use crate::sim::report::percentiles::Percentiles;
 use crate::sim::report::stats::{self, SlowestSecond};
 use crate::sim::scenario::expectation::{Availability, Expect, Limits};
 use crate::sim::scenario::guarantee::Guarantee;
+use crate::sim::world::Excess;
 use crate::sim::world::operation::{Class, Operation};
 
 /// The kind of finding reported for an expectation that could not be checked. A run with such a finding proves nothing.
@@ -144,21 +145,27 @@ pub fn exceeds(figure: u64, baseline: u64, by: Ppm) -> bool {
 
 /// Checks that no fact occurred more often than the scenario allows. Returns `None` if the scenario sets no such
 /// limits.
-pub fn absent(expect: &Expect, facts: impl Iterator<Item = (Fact, u64)>) -> Option<Check> {
+pub fn absent(
+    expect: &Expect,
+    facts: impl Iterator<Item = (Fact, u64)>,
+    excesses: &[Excess],
+) -> Option<Check> {
+    let limited: Vec<_> =
+        facts.filter_map(|(fact, count)| Some((fact, count, expect.limit(fact)?))).collect();
     let mut findings = Findings::default();
-    let never = expect.never.iter().map(|&fact| (fact, 0));
-    let limits: Vec<(Fact, u64)> = never.chain(expect.at_most.iter().copied()).collect();
-    let mut found = Vec::new();
-    for (fact, count) in facts {
-        let Some((_, most)) = limits.iter().find(|limit| limit.0 == fact) else { continue };
-        found.push(format!("{} {count}", fact.name()));
-        if count > *most {
-            let text = || format!("the count of {} is {count}, above the limit of {most}", fact.name());
-            findings.add(|| Finding::new("reached", text()));
-        }
+    let mut exceeded: Vec<_> = limited.iter().filter(|(_, count, most)| count > most).collect();
+    exceeded.sort_by_key(|limit| excesses.iter().position(|excess| excess.fact == limit.0));
+    for (fact, count, most) in exceeded {
+        let text = format!("the count of {} is {count}, above the limit of {most}", fact.name());
+        findings.add(|| match excesses.iter().find(|excess| excess.fact == *fact) {
+            Some(excess) => Finding::new("reached", text).on_host(excess.host).at(excess.at),
+            None => Finding::new("reached", text),
+        });
     }
+    let found: Vec<String> =
+        limited.iter().map(|(fact, count, _)| format!("{} {count}", fact.name())).collect();
     let looked_at = format!("no more often than expected: {}", found.join(", "));
-    (!limits.is_empty()).then(|| findings.conclude("never", looked_at))
+    (!limited.is_empty()).then(|| findings.conclude("never", looked_at))
 }
 
 /// Checks that the history violates the guarantees that the scenario expects to be broken.
@@ -263,13 +270,14 @@ mod tests {
     #[test]
     fn a_forbidden_fact_that_occurs_is_reported() {
         let expect = Expect { never: [Fact::MemberDown].into(), ..Expect::default() };
-        let check = |count| {
+        let check = |count, excesses: &[Excess]| {
             let facts = [(Fact::MemberUp, 7), (Fact::MemberDown, count)];
-            absent(&expect, facts.into_iter()).expect("one fact is forbidden")
+            absent(&expect, facts.into_iter(), excesses).expect("one fact is forbidden")
         };
-        assert!(check(0).ok);
-        assert!(!check(2).ok && check(2).detail.contains("the count of member_down is 2"), "{:?}", check(2));
-        assert_eq!(absent(&Expect::default(), [(Fact::MemberDown, 1)].into_iter()), None);
+        assert!(check(0, &[]).ok);
+        let failed = check(2, &[Excess { fact: Fact::MemberDown, host: 0, at: Instant(5) }]);
+        assert!(!failed.ok && failed.detail.contains("the count of member_down is 2"), "{failed:?}");
+        assert_eq!(absent(&Expect::default(), [(Fact::MemberDown, 1)].into_iter(), &[]), None);
     }
 
     #[test]

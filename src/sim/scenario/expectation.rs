@@ -57,6 +57,14 @@ pub struct Expect {
     pub idle: bool,
 }
 
+impl Expect {
+    /// Returns how often `fact` may occur, or `None` if there is no limit.
+    pub fn limit(&self, fact: Fact) -> Option<u64> {
+        let limits = self.at_most.iter().filter(|limit| limit.0 == fact).map(|limit| limit.1);
+        if self.never.contains(&fact) { Some(0) } else { limits.min() }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Availability {
     /// The minimum fraction of operations that must succeed.

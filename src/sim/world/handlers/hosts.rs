@@ -9,12 +9,12 @@ use crate::node::input::Input;
 use crate::node::message::Message;
 use crate::node::outbox::Reply;
 use crate::ring::placement::Placement;
-use crate::sim::world::World;
 use crate::sim::world::event::Event;
 use crate::sim::world::fault::Moment;
 use crate::sim::world::host::{Then, supersedes};
 use crate::sim::world::observation::Observation;
 use crate::sim::world::timing::Subject;
+use crate::sim::world::{Excess, World};
 use crate::storage::JobId;
 
 impl World {
@@ -176,6 +176,9 @@ impl World {
         let mut out = mem::take(&mut self.scratch.outbox);
         let done = self.hosts[node].busy_until;
         for fact in out.facts.drain(..) {
+            if self.scenario.expect.limit(fact) == Some(self.facts[fact as usize]) {
+                self.excesses.push(Excess { fact, host: node, at: self.now });
+            }
             self.facts[fact as usize] += 1;
             self.coverage.note(fact, &self.faults, &self.effects, self.now);
             self.trace.word(fact as u64);
